@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { systemClock } from '../../src/base/clock.ts';
 import { formatMetrics } from '../../src/server/admin/metric-table.ts';
-import { createReader } from '../../src/server/feed/reading.ts';
+import { createMetricsReader } from '../../src/server/feed/reading.ts';
 
 export const METRICS_PAGE = resolve(import.meta.dirname, '../../docs/reference/metrics.md');
 
@@ -34,7 +34,7 @@ export interface MetricDescription {
 
 /** Lists raftkv's own metrics. A node that is still starting describes all of them, even those without a value yet. */
 export async function describeMetrics(): Promise<MetricDescription[]> {
-  const read = createReader(
+  const read = createMetricsReader(
     { replica: null, transport: null, clients: null, identity: null },
     {
       version: '',

@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { checkClient, checkKey, KEY_BYTES_MAX, type Rules, TEXT } from '../client/arguments.ts';
+import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
 import { isUnwrapped } from '../client/lifecycle.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
 import { renewItem } from '../client/renewal.ts';
@@ -38,10 +38,10 @@ export interface Keyspace {
   follow(onChange: (name: string, isRemoved: boolean) => void, signal: AbortSignal): Promise<void>;
 }
 
-export const KEYSPACE_RULES: Rules<KeyspaceOptions> = { prefix: TEXT };
+export const KEYSPACE_RULES: OptionRules<KeyspaceOptions> = { prefix: TEXT_RULE };
 
 /** How much of an overlong key is kept, so that prefix listings still find it. The remainder holds the digest. */
-const KEY_HEAD_BYTES_MAX = 200;
+const TRUNCATED_KEY_BYTES_MAX = 200;
 /** Cannot match a regular key, in which every `%` is followed by a digit. */
 const DIGEST_SUFFIX = /%~[\w-]{43}$/;
 /** Bounds the number of deletes that a filtered `clear` has in flight. */
@@ -53,7 +53,7 @@ const DELETE_BATCH_KEYS = 1_000;
  */
 export function openKeyspace(client: Client, prefix: string, section = ''): Keyspace {
   checkClient(client);
-  const { fullPrefix, keyOf, keyPrefixOf, encode, decode, nameInKey } = createCodec(client, prefix, section);
+  const { fullPrefix, keyOf, keyPrefixOf, encode, decode, nameInKey } = createKeyCodec(client, prefix, section);
 
   async function* keysAndNames(namePrefix: string) {
     for await (const key of listKeys(client, keyPrefixOf(namePrefix).head)) {
@@ -129,14 +129,14 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
 }
 
 /** Converts between names and stored items, in the format described at the top of this file. */
-function createCodec(client: Client, prefix: string, section: string) {
+function createKeyCodec(client: Client, prefix: string, section: string) {
   // The client prepends its own prefix, which counts toward the key length. A wrapper of a client may not have one.
   const { keyPrefix: clientPrefix = '' } = client;
   const reservedBytes = Buffer.byteLength(clientPrefix);
-  const headOf = (key: string) => truncateUtf8(key, Math.max(0, KEY_HEAD_BYTES_MAX - reservedBytes));
+  const headOf = (key: string) => truncateUtf8(key, Math.max(0, TRUNCATED_KEY_BYTES_MAX - reservedBytes));
   const fullPrefix = clientPrefix + checkKey(prefix);
   if (headOf(prefix) !== prefix) {
-    const message = `the prefix ${previewValue(fullPrefix)} is longer than ${KEY_HEAD_BYTES_MAX} bytes`;
+    const message = `the prefix ${previewValue(fullPrefix)} is longer than ${TRUNCATED_KEY_BYTES_MAX} bytes`;
     throw new RaftkvError('REQUEST_INVALID', message, "Shorten the prefix or the client's keyPrefix.");
   }
   const base = prefix + section;

@@ -9,7 +9,7 @@
 import type { Client, Item } from '../client/main.ts';
 import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
 
-export interface Layout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
+export interface NamespaceLayout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
   entries(namespace: string | undefined): AsyncGenerator<readonly [key: string, item: Item]>;
   clear(): Promise<void>;
 }
@@ -23,7 +23,7 @@ export interface LayoutOptions {
 }
 
 /** What a store knows about the Keyv instances that use it. */
-interface Usage {
+interface KeyvUsage {
   /** Only Keyv 5 reports it. */
   readonly namespace: string | undefined;
   /** Whether Keyv instances with different namespaces use the store. */
@@ -34,7 +34,7 @@ interface Usage {
 const STORE_MANAGED = '%/';
 
 /** Keeps all items in `namespace`, under the names that Keyv 6 would give them. */
-export function fixedLayout(items: Keyspace, namespace: string, separator: string): Layout {
+export function fixedLayout(items: Keyspace, namespace: string, separator: string): NamespaceLayout {
   const namePrefix = namespace + separator;
   return {
     get: async (key) => items.get(namePrefix + toName(key)),
@@ -53,13 +53,13 @@ export function fixedLayout(items: Keyspace, namespace: string, separator: strin
  * may belong to any namespace.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: () => Usage): Layout {
+export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: () => KeyvUsage): NamespaceLayout {
   const { prefix, separator, noNamespaceAffectsAll } = options;
   const items = openKeyspace(client, prefix);
   const managed = openKeyspace(client, prefix, STORE_MANAGED);
   const managedLayout = (namespace: string) => fixedLayout(managed, namespace, separator);
   /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
-  const managedLayoutOf = (key: string): Layout | null => {
+  const managedLayoutOf = (key: string): NamespaceLayout | null => {
     const { namespace, isShared } = usage();
     return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : managedLayout(namespace);
   };

@@ -5,10 +5,10 @@
 import { EventEmitter } from 'node:events';
 import type { KeyvStoreAdapter } from 'keyv';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { BOOLEAN, checkOptions, type Rules, TEXT } from '../client/arguments.ts';
+import { BOOLEAN_RULE, checkOptions, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
-import { fixedLayout, type Layout, layoutFromKeyv } from './keyv-layout.ts';
+import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
   /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
@@ -27,12 +27,15 @@ interface Entry {
   readonly ttl?: number | undefined;
 }
 
-const OPTION_RULES: Rules<KeyvStoreOptions> = {
+const OPTION_RULES: OptionRules<KeyvStoreOptions> = {
   ...KEYSPACE_RULES,
-  namespace: TEXT,
-  keyPrefixSeparator: { is: 'a non-empty string', holds: (value) => TEXT.holds(value) && value !== '' },
-  noNamespaceAffectsAll: BOOLEAN,
-  throwOnErrors: BOOLEAN,
+  namespace: TEXT_RULE,
+  keyPrefixSeparator: {
+    expectation: 'a non-empty string',
+    accepts: (value) => TEXT_RULE.accepts(value) && value !== '',
+  },
+  noNamespaceAffectsAll: BOOLEAN_RULE,
+  throwOnErrors: BOOLEAN_RULE,
 };
 
 /**
@@ -46,7 +49,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   let hasKeyv = false;
   const earlierNamespaces = new Set<string | undefined>();
   const isShared = () => [...earlierNamespaces].some((earlier) => earlier !== store.namespace);
-  const layout: Layout = namespace
+  const layout: NamespaceLayout = namespace
     ? fixedLayout(openKeyspace(client, prefix), namespace, separator)
     : layoutFromKeyv(client, { prefix, separator, noNamespaceAffectsAll }, () => ({
         namespace: store.namespace,

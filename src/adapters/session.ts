@@ -8,7 +8,7 @@
 import { callbackify, isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { BOOLEAN, checkOptions, type Rules, SECONDS } from '../client/arguments.ts';
+import { BOOLEAN_RULE, checkOptions, type OptionRules, SECONDS_RULE } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
@@ -46,15 +46,18 @@ export interface SessionStore extends session.Store {
   clear(callback?: Callback): Promise<void>;
 }
 
-const OPTION_RULES: Rules<SessionStoreOptions> = {
+const OPTION_RULES: OptionRules<SessionStoreOptions> = {
   ...KEYSPACE_RULES,
-  ttl: { is: `${SECONDS.is}, or a function`, holds: (value) => SECONDS.holds(value) || typeof value === 'function' },
-  ttlSeconds: SECONDS,
-  disableTTL: BOOLEAN,
-  disableTouch: BOOLEAN,
+  ttl: {
+    expectation: `${SECONDS_RULE.expectation}, or a function`,
+    accepts: (value) => SECONDS_RULE.accepts(value) || typeof value === 'function',
+  },
+  ttlSeconds: SECONDS_RULE,
+  disableTTL: BOOLEAN_RULE,
+  disableTouch: BOOLEAN_RULE,
   serializer: {
-    is: 'an object with the methods stringify and parse',
-    holds: (value) => ['stringify', 'parse'].every((method) => typeof Object(value)[method] === 'function'),
+    expectation: 'an object with the methods stringify and parse',
+    accepts: (value) => ['stringify', 'parse'].every((method) => typeof Object(value)[method] === 'function'),
   },
 };
 const DAY_SECONDS = 24 * 3600;
@@ -123,11 +126,11 @@ function openSessions(client: Client, options: SessionStoreOptions) {
   const knownCookies = new WeakMap<object, CookieSettings>();
 
   const track = <Data extends SessionData>(data: Data): Data => {
-    knownCookies.set(data, settingsOf(data));
+    knownCookies.set(data, cookieSettingsOf(data));
     return data;
   };
   const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
-  const load = async (item: Item) => (expiresWithCookie ? withCurrentExpiry(await parse(item), item) : parse(item));
+  const load = async (item: Item) => (expiresWithCookie ? refreshCookieExpiry(await parse(item), item) : parse(item));
   const lifetimeMs = (data: SessionData): number => {
     if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
     const seconds: unknown = ttl(data);
@@ -172,7 +175,7 @@ function openSessions(client: Client, options: SessionStoreOptions) {
 
       // A cookie that differs from the stored one was either changed by this request, or is outdated because another
       // request changed it. For a session object of unknown origin, accept the cookie only if it extends the session.
-      const [given, current, known] = [settingsOf(data), settingsOf(stored), knownCookies.get(data)];
+      const [given, current, known] = [cookieSettingsOf(data), cookieSettingsOf(stored), knownCookies.get(data)];
       const isChanged = !isSameCookie(given, current) && (known ? !isSameCookie(given, known) : isExtension);
       if (isChanged) {
         if (ms <= 0) return destroy(id);
@@ -197,7 +200,7 @@ function openSessions(client: Client, options: SessionStoreOptions) {
 }
 
 /** Brings `cookie.expires` up to date with any renewals. Returns null if the session has expired. */
-function withCurrentExpiry(data: SessionData, item: Item): SessionData | null {
+function refreshCookieExpiry(data: SessionData, item: Item): SessionData | null {
   const storedMs = cookieMsLeft(data);
   if (storedMs === null) return data;
   const renewedMs = (item.ttlSeconds ?? 0) * 1000 - RENEWAL_MARGIN_MS;
@@ -220,7 +223,7 @@ interface CookieSettings {
   readonly attributes: object;
 }
 
-function settingsOf({ cookie }: SessionData): CookieSettings {
+function cookieSettingsOf({ cookie }: SessionData): CookieSettings {
   // The round trip gives a live Cookie and a stored one the same shape.
   const { expires: _, originalMaxAge, ...attributes } = JSON.parse(JSON.stringify(cookie ?? {}));
   return { maxAgeMs: typeof originalMaxAge === 'number' ? originalMaxAge : null, attributes };

@@ -2,7 +2,7 @@
 import { isAnyArrayBuffer } from 'node:util/types';
 import type { Driver } from 'unstorage';
 import { RaftkvError } from '../base/errors.ts';
-import { BOOLEAN, checkOptions, TEXT } from '../client/arguments.ts';
+import { BOOLEAN_RULE, checkOptions, TEXT_RULE } from '../client/arguments.ts';
 import { type Client, type ClientOptions, connect } from '../client/main.ts';
 import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
@@ -28,7 +28,7 @@ export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions
  */
 export default function raftkvDriver(options: UnstorageOptions): Driver<UnstorageOptions, Client> {
   const { client: sharedClient, prefix, base, ttl: ttlSeconds, preConnect, driver: _, ...connection } = options;
-  checkOptions({ base, preConnect }, { base: TEXT, preConnect: BOOLEAN });
+  checkOptions({ base, preConnect }, { base: TEXT_RULE, preConnect: BOOLEAN_RULE });
   if (base && prefix !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'base cannot be combined with prefix', 'Pass only one of them.');
   if (sharedClient !== undefined) checkOptions(connection, {});

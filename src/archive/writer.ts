@@ -134,7 +134,7 @@ export class ArchiveWriter {
     const file = await PendingFile.create(this.#disk, path + PART_SUFFIX);
     try {
       for await (const chunk of chunks) await file.append(chunk);
-      await file.seal();
+      await file.syncAndClose();
       return file;
     } catch (error) {
       await file.discard();

@@ -13,13 +13,16 @@ export function hostAndPort(host: string, port: number): string {
 
 /** The maximum length of a DNS name. */
 const HOST_LENGTH_MAX = 253;
-const HOST_NAME = /^[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?)*$/;
+const HOST_NAME_PATTERN = /^[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?)*$/;
 /** Digits and dots that do not form an IP address are a typo, not a host name. */
-const NUMBERS_ONLY = /^[0-9.]+$/;
+const DIGITS_AND_DOTS_PATTERN = /^[0-9.]+$/;
 
 /** Whether `text` is an IP address or a syntactically valid host name. */
 export function isHost(text: string): boolean {
-  return text.length <= HOST_LENGTH_MAX && (isIP(text) !== 0 || (HOST_NAME.test(text) && !NUMBERS_ONLY.test(text)));
+  return (
+    text.length <= HOST_LENGTH_MAX &&
+    (isIP(text) !== 0 || (HOST_NAME_PATTERN.test(text) && !DIGITS_AND_DOTS_PATTERN.test(text)))
+  );
 }
 
 /**
@@ -68,9 +71,9 @@ export interface ListenOptions {
 }
 
 /** The interval between lookups. An orchestrator may publish a new pod's DNS name seconds after starting it. */
-const UNRESOLVED_RETRY_MS = 1_000;
+const DNS_RETRY_DELAY_MS = 1_000;
 /** The lookup errors worth retrying: the name does not exist yet, or no DNS server responded. */
-const UNRESOLVED_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
+const RETRYABLE_DNS_ERROR_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
 
 /**
  * Starts `server` listening and resolves with its port. If `host` does not resolve yet, logs a warning and retries
@@ -82,11 +85,11 @@ export async function listen(server: Server, options: ListenOptions): Promise<nu
   for (let attempts = 1; ; attempts++) {
     const failure = await tryToListen(server, options);
     if (failure === null) return (server.address() as AddressInfo).port;
-    if (!UNRESOLVED_CODES.includes(failure.code ?? ''))
+    if (!RETRYABLE_DNS_ERROR_CODES.includes(failure.code ?? ''))
       throw portUnavailableError(failure, hostAndPort(host, port), portName, setting);
     if (attempts === 1) logger.warn({ host, why: failure.message }, `waiting for the name ${host} to be resolved`);
     await new Promise<void>((resolve) => {
-      clock.after(UNRESOLVED_RETRY_MS, resolve);
+      clock.after(DNS_RETRY_DELAY_MS, resolve);
     });
     signal?.throwIfAborted();
   }
@@ -96,12 +99,12 @@ type ListenFailure = NodeJS.ErrnoException | null;
 
 function tryToListen(server: Server, options: ListenOptions): Promise<ListenFailure> {
   const { host, lookup = lookupHost } = options;
-  if (isIP(host) !== 0) return listenAt(server, [host], options);
+  if (isIP(host) !== 0) return listenOnAddresses(server, [host], options);
   return new Promise((resolve) => {
     lookup(host, { all: host.toLowerCase() === 'localhost' }, (error, found) => {
       if (error !== null) return resolve(error);
       const addresses = Array.isArray(found) ? found.map(({ address }) => address) : [String(found)];
-      resolve(listenAt(server, addresses, options));
+      resolve(listenOnAddresses(server, addresses, options));
     });
   });
 }
@@ -113,11 +116,16 @@ const NO_SUCH_ADDRESS_CODES = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
  * Listens on up to two addresses, because `localhost` is both 127.0.0.1 and ::1, and a client may try only one. A
  * server binds a single address, so a second listener forwards its connections to `server`.
  */
-async function listenAt(server: Server, addresses: readonly string[], options: ListenOptions): Promise<ListenFailure> {
+async function listenOnAddresses(
+  server: Server,
+  addresses: readonly string[],
+  options: ListenOptions,
+): Promise<ListenFailure> {
   const [address = '', secondAddress] = addresses;
   const failure = await bind(server, address, options.port, options);
   if (secondAddress === undefined) return failure;
-  if (NO_SUCH_ADDRESS_CODES.includes(failure?.code ?? '')) return listenAt(server, addresses.slice(1), options);
+  if (NO_SUCH_ADDRESS_CODES.includes(failure?.code ?? ''))
+    return listenOnAddresses(server, addresses.slice(1), options);
   if (failure !== null) return failure;
   const secondServer = createServer({ allowHalfOpen: true, noDelay: true }, (socket) =>
     server.emit('connection', socket),

@@ -16,14 +16,14 @@ const LARGE_VALUE_BYTES = 16 * 1024;
  * the CPU for the threads that write the log, and lets the node accept waiting clients, which Node.js does one per
  * event loop iteration (docs/internals/design/performance.md, "Time slicing for background work").
  */
-const PAUSE_MS = 1;
+const PAUSE_BETWEEN_SLICES_MS = 1;
 
 /**
  * The maximum number of postponed connections resumed per event loop iteration, not counting those that close. The time
  * check alone is not enough: a connection in the middle of a large request only resumes reading here, and its work
  * happens later.
  */
-const CONNECTIONS_PER_ITERATION = 4;
+const RESUMED_CONNECTIONS_PER_ITERATION_MAX = 4;
 
 /**
  * A round-robin queue of jobs. A job does one step when it reaches the front, and enqueues itself again if it has more
@@ -32,7 +32,7 @@ const CONNECTIONS_PER_ITERATION = 4;
 export class JobQueue {
   #waiting = new Set<Job>();
   /** The job that was just dequeued. It may do one step even if the time slice is used up. */
-  #admitted: Job | null = null;
+  #justDequeuedJob: Job | null = null;
 
   get isEmpty(): boolean {
     return this.#waiting.size === 0;
@@ -43,13 +43,13 @@ export class JobQueue {
   }
 
   isAdmitted(job: Job): boolean {
-    return this.#admitted === job;
+    return this.#justDequeuedJob === job;
   }
 
   /** Returns whether `job` was just dequeued, and clears the admission so that it is used only once. */
   consumeAdmission(job: Job): boolean {
     const isAdmitted = this.isAdmitted(job);
-    this.#admitted = null;
+    this.#justDequeuedJob = null;
     return isAdmitted;
   }
 
@@ -63,9 +63,9 @@ export class JobQueue {
     for (const job of this.#waiting) {
       if (!hasBudget()) return;
       this.#waiting.delete(job);
-      this.#admitted = job;
+      this.#justDequeuedJob = job;
       job.serve();
-      this.#admitted = null;
+      this.#justDequeuedJob = null;
     }
     // V8 would keep deleted jobs reachable from the old set (docs/internals/design/performance.md, "Connection sets are
     // recreated").
@@ -82,17 +82,17 @@ export class JobQueue {
 export class BackgroundScheduler {
   readonly #clock: Clock;
   readonly #sliceMsMax: number;
-  readonly #isWriting: () => boolean;
+  readonly #hasWritesInFlight: () => boolean;
   /** When the current time slice started; null if none has started, and -Infinity during a pause. */
   #sliceStartMs: number | null = null;
   /** Whether a client has connected since the last time slice, in which case more may be waiting to be accepted. */
-  #isAccepting = false;
+  #hasNewConnection = false;
   #isPaused = false;
-  #keys = 0;
+  #processedKeyCount = 0;
   /** The number of postponed connections resumed in this iteration. */
   #resumedConnections = 0;
   /** The connections waiting for a later time slice. */
-  readonly #postponed = new JobQueue();
+  readonly #postponedJobs = new JobQueue();
   /** The node's internal jobs, such as snapshots and digests, that are waiting for the next time slice. */
   readonly #internalJobs = new JobQueue();
 
@@ -100,12 +100,12 @@ export class BackgroundScheduler {
   constructor(clock: Clock, sliceMsMax: number, isWriting: () => boolean) {
     this.#clock = clock;
     this.#sliceMsMax = sliceMsMax;
-    this.#isWriting = isWriting;
+    this.#hasWritesInFlight = isWriting;
   }
 
   /** Must be called for each accepted connection. */
   noteAcceptedConnection(): void {
-    this.#isAccepting = true;
+    this.#hasNewConnection = true;
   }
 
   /** Resolves when an internal job, such as a snapshot, may do its next step. */
@@ -118,8 +118,8 @@ export class BackgroundScheduler {
 
   /** Call after each key. Returns false if `job` must yield, in which case it is queued and resumed later. */
   canProcessKey(job: Job): boolean {
-    this.#keys++;
-    return this.#keys % KEYS_PER_CLOCK_CHECK !== 0 || this.canContinue(job);
+    this.#processedKeyCount++;
+    return this.#processedKeyCount % KEYS_PER_CLOCK_CHECK !== 0 || this.canContinue(job);
   }
 
   /** Call before writing a value of this size. Returns false if `job` must yield; see `canProcessKey`. */
@@ -129,18 +129,18 @@ export class BackgroundScheduler {
 
   /** Call before or after a larger step. Returns false if `job` must yield; see `canProcessKey`. */
   canContinue(job: Job): boolean {
-    if (this.#postponed.consumeAdmission(job)) {
+    if (this.#postponedJobs.consumeAdmission(job)) {
       this.#resumedConnections++;
       return true;
     }
     if (!this.#isSliceUsedUp()) return true;
-    this.#postponed.enqueue(job);
+    this.#postponedJobs.enqueue(job);
     return false;
   }
 
   /** Whether `job` has yielded and is still waiting to be resumed. */
   isPostponed(job: Job): boolean {
-    return this.#postponed.has(job);
+    return this.#postponedJobs.has(job);
   }
 
   #isSliceUsedUp(): boolean {
@@ -152,13 +152,13 @@ export class BackgroundScheduler {
   }
 
   readonly #startNextSlice = (): void => {
-    const hasQueuedJobs = !this.#internalJobs.isEmpty || !this.#postponed.isEmpty;
-    const shouldYield = this.#isAccepting || (hasQueuedJobs && this.#isWriting());
-    this.#isAccepting = false;
+    const hasQueuedJobs = !this.#internalJobs.isEmpty || !this.#postponedJobs.isEmpty;
+    const shouldYield = this.#hasNewConnection || (hasQueuedJobs && this.#hasWritesInFlight());
+    this.#hasNewConnection = false;
     this.#isPaused = shouldYield && !this.#isPaused;
     if (this.#isPaused) {
       this.#sliceStartMs = Number.NEGATIVE_INFINITY;
-      this.#clock.after(PAUSE_MS, this.#startNextSlice);
+      this.#clock.after(PAUSE_BETWEEN_SLICES_MS, this.#startNextSlice);
       return;
     }
     this.#sliceStartMs = null;
@@ -166,6 +166,8 @@ export class BackgroundScheduler {
     // The first time check starts the new slice, which lasts until the end of the next iteration. Internal jobs only
     // have their promises resolved here, so they run after the connections have used their time.
     this.#internalJobs.runJobs(() => !this.#isSliceUsedUp());
-    this.#postponed.runJobs(() => !this.#isSliceUsedUp() && this.#resumedConnections < CONNECTIONS_PER_ITERATION);
+    this.#postponedJobs.runJobs(
+      () => !this.#isSliceUsedUp() && this.#resumedConnections < RESUMED_CONNECTIONS_PER_ITERATION_MAX,
+    );
   };
 }

@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib';
 const CACHED_BYTES_MIN = 16 * 1024;
 
 /** Up to this length, a JavaScript loop is faster than a call into zlib. This covers headers and most messages. */
-const LOOP_BYTES_MAX = 64;
+const JS_CRC_BYTES_MAX = 64;
 
 const checksumCache = new WeakMap<Buffer, number>();
 
@@ -19,7 +19,7 @@ const checksumCache = new WeakMap<Buffer, number>();
  * @param bytes must not change while its checksum, or that of a suffix, may still be requested
  */
 export function checksumOfImmutable(bytes: Buffer, seed = 0): number {
-  if (bytes.length <= LOOP_BYTES_MAX) return checksumOfSmallRange(bytes, 0, bytes.length, seed);
+  if (bytes.length <= JS_CRC_BYTES_MAX) return checksumOfSmallRange(bytes, 0, bytes.length, seed);
   if (bytes.length < CACHED_BYTES_MIN) return crc32(bytes, seed);
   let checksum = checksumCache.get(bytes);
   if (checksum === undefined) {
@@ -47,12 +47,12 @@ export function cacheSuffixChecksum(suffix: Buffer, bytes: Buffer): void {
  * `crc32_combine`, which Node.js does not expose.
  */
 const POLYNOMIAL = 0xedb88320;
-const ONE = 0x8000_0000;
+const POLYNOMIAL_ONE = 0x8000_0000;
 
-function multiply(a: number, b: number): number {
+function multiplyPolynomials(a: number, b: number): number {
   let product = 0;
   let shifted = b;
-  for (let bit = ONE; bit !== 0; bit >>>= 1) {
+  for (let bit = POLYNOMIAL_ONE; bit !== 0; bit >>>= 1) {
     if ((a & bit) !== 0) product ^= shifted;
     shifted = (shifted & 1) === 0 ? shifted >>> 1 : (shifted >>> 1) ^ POLYNOMIAL;
   }
@@ -60,25 +60,25 @@ function multiply(a: number, b: number): number {
 }
 
 /** The CRC-32 lookup table, indexed by byte value. */
-const BYTE_REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => multiply(ONE >>> 8, byte));
+const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => multiplyPolynomials(POLYNOMIAL_ONE >>> 8, byte));
 
 /** Returns the CRC-32 of a small range of `bytes`, continuing from the CRC-32 `seed`. */
 export function checksumOfSmallRange(bytes: Buffer, start: number, end: number, seed = 0): number {
   let crc = ~seed;
-  for (let at = start; at < end; at++)
-    crc = (BYTE_REMAINDERS[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);
+  for (let at = start; at < end; at++) crc = (CRC_TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);
   return ~crc >>> 0;
 }
 
 /** Element k is x^(8·2^k) modulo the polynomial. */
-const POWERS: number[] = [ONE >>> 8];
-for (let k = 1; k < 32; k++) POWERS.push(multiply(POWERS[k - 1] ?? 0, POWERS[k - 1] ?? 0));
+const CRC_SHIFT_POLYNOMIALS: number[] = [POLYNOMIAL_ONE >>> 8];
+for (let k = 1; k < 32; k++)
+  CRC_SHIFT_POLYNOMIALS.push(multiplyPolynomials(CRC_SHIFT_POLYNOMIALS[k - 1] ?? 0, CRC_SHIFT_POLYNOMIALS[k - 1] ?? 0));
 
 /** Returns the CRC-32 of two concatenated byte sequences, given the CRC-32 of each and the length of the second. */
 export function combineChecksums(first: number, second: number, secondBytes: number): number {
   let shifted = first;
   for (let k = 0, left = secondBytes; left > 0; k++, left >>>= 1) {
-    if ((left & 1) === 1) shifted = multiply(POWERS[k] ?? 0, shifted);
+    if ((left & 1) === 1) shifted = multiplyPolynomials(CRC_SHIFT_POLYNOMIALS[k] ?? 0, shifted);
   }
   return (shifted ^ second) >>> 0;
 }

@@ -104,14 +104,14 @@ export function previewValue(value: unknown): string {
 }
 
 /** A name counts as a typo of another if their edit distance is at most this fraction of the longer one's length. */
-const EDIT_DISTANCE_FRACTION_MAX = 0.4;
+const TYPO_EDIT_DISTANCE_FRACTION_MAX = 0.4;
 
 /** Returns the member of `known` with the smallest edit distance to `name`, or undefined if none is close. */
 export function closestMatch(name: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Number.POSITIVE_INFINITY;
   for (const candidate of known) {
-    const allowed = Math.max(name.length, candidate.length) * EDIT_DISTANCE_FRACTION_MAX;
+    const allowed = Math.max(name.length, candidate.length) * TYPO_EDIT_DISTANCE_FRACTION_MAX;
     // Skip the quadratic comparison if the lengths alone rule out a match.
     if (Math.abs(name.length - candidate.length) > allowed) continue;
     const distance = editDistance(name.toLowerCase(), candidate.toLowerCase());

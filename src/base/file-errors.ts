@@ -8,14 +8,14 @@ import { isError, RaftkvError, shellQuote } from './errors.ts';
  */
 
 /** How to raise the open file limit in the most common environments. */
-export const DESCRIPTORS_REMEDY =
+export const OPEN_FILE_LIMIT_REMEDY =
   'Raise the limit: `ulimit -n 65536` in a shell, LimitNOFILE=65536 in a systemd unit, --ulimit nofile=65536 for Docker.';
 
 /** How to raise the file size limit in the most common environments. */
 export const FILE_SIZE_REMEDY =
   'Raise the limit: `ulimit -f unlimited` in a shell, LimitFSIZE=infinity in a systemd unit, --ulimit fsize=-1 for Docker.';
 
-interface Failure {
+interface FileErrorDetails {
   readonly code: string;
   readonly path: string;
   /** The system call, for example `mkdir`. */
@@ -37,7 +37,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
       return new RaftkvError(
         'TOO_MANY_OPEN_FILES',
         'this process has reached its limit of open files and connections (EMFILE)',
-        DESCRIPTORS_REMEDY,
+        OPEN_FILE_LIMIT_REMEDY,
         cause,
       );
     case 'ENFILE':
@@ -66,7 +66,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
     default:
       return path === ''
         ? null
-        : explainPath({ code: underlyingCode(code, syscall, path), path, syscall, cause }, directory);
+        : explainErrorByCode({ code: underlyingErrorCode(code, syscall, path), path, syscall, cause }, directory);
   }
 }
 
@@ -81,10 +81,10 @@ export function describeFileError(error: unknown, path: string): string {
  * Recovers the real error code where Node.js hides it. For example, `mkdir` reports ENOENT when it cannot create a
  * directory on a read-only file system.
  */
-function underlyingCode(code: string, syscall: string, path: string): string {
+function underlyingErrorCode(code: string, syscall: string, path: string): string {
   if (code === 'ERR_FS_EISDIR') return 'EISDIR';
   if (code !== 'ENOENT' || syscall !== 'mkdir') return code;
-  return accessErrorCode(nearestExisting(path).path, constants.W_OK) ?? code;
+  return accessErrorCode(nearestExistingPath(path).path, constants.W_OK) ?? code;
 }
 
 /** Returns the error code if this process cannot access `path` with `mode`, or undefined if it can. */
@@ -97,7 +97,7 @@ function accessErrorCode(path: string, mode: number): string | undefined {
   }
 }
 
-function explainPath(failure: Failure, directory: string): RaftkvError {
+function explainErrorByCode(failure: FileErrorDetails, directory: string): RaftkvError {
   const { code, path, syscall, cause } = failure;
   switch (code) {
     case 'EACCES':
@@ -133,12 +133,12 @@ function explainPath(failure: Failure, directory: string): RaftkvError {
   }
 }
 
-function operationFailedError({ code, path, syscall, cause }: Failure, remedy: string): RaftkvError {
+function operationFailedError({ code, path, syscall, cause }: FileErrorDetails, remedy: string): RaftkvError {
   return new RaftkvError('FILE_SYSTEM_FAILED', `${syscall} of ${path} failed with ${code}`, remedy, cause);
 }
 
-function accessDeniedError({ code, path, cause }: Failure, directory: string): RaftkvError {
-  const { path: blocked, stats } = nearestExisting(path);
+function accessDeniedError({ code, path, cause }: FileErrorDetails, directory: string): RaftkvError {
+  const { path: blocked, stats } = nearestExistingPath(path);
   const user = process.getuid?.();
   const message = `${path} cannot be accessed (${code})`;
   if (stats === null || user === undefined)
@@ -148,7 +148,7 @@ function accessDeniedError({ code, path, cause }: Failure, directory: string): R
   const remedy =
     stats.uid === user
       ? `Check the mode and the attributes of ${blocked} (ls -ld, lsattr), and the rules of SELinux or AppArmor.`
-      : `Run raftkv as user ${stats.uid}, or ${remedyAsRoot(blocked, directory, user)}`;
+      : `Run raftkv as user ${stats.uid}, or ${suggestRootCommand(blocked, directory, user)}`;
   return new RaftkvError(
     'FILE_ACCESS_DENIED',
     `${message}; ${ownership}; this process runs as user ${user}`,
@@ -161,7 +161,7 @@ function accessDeniedError({ code, path, cause }: Failure, directory: string): R
  * Suggests how root can grant access. A command has no trailing period, which would be copied with it. Never suggests
  * changing the owner of a directory that may hold unrelated files, such as `/`.
  */
-function remedyAsRoot(blocked: string, directory: string, user: number): string {
+function suggestRootCommand(blocked: string, directory: string, user: number): string {
   const command = `chown -R ${user} ${shellQuote(directory)}`;
   if (directory !== '' && `${blocked}/`.startsWith(`${directory}/`)) return `as root: ${command}`;
   if (directory !== '' && accessErrorCode(blocked, constants.X_OK) === undefined)
@@ -170,13 +170,13 @@ function remedyAsRoot(blocked: string, directory: string, user: number): string 
 }
 
 /** Explains a path that is missing, already exists, or has the wrong type (file versus directory). */
-function pathConflictError({ code, path, syscall, cause }: Failure): RaftkvError {
-  const { path: found, stats } = nearestExisting(path);
+function pathConflictError({ code, path, syscall, cause }: FileErrorDetails): RaftkvError {
+  const { path: found, stats } = nearestExistingPath(path);
   const missing = (problem: string, remedy: string) => new RaftkvError('FILE_MISSING', problem, remedy, cause);
   if (stats?.isSymbolicLink())
     return missing(`${found} is a link to a path that does not exist`, 'Create it, or remove the link.');
   if (code === 'ENOENT') {
-    const first = childOnPath(found, path);
+    const first = childLeadingTo(found, path);
     return missing(`${first === path ? path : `the directory ${first}`} does not exist`, 'Check the path.');
   }
   let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a directory' : 'already exists';
@@ -185,22 +185,22 @@ function pathConflictError({ code, path, syscall, cause }: Failure): RaftkvError
 }
 
 /** Returns the path itself if this process can stat it, otherwise its nearest ancestor that it can. */
-function nearestExisting(path: string): { readonly path: string; readonly stats: Stats | null } {
+function nearestExistingPath(path: string): { readonly path: string; readonly stats: Stats | null } {
   for (let found = path; ; found = dirname(found)) {
     // Fall back to lstat, so that a dangling symbolic link is reported as such.
-    const stats = statOf(statSync, found) ?? statOf(lstatSync, found);
+    const stats = tryStat(statSync, found) ?? tryStat(lstatSync, found);
     if (stats !== null || found === dirname(found)) return { path: found, stats };
   }
 }
 
 /** Returns the direct child of `directory` that leads to `path`. `directory` must be an ancestor of `path`. */
-function childOnPath(directory: string, path: string): string {
+function childLeadingTo(directory: string, path: string): string {
   let part = path;
   while (part !== directory && dirname(part) !== directory && dirname(part) !== part) part = dirname(part);
   return part;
 }
 
-function statOf(read: (path: string) => Stats, path: string): Stats | null {
+function tryStat(read: (path: string) => Stats, path: string): Stats | null {
   try {
     return read(path);
   } catch {

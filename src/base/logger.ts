@@ -15,7 +15,7 @@ export interface Logger {
 export const silentLogger: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** The minimum interval between two warnings of the same kind. */
-export const REPEATED_WARNING_MS = 10_000;
+export const REPEATED_WARNING_INTERVAL_MS = 10_000;
 
 /**
  * Logs warnings that may repeat indefinitely. The first warning of a kind is logged immediately; later ones are logged
@@ -26,7 +26,11 @@ export interface RateLimitedLog {
   warn(kind: string, error: Error, fields: object): void;
 }
 
-export function createRateLimitedLog(clock: Clock, logger: Logger, intervalMs = REPEATED_WARNING_MS): RateLimitedLog {
+export function createRateLimitedLog(
+  clock: Clock,
+  logger: Logger,
+  intervalMs = REPEATED_WARNING_INTERVAL_MS,
+): RateLimitedLog {
   const kinds = new Map<string, { lastMs: number; suppressed: number }>();
   return {
     warn(kind, error, fields) {

@@ -14,20 +14,20 @@ import { isError } from './errors.ts';
  */
 
 /** Resolver options that move on to the next name server quickly, since a healthy one responds in milliseconds. */
-const FAST_RESOLVER = { timeout: 500, tries: 2 };
+const FAST_RESOLVER_OPTIONS = { timeout: 500, tries: 2 };
 /**
  * Resolver options for name servers that need up to 10 s. More quick retries would not help, because Node's resolver
  * ignores responses to earlier tries. Node.js 20 lacks `maxTimeout`, and waits 5 s, 5 to 10 s, and then 10 s or more.
  */
-const SLOW_RESOLVER = { timeout: 10_000, maxTimeout: 10_000, tries: 3 };
+const SLOW_RESOLVER_OPTIONS = { timeout: 10_000, maxTimeout: 10_000, tries: 3 };
 /** If a lookup takes qualified than this, the caller gets the name's last known addresses. */
-const STALE_FALLBACK_MS = 300;
+const USE_CACHED_ADDRESSES_AFTER_MS = 300;
 const HOSTS_FILE = '/etc/hosts';
 const RESOLVER_FILE = '/etc/resolv.conf';
 /** The default of resolv.conf's `ndots` option: a name with fewer dots is tried with the search domains first. */
 const DEFAULT_NDOTS = 1;
 
-export interface NamesOptions {
+export interface DnsLookupOptions {
   readonly clock: Pick<Clock, 'after'>;
   /** Whether to retry a timed-out lookup in the background, which keeps the process alive for up to 30 s per server. */
   readonly waitForSlowServers: boolean;
@@ -42,7 +42,7 @@ export interface NamesOptions {
  * addresses are returned while the name cannot be resolved. A query continues after its socket has closed, so that the
  * next connection attempt can use the result.
  */
-export function createLookup(options: NamesOptions): LookupFunction {
+export function createLookup(options: DnsLookupOptions): LookupFunction {
   const { clock, waitForSlowServers, servers, readFile = readIfPresent } = options;
   const lastKnown = new Map<string, readonly LookupAddress[]>();
   const pending = new Map<string, Promise<readonly LookupAddress[]>>();
@@ -58,7 +58,10 @@ export function createLookup(options: NamesOptions): LookupFunction {
     if (pendingSlow.has(name)) return;
     pendingSlow.add(name);
     const before = lastKnown.get(name);
-    const found = await queryFirstMatch(createResolver(SLOW_RESOLVER), searchCandidates(name, readFile(RESOLVER_FILE)));
+    const found = await queryFirstMatch(
+      createResolver(SLOW_RESOLVER_OPTIONS),
+      expandSearchDomains(name, readFile(RESOLVER_FILE)),
+    );
     pendingSlow.delete(name);
     // A result that another lookup has stored in the meantime is more recent than this one.
     if (found.length > 0 && lastKnown.get(name) === before) lastKnown.set(name, found);
@@ -67,7 +70,7 @@ export function createLookup(options: NamesOptions): LookupFunction {
   const resolve = (name: string): Promise<readonly LookupAddress[]> => {
     const before = pending.get(name);
     if (before !== undefined) return before;
-    const started = resolveAddresses(name, readFile, createResolver(FAST_RESOLVER))
+    const started = resolveAddresses(name, readFile, createResolver(FAST_RESOLVER_OPTIONS))
       .then((addresses) => {
         lastKnown.set(name, addresses);
         return addresses;
@@ -90,11 +93,11 @@ export function createLookup(options: NamesOptions): LookupFunction {
       const family = options.family === 'IPv4' ? 4 : options.family === 'IPv6' ? 6 : (options.family ?? 0);
       const matching = found.filter((address) => family === 0 || address.family === family);
       const [first] = matching;
-      if (first === undefined) callback(error ?? notFound(name), '', 0);
+      if (first === undefined) callback(error ?? hostNotFoundError(name), '', 0);
       else if (options.all === true) callback(null, matching);
       else callback(null, first.address, first.family);
     };
-    const cancelFallback = clock.after(STALE_FALLBACK_MS, () => {
+    const cancelFallback = clock.after(USE_CACHED_ADDRESSES_AFTER_MS, () => {
       const known = lastKnown.get(name);
       if (known !== undefined) finish(null, known);
     });
@@ -118,7 +121,7 @@ async function resolveAddresses(
 ): Promise<readonly LookupAddress[]> {
   const listed = findInHostsFile(readFile(HOSTS_FILE), name);
   if (listed.length > 0) return listed;
-  for (const candidate of searchCandidates(name, readFile(RESOLVER_FILE))) {
+  for (const candidate of expandSearchDomains(name, readFile(RESOLVER_FILE))) {
     const found = await queryAddresses(resolver, candidate);
     if (found.length > 0) return found;
   }
@@ -167,7 +170,7 @@ function findInHostsFile(hosts: string, name: string): LookupAddress[] {
  * Returns the names to query, in order, following `search` and `ndots` in resolv.conf(5). A name with a trailing dot is
  * fully qualified.
  */
-function searchCandidates(name: string, configuration: string): readonly string[] {
+function expandSearchDomains(name: string, configuration: string): readonly string[] {
   if (name.endsWith('.')) return [name];
   // The last `search` or `domain` line wins.
   const lists = [...configuration.matchAll(/^\s*(?:search|domain)\s+(.+)$/gm)];
@@ -186,6 +189,6 @@ function readIfPresent(path: string): string {
   }
 }
 
-function notFound(name: string): NodeJS.ErrnoException {
+function hostNotFoundError(name: string): NodeJS.ErrnoException {
   return Object.assign(new Error(`the name ${name} has no address of the wanted family`), { code: 'ENOTFOUND' });
 }

@@ -33,16 +33,16 @@ export function operatorUri(clusterName: string): string {
  * The host of a URI in a certificate must be a domain name. Otherwise Go rejects the certificate, and Java ignores all
  * of its alternative names.
  */
-const DOMAIN_NAME = /^[^.]{1,63}(?:\.[^.]{1,63})*$/;
+const DOMAIN_NAME_PATTERN = /^[^.]{1,63}(?:\.[^.]{1,63})*$/;
 
 /** A cluster name that is not a valid domain name, such as `prod.`, goes into the URI's path instead of its host. */
 function clusterUri(clusterName: string): string {
-  return `raftkv:${DOMAIN_NAME.test(clusterName) ? '//' : '/'}${clusterName}`;
+  return `raftkv:${DOMAIN_NAME_PATTERN.test(clusterName) ? '//' : '/'}${clusterName}`;
 }
 
 /** @param alternativeNames the subject alternative names of a certificate, as Node.js formats them. */
 export function isNodeCertificate(alternativeNames: string | undefined, clusterName: string, nodeId: number): boolean {
-  return urisIn(alternativeNames).includes(withoutSlashes(nodeUri(clusterName, nodeId)));
+  return extractSanUris(alternativeNames).includes(normalizeCertificateUri(nodeUri(clusterName, nodeId)));
 }
 
 /**
@@ -51,20 +51,20 @@ export function isNodeCertificate(alternativeNames: string | undefined, clusterN
  * machine therefore need no certificate of their own.
  */
 export function isOperatorCertificate(alternativeNames: string | undefined, clusterName: string): boolean {
-  const operator = withoutSlashes(operatorUri(clusterName));
-  const nodes = withoutSlashes(nodeUri(clusterName, 0)).slice(0, -1);
-  return urisIn(alternativeNames).some((name) => name === operator || name.startsWith(nodes));
+  const operator = normalizeCertificateUri(operatorUri(clusterName));
+  const nodes = normalizeCertificateUri(nodeUri(clusterName, 0)).slice(0, -1);
+  return extractSanUris(alternativeNames).some((name) => name === operator || name.startsWith(nodes));
 }
 
-/** Returns the URIs among a certificate's alternative names, normalized by `withoutSlashes`. */
-function urisIn(alternativeNames: string | undefined): string[] {
+/** Returns the URIs among a certificate's alternative names, normalized by `normalizeCertificateUri`. */
+function extractSanUris(alternativeNames: string | undefined): string[] {
   // Node.js quotes names that contain separators. Such a name could embed a raftkv URI, and ours are never quoted.
   if (alternativeNames === undefined || alternativeNames.includes('"')) return [];
   const names = alternativeNames.split(', ');
-  return names.flatMap((name) => (name.startsWith('URI:') ? [withoutSlashes(name.slice('URI:'.length))] : []));
+  return names.flatMap((name) => (name.startsWith('URI:') ? [normalizeCertificateUri(name.slice('URI:'.length))] : []));
 }
 
 /** Normalizes a URI so that its host and path forms compare equal. Older versions always use the host form. */
-function withoutSlashes(uri: string): string {
+function normalizeCertificateUri(uri: string): string {
   return uri.replace(/^raftkv:\/\/?/, 'raftkv:');
 }

@@ -19,11 +19,11 @@ export interface TlsIdentity {
 }
 
 /** Returns when the identity's certificate expires, in milliseconds since the Unix epoch. */
-export function expiryMsOf({ cert }: TlsIdentity): number {
+export function certificateExpiryMs({ cert }: TlsIdentity): number {
   return Date.parse(new X509Certificate(cert).validTo);
 }
 
-export interface PortTls {
+export interface PortTlsOptions {
   readonly identity: TlsIdentity;
   /**
    * `required`: the client must present a certificate signed by `identity.ca`. `requested`: the handshake also succeeds
@@ -33,12 +33,12 @@ export interface PortTls {
 }
 
 /** The handshake timeout. A healthy client needs a few ms; the margin is for slow networks and a busy event loop. */
-const HANDSHAKE_MS_MAX = 5_000;
+const HANDSHAKE_TIMEOUT_MS = 5_000;
 /**
  * The maximum number of pending handshakes per port. At the limit, the oldest connection is closed: healthy clients
  * finish within milliseconds, so the oldest is most likely idle or hostile.
  */
-export const HANDSHAKES_UNFINISHED_MAX = 256;
+export const PENDING_HANDSHAKES_MAX = 256;
 
 export function contextOptions({ ca, cert, key }: TlsIdentity, minVersion: SecureVersion): SecureContextOptions {
   return {
@@ -51,7 +51,10 @@ export function contextOptions({ ca, cert, key }: TlsIdentity, minVersion: Secur
   };
 }
 
-export function listenerOptions({ identity, clientCertificates }: PortTls, minVersion: SecureVersion): TlsOptions {
+export function listenerOptions(
+  { identity, clientCertificates }: PortTlsOptions,
+  minVersion: SecureVersion,
+): TlsOptions {
   return {
     ...contextOptions(identity, minVersion),
     requestCert: clientCertificates !== 'none',
@@ -59,7 +62,7 @@ export function listenerOptions({ identity, clientCertificates }: PortTls, minVe
   };
 }
 
-export interface HandshakeGuard {
+export interface HandshakeGuardOptions {
   readonly clock: Clock;
   readonly rateLimitedLog: RateLimitedLog;
   /** The name of the port in messages, for example "the client port". */
@@ -72,9 +75,9 @@ export interface HandshakeGuard {
  * closes all connections with a pending handshake. Call it after `server.close`, which would otherwise wait for those
  * handshakes to time out.
  */
-function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
+function guardHandshakes(server: Server, guard: HandshakeGuardOptions): () => void {
   const { clock, rateLimitedLog, portName } = guard;
-  const handshakeMsMax = guard.handshakeMsMax ?? HANDSHAKE_MS_MAX;
+  const handshakeMsMax = guard.handshakeMsMax ?? HANDSHAKE_TIMEOUT_MS;
   /**
    * The pending handshakes, oldest first. Keyed by remote address and port, which are all that the TCP socket from
    * 'connection' and the TLS socket from 'secureConnection' have in common.
@@ -99,9 +102,9 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
     );
   };
   server.prependListener('connection', (socket: Socket) => {
-    const key = addressOf(socket);
+    const key = connectionKeyOf(socket);
     for (const [oldest, { socket: lingering }] of unfinished) {
-      if (unfinished.size < HANDSHAKES_UNFINISHED_MAX) break;
+      if (unfinished.size < PENDING_HANDSHAKES_MAX) break;
       finishHandshake(oldest);
       lingering.destroy();
     }
@@ -115,10 +118,10 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
       if (unfinished.get(key)?.socket === socket) unfinished.delete(key);
     });
   });
-  server.on('secureConnection', (socket) => finishHandshake(addressOf(socket)));
+  server.on('secureConnection', (socket) => finishHandshake(connectionKeyOf(socket)));
   server.on('tlsClientError', (error, socket) => {
-    finishHandshake(addressOf(socket));
-    if (!wasAborted(error, socket)) refuse(socket, reasonOf(error, socket));
+    finishHandshake(connectionKeyOf(socket));
+    if (!wasAborted(error, socket)) refuse(socket, describeHandshakeFailure(error, socket));
     socket.destroy();
   });
   return () => {
@@ -127,7 +130,7 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
 }
 
 /** Returns a key that is the same for a TCP socket and the TLS socket wrapping it. Valid only while they are open. */
-export function addressOf(socket: Socket): string {
+export function connectionKeyOf(socket: Socket): string {
   return `${socket.remoteAddress} ${socket.remotePort}`;
 }
 
@@ -142,7 +145,7 @@ function wasAborted(error: Error, socket: TLSSocket): boolean {
 /** The errors that OpenSSL reports when it receives plain text or an HTTP request instead of a TLS handshake. */
 const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_HTTP_REQUEST'];
 
-function reasonOf(error: Error, { authorizationError }: TLSSocket): string {
+function describeHandshakeFailure(error: Error, { authorizationError }: TLSSocket): string {
   const code = 'code' in error ? error.code : error.message;
   if (code === 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE') return 'the client sent no certificate';
   if (authorizationError) return `its certificate was rejected (${authorizationError})`;
@@ -164,7 +167,11 @@ export interface PortSecurity {
 export const NO_PORT_SECURITY: PortSecurity = { replaceIdentity() {}, abortHandshakes() {} };
 
 /** Adds handshake limits to a TLS server, which must have been created with `listenerOptions` for `minVersion`. */
-export function secureServer(server: Server, guard: HandshakeGuard, minVersion = CLIENT_TLS_VERSION_MIN): PortSecurity {
+export function secureServer(
+  server: Server,
+  guard: HandshakeGuardOptions,
+  minVersion = CLIENT_TLS_VERSION_MIN,
+): PortSecurity {
   return {
     replaceIdentity: (identity) => server.setSecureContext(contextOptions(identity, minVersion)),
     abortHandshakes: guardHandshakes(server, guard),

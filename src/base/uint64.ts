@@ -10,7 +10,7 @@ const TWO_TO_32 = 0x1_0000_0000;
  * The largest term, index, sequence number or other counter that a node accepts from a peer or a file. It leaves ample
  * headroom below 2^53, where incrementing a number stops working.
  */
-export const COUNT_MAX = 2 ** 52;
+export const COUNTER_VALUE_MAX = 2 ** 52;
 
 /**
  * A faster `Buffer.readUInt32LE` that skips the argument type check.

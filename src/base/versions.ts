@@ -12,8 +12,8 @@ export const FIRST_LEVEL = 4;
 
 interface VersionSupport {
   /** The range of peer protocol versions that the binary supports. */
-  readonly oldestSpoken: number;
-  readonly newestSpoken: number;
+  readonly protocolMin: number;
+  readonly protocolMax: number;
   /**
    * The versions that introduced a new rule for applying the log, such as a new operation, in ascending order. A rule
    * takes effect once the cluster level, which is part of the replicated state, reaches its version.
@@ -22,19 +22,19 @@ interface VersionSupport {
 }
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
-export const thisProgram: VersionSupport = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
+export const supportedVersions: VersionSupport = { protocolMin: 5, protocolMax: 6, logLevels: [FIRST_LEVEL, 5, 6] };
 
 /** The remedy for data written by a newer version of raftkv. */
 export const NEWER_DATA_REMEDY = 'Start the release of raftkv that wrote it, or a newer one.';
 
-/** Returns the highest cluster level supported by both this binary and a peer with protocol `newestSpoken`. */
-export function levelFor(newestSpoken: number): number {
-  return thisProgram.logLevels.findLast((level) => level <= newestSpoken) ?? FIRST_LEVEL;
+/** Returns the highest cluster level supported by both this binary and a peer with protocol `protocolMax`. */
+export function highestLevelForProtocol(protocolMax: number): number {
+  return supportedVersions.logLevels.findLast((level) => level <= protocolMax) ?? FIRST_LEVEL;
 }
 
 /** Returns the highest cluster level that this binary supports. */
-export function highestLevel(): number {
-  return levelFor(thisProgram.newestSpoken);
+export function highestSupportedLevel(): number {
+  return highestLevelForProtocol(supportedVersions.protocolMax);
 }
 
 /**
@@ -42,9 +42,9 @@ export function highestLevel(): number {
  * @param subject names the data in the error message, such as `the snapshot`
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
-export function checkLevel(level: number, subject: string): void {
-  if (level <= highestLevel()) return;
-  const known = `this binary supports levels up to ${highestLevel()}`;
+export function assertLevelSupported(level: number, subject: string): void {
+  if (level <= highestSupportedLevel()) return;
+  const known = `this binary supports levels up to ${highestSupportedLevel()}`;
   throw new RaftkvError(
     'FORMAT_UNSUPPORTED',
     `${subject} requires cluster level ${level}; ${known}; nothing was changed`,
@@ -64,7 +64,7 @@ export interface FormatVersions {
 /**
  * Returns an error if a file's format version is unsupported, otherwise null. Call this before modifying anything.
  * @param format the name of the format, such as `log format`
- * @param writer see `newerRemedy`
+ * @param writer see `newerVersionRemedy`
  */
 export function findVersionError(
   path: string,
@@ -77,7 +77,7 @@ export function findVersionError(
     const message = `${path} has ${format} ${version}, but this binary reads ${reads}; nothing was changed`;
     return new RaftkvError('FORMAT_UNSUPPORTED', message, remedy);
   };
-  if (version > newest) return unsupported(`up to ${newest}`, newerRemedy(writer));
+  if (version > newest) return unsupported(`up to ${newest}`, newerVersionRemedy(writer));
   if (version < oldest) return unsupported(`${oldest} and later`, OLDER_DATA_REMEDY);
   return null;
 }
@@ -90,6 +90,6 @@ const OLDER_DATA_REMEDY =
  * Returns the remedy for data written by a newer version of raftkv.
  * @param writer that version, as formatted by `describeVersion`; empty if unknown
  */
-export function newerRemedy(writer = ''): string {
+export function newerVersionRemedy(writer = ''): string {
   return writer === '' ? NEWER_DATA_REMEDY : `Start raftkv ${printable(writer)}, or a newer one.`;
 }

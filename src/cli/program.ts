@@ -39,7 +39,7 @@ import { print } from './terminal/output.ts';
 /**
  * Default certificate lifetime: long enough that renewal is rare, short enough that a leaked key eventually expires.
  */
-const DAYS_DEFAULT = 365;
+const CERTIFICATE_DAYS_DEFAULT = 365;
 
 /** Creates the `raftkv` command with all of its subcommands. */
 export function createProgram(): Command {
@@ -173,7 +173,11 @@ function addBenchCommand(program: Command): void {
         'protocol, and measures throughput and latency. It uses its own keys and removes them afterward.',
     )
     .addOption(nodeOption('use only this node').conflicts('server'))
-    .option('--server <host:port>', 'use this server instead of the configured nodes; can be repeated', append)
+    .option(
+      '--server <host:port>',
+      'use this server instead of the configured nodes; can be repeated',
+      collectRepeatedOption,
+    )
     .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
     .option('--warmup <seconds>', 'duration of the warm-up before the measurement', integerParser(0, 3_600), 2)
     .option('--connections <number>', 'number of connections, spread across the servers', integerParser(1, 10_000), 64)
@@ -248,7 +252,7 @@ function addSetupCommands(program: Command): void {
         'newAuthority',
       ]),
     )
-    .option('--days <number>', 'validity in days', integerParser(1, 9_999), DAYS_DEFAULT)
+    .option('--days <number>', 'validity in days', integerParser(1, 9_999), CERTIFICATE_DAYS_DEFAULT)
     .examples(`
   $ raftkv certs
   $ raftkv certs --config examples/secure.json --out examples/certs
@@ -283,7 +287,7 @@ function addHelpCommands(program: Command): void {
     .action(async () => print((await import('./help/man-page.ts')).manPage(program, new Date())));
 }
 
-function append(value: string, values: readonly string[] = []): readonly string[] {
+function collectRepeatedOption(value: string, values: readonly string[] = []): readonly string[] {
   return [...values, value];
 }
 

@@ -1,7 +1,7 @@
 import { CommanderError, Help, type Option } from 'commander';
 import { describeVersion } from '../base/package.ts';
 import { rejectWindows } from '../base/platform.ts';
-import { equivalentOf } from './help/suggestions.ts';
+import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
 
@@ -32,7 +32,7 @@ export async function runCommandLine(program: Command, args: readonly string[]):
   try {
     rejectWindows(process.platform);
     const [name = ''] = args;
-    const equivalent = equivalentOf(name);
+    const equivalent = suggestCommandFor(name);
     if (equivalent !== undefined)
       program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
     await program.parseAsync(args, { from: 'user' });

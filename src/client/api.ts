@@ -162,7 +162,10 @@ export interface CallTrace {
   /** The key or prefix, without `keyPrefix`. Undefined for `getMany`, `transact` and `watch`. */
   readonly key: string | undefined;
   readonly keyPrefix: string;
-  /** Set if the call failed. It has only the code of the original error, whose message may quote a value. */
+  /**
+   * Set if the call failed. This is a sanitized error with the same `code` as the original. The original message is
+   * omitted because it could leak a stored value into traces.
+   */
   readonly error?: Error & { readonly code: ErrorCode | undefined };
 }
 

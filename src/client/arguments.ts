@@ -8,59 +8,71 @@ import type { IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api
 import type { NodeAddress } from './nodes/connection.ts';
 
 /** The constraint on one option. */
-interface Rule {
+interface OptionRule {
   /** Completes the sentence "ttlSeconds must be …". */
-  readonly is: string;
-  holds(value: unknown): boolean;
+  readonly expectation: string;
+  accepts(value: unknown): boolean;
   readonly isRequired?: true;
   /** Whether the value may contain credentials, so that errors show only its type. */
   readonly isSecret?: true;
 }
 
 /** Requires a rule for every option, so that none goes unchecked. */
-export type Rules<Options> = { readonly [Name in keyof Required<Options>]: Rule };
+export type OptionRules<Options> = { readonly [Name in keyof Required<Options>]: OptionRule };
 
 const FLAGS_MAX = 2 ** 32 - 1;
 export const KEY_BYTES_MAX = 250;
 const DEFAULT_PORT = 11211;
 export const UINT64_MAX = 2n ** 64n - 1n;
 
-export const TEXT: Rule = { is: 'text', holds: (value) => typeof value === 'string' };
-export const OBJECT: Rule = { is: 'an object', holds: (value) => typeof value === 'object' && value !== null };
-export const SIGNAL: Rule = { is: 'an AbortSignal', holds: (value) => value instanceof AbortSignal };
-export const BOOLEAN: Rule = { is: 'true or false', holds: (value) => typeof value === 'boolean' };
-export const NUMBER: Rule = { is: 'a number', holds: (value) => typeof value === 'number' };
-export const MILLISECONDS: Rule = {
-  is: 'a number of milliseconds above 0, or Infinity for no limit',
-  holds: (value) => typeof value === 'number' && value > 0,
+export const TEXT_RULE: OptionRule = { expectation: 'text', accepts: (value) => typeof value === 'string' };
+export const OBJECT_RULE: OptionRule = {
+  expectation: 'an object',
+  accepts: (value) => typeof value === 'object' && value !== null,
 };
-export const SECONDS: Rule = {
-  is: 'a whole number from 1',
-  holds: (value) => Number.isSafeInteger(value) && Number(value) >= 1,
+export const SIGNAL_RULE: OptionRule = {
+  expectation: 'an AbortSignal',
+  accepts: (value) => value instanceof AbortSignal,
 };
-const FLAGS: Rule = {
-  is: `a whole number from 0 to ${FLAGS_MAX}`,
-  holds: (value) => Number.isInteger(value) && Number(value) >= 0 && Number(value) <= FLAGS_MAX,
+export const BOOLEAN_RULE: OptionRule = {
+  expectation: 'true or false',
+  accepts: (value) => typeof value === 'boolean',
+};
+export const NUMBER_RULE: OptionRule = { expectation: 'a number', accepts: (value) => typeof value === 'number' };
+export const MILLISECONDS_RULE: OptionRule = {
+  expectation: 'a number of milliseconds above 0, or Infinity for no limit',
+  accepts: (value) => typeof value === 'number' && value > 0,
+};
+export const SECONDS_RULE: OptionRule = {
+  expectation: 'a whole number from 1',
+  accepts: (value) => Number.isSafeInteger(value) && Number(value) >= 1,
+};
+const FLAGS_RULE: OptionRule = {
+  expectation: `a whole number from 0 to ${FLAGS_MAX}`,
+  accepts: (value) => Number.isInteger(value) && Number(value) >= 0 && Number(value) <= FLAGS_MAX,
 };
 
-export function required(rule: Rule): Rule {
+export function asRequired(rule: OptionRule): OptionRule {
   return { ...rule, isRequired: true };
 }
 
-export function secret(rule: Rule): Rule {
+export function asSecret(rule: OptionRule): OptionRule {
   return { ...rule, isSecret: true };
 }
 
-export const WRITE: Rules<WriteOptions> = { ttlSeconds: SECONDS, flags: FLAGS };
-const SET: Rules<SetOptions> = { ...WRITE, keepTtl: BOOLEAN };
-export const INCR: Rules<IncrOptions> = { ttlSeconds: SECONDS };
-export const UPDATE: Rules<UpdateOptions> = {
-  ttlSeconds: { is: 'a whole number from 1, or 0 for no TTL', holds: (value) => value === 0 || SECONDS.holds(value) },
-  flags: FLAGS,
+export const WRITE_OPTION_RULES: OptionRules<WriteOptions> = { ttlSeconds: SECONDS_RULE, flags: FLAGS_RULE };
+const SET_OPTION_RULES: OptionRules<SetOptions> = { ...WRITE_OPTION_RULES, keepTtl: BOOLEAN_RULE };
+export const INCR_OPTION_RULES: OptionRules<IncrOptions> = { ttlSeconds: SECONDS_RULE };
+export const UPDATE_OPTION_RULES: OptionRules<UpdateOptions> = {
+  ttlSeconds: {
+    expectation: 'a whole number from 1, or 0 for no TTL',
+    accepts: (value) => value === 0 || SECONDS_RULE.accepts(value),
+  },
+  flags: FLAGS_RULE,
 };
 
 export function checkSetOptions(options: SetOptions): void {
-  checkOptions(options, SET);
+  checkOptions(options, SET_OPTION_RULES);
   if (options.keepTtl && options.ttlSeconds !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'keepTtl cannot be combined with ttlSeconds', 'Pass only one of them.');
 }
@@ -68,10 +80,10 @@ export function checkSetOptions(options: SetOptions): void {
 /** @throws RaftkvError `code` if an option is unknown, missing or invalid */
 export function checkOptions(
   options: object | undefined,
-  rules: Readonly<Record<string, Rule>>,
+  rules: Readonly<Record<string, OptionRule>>,
   code: ErrorCode = 'REQUEST_INVALID',
 ): void {
-  if (options !== undefined && (!OBJECT.holds(options) || Array.isArray(options))) {
+  if (options !== undefined && (!OBJECT_RULE.accepts(options) || Array.isArray(options))) {
     const actual = Object.values(rules).some(({ isSecret }) => isSecret)
       ? describeType(options)
       : previewValue(options);
@@ -84,10 +96,10 @@ export function checkOptions(
   for (const name in rules) {
     const rule = rules[name];
     const value: unknown = options === undefined ? undefined : Reflect.get(options, name);
-    if (rule === undefined || (value === undefined ? !rule.isRequired : rule.holds(value))) continue;
+    if (rule === undefined || (value === undefined ? !rule.isRequired : rule.accepts(value))) continue;
     throw new RaftkvError(
       code,
-      `${name} must be ${rule.is}, not ${rule.isSecret ? describeType(value) : previewValue(value)}`,
+      `${name} must be ${rule.expectation}, not ${rule.isSecret ? describeType(value) : previewValue(value)}`,
     );
   }
 }
@@ -101,17 +113,18 @@ function describeType(value: unknown): string {
 export function checkClient(client: unknown): void {
   // The argument may be a connection URL or options with a password.
   if (typeof Object(client).getItem !== 'function')
-    throw invalid(`the first argument must be what connect returned, not ${describeType(client)}`);
+    throw invalidRequestError(`the first argument must be what connect returned, not ${describeType(client)}`);
 }
 
 export function checkFunction(name: string, value: unknown): void {
-  if (typeof value !== 'function') throw invalid(`${name} must be a function, not ${previewValue(value)}`);
+  if (typeof value !== 'function') throw invalidRequestError(`${name} must be a function, not ${previewValue(value)}`);
 }
 
 /** Returns the key as it is stored. The text protocol separates keys by spaces and commands by line breaks. */
 export function checkKey(key: string, keyPrefix = ''): string {
   const stored = checkListedKey(key, keyPrefix);
-  if (/[ \r\n]/.test(key)) throw invalid(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
+  if (/[ \r\n]/.test(key))
+    throw invalidRequestError(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
   return stored;
 }
 
@@ -119,10 +132,10 @@ export function checkKey(key: string, keyPrefix = ''): string {
 export function checkListedKey(key: string, keyPrefix = ''): string {
   // A lone surrogate cannot be encoded in UTF-8, and would turn into a different key.
   if (typeof key !== 'string' || key === '' || /\p{Surrogate}/u.test(key))
-    throw invalid(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
+    throw invalidRequestError(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
   const stored = keyPrefix + key;
   if (Buffer.byteLength(stored) > KEY_BYTES_MAX)
-    throw invalid(
+    throw invalidRequestError(
       `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${previewValue(key)}`,
     );
   return stored;
@@ -136,20 +149,20 @@ export function checkPrefix(prefix: string, keyPrefix: string): string {
 /** Like `checkKey` for each key, without duplicates. */
 export function checkKeys(keys: Iterable<string>, keyPrefix: string): string[] {
   if (typeof keys === 'string' || typeof Object(keys)[Symbol.iterator] !== 'function')
-    throw invalid(`keys must be a list of strings, not ${previewValue(keys)}`);
+    throw invalidRequestError(`keys must be a list of strings, not ${previewValue(keys)}`);
   return [...new Set(keys)].map((key) => checkKey(key, keyPrefix));
 }
 
-export function checkUnique(unique: string): string {
+export function checkCasValue(unique: string): string {
   if (typeof unique !== 'string' || !/^[1-9]\d{0,19}$/.test(unique))
-    throw invalid(`${previewValue(unique)} is not the \`unique\` of an item`);
+    throw invalidRequestError(`${previewValue(unique)} is not the \`unique\` of an item`);
   return unique;
 }
 
 export function toBytes(value: string | Uint8Array): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
   if (isUint8Array(value)) return value;
-  throw invalid(`a value must be text or a Uint8Array, not ${previewValue(value)}; use setJson for JSON`);
+  throw invalidRequestError(`a value must be text or a Uint8Array, not ${previewValue(value)}; use setJson for JSON`);
 }
 
 /** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
@@ -163,14 +176,15 @@ export function toJson(value: unknown): string {
   } catch (error) {
     reason = error instanceof Error ? error.message : String(error);
   }
-  throw invalid(`the value can't be stored as JSON: ${reason}`);
+  throw invalidRequestError(`the value can't be stored as JSON: ${reason}`);
 }
 
 /** Returns the signed amount of an `incr`. */
 export function checkDelta(by: number | bigint): bigint {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
-    throw invalid(`a counter cannot change by ${previewValue(by)}`);
-  if (by > UINT64_MAX || -by > UINT64_MAX) throw invalid(`a counter has 64 bits, and cannot change by ${by}`);
+    throw invalidRequestError(`a counter cannot change by ${previewValue(by)}`);
+  if (by > UINT64_MAX || -by > UINT64_MAX)
+    throw invalidRequestError(`a counter has 64 bits, and cannot change by ${by}`);
   return BigInt(by);
 }
 
@@ -185,6 +199,6 @@ export function parseAddress(text: string): NodeAddress {
   throw new RaftkvError('CONFIG_INVALID', `${actual} is not a node address`, 'Use host:port, as in 10.0.0.1:11211.');
 }
 
-function invalid(message: string): RaftkvError {
+function invalidRequestError(message: string): RaftkvError {
   return new RaftkvError('REQUEST_INVALID', message);
 }

@@ -2,22 +2,31 @@
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { IncrOptions, Item, SetOptions, Transaction, UpdateOptions, WriteOptions } from './api.ts';
-import { checkDelta, checkOptions, checkSetOptions, INCR, toBytes, toJson, UINT64_MAX, WRITE } from './arguments.ts';
+import {
+  checkDelta,
+  checkOptions,
+  checkSetOptions,
+  INCR_OPTION_RULES,
+  toBytes,
+  toJson,
+  UINT64_MAX,
+  WRITE_OPTION_RULES,
+} from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
-import { parseJson, storeCommand, type Write, writeOf } from './items.ts';
+import { buildWrite, parseJson, storeCommand, type Write } from './items.ts';
 
-export class Attempt {
+export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
   readError: unknown;
   readonly #commands: Commands;
   readonly #clock: Clock;
-  readonly #reads = new Map<string, Promise<Item | null>>();
+  readonly #readPromises = new Map<string, Promise<Item | null>>();
   /** The results of the completed reads; null for a missing item. */
-  readonly #seen = new Map<string, Item | null>();
+  readonly #readResults = new Map<string, Item | null>();
   /** Null deletes the item. */
-  readonly #writes = new Map<string, Write | null>();
+  readonly #bufferedWrites = new Map<string, Write | null>();
   /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
-  readonly #lastOperations = new Map<string, Promise<unknown>>();
+  readonly #lastOperationByKey = new Map<string, Promise<unknown>>();
   #hasEnded = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
@@ -40,8 +49,9 @@ export class Attempt {
   /** Buffers the write that `createWrite` returns, after the earlier operations on the key. */
   write(key: string, createWrite: () => Write | null): void {
     this.#checkWritable(key);
-    if (this.#lastOperations.has(key)) void this.#enqueue(key, async () => this.#writes.set(key, createWrite()));
-    else this.#writes.set(key, createWrite());
+    if (this.#lastOperationByKey.has(key))
+      void this.#enqueue(key, async () => this.#bufferedWrites.set(key, createWrite()));
+    else this.#bufferedWrites.set(key, createWrite());
   }
 
   /** Rejects further writes. */
@@ -50,13 +60,13 @@ export class Attempt {
   }
 
   /** Waits for operations that the application did not await. Rejects if an `add` or `incr` failed. */
-  async settle(): Promise<void> {
-    await Promise.all(this.#lastOperations.values());
+  async awaitPendingOperations(): Promise<void> {
+    await Promise.all(this.#lastOperationByKey.values());
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
   commit(): Promise<boolean> {
-    return this.#commit(this.#writes);
+    return this.#commit(this.#bufferedWrites);
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
@@ -65,11 +75,11 @@ export class Attempt {
   }
 
   async #commit(writes: ReadonlyMap<string, Write | null>): Promise<boolean> {
-    const keys = new Set([...this.#seen.keys(), ...writes.keys()]);
+    const keys = new Set([...this.#readResults.keys(), ...writes.keys()]);
     if (keys.size <= 1 && writes.size === 0) return true;
     const [key = ''] = keys;
-    const item = this.#seen.get(key);
-    if (keys.size > 1 || item === undefined) return this.#commands.commit(this.#encode(writes));
+    const item = this.#readResults.get(key);
+    if (keys.size > 1 || item === undefined) return this.#commands.commit(this.#encodeCommands(writes));
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
     if (write) return this.#commands.store(key, write, item?.unique ?? null);
@@ -77,13 +87,13 @@ export class Attempt {
   }
 
   /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */
-  #encode(writes: ReadonlyMap<string, Write | null>): Command[] {
-    const checks = [...this.#seen]
+  #encodeCommands(writes: ReadonlyMap<string, Write | null>): Command[] {
+    const checks = [...this.#readResults]
       .filter(([key]) => !writes.get(key))
-      .map(([key, item]) => ({ key, parts: [`check ${this.#commands.storedKey(key)} ${item?.unique ?? 0}`] }));
+      .map(([key, item]) => ({ key, parts: [`check ${this.#commands.toPrefixedKey(key)} ${item?.unique ?? 0}`] }));
     const changes = [...writes].map(([key, write]) => {
-      const stored = this.#commands.storedKey(key);
-      const item = this.#seen.get(key);
+      const stored = this.#commands.toPrefixedKey(key);
+      const item = this.#readResults.get(key);
       const unique = item === null ? null : item?.unique;
       return { key, parts: write === null ? [`delete ${stored}`] : storeCommand(stored, write, unique, this.#clock) };
     });
@@ -91,13 +101,13 @@ export class Attempt {
   }
 
   async #getItem(key: string): Promise<Item | null> {
-    if (this.#lastOperations.has(key)) await this.#lastOperations.get(key);
+    if (this.#lastOperationByKey.has(key)) await this.#lastOperationByKey.get(key);
     return this.#getCurrent(key);
   }
 
   /** Returns the item as of the buffered writes. */
   async #getCurrent(key: string): Promise<Item | null> {
-    const write = this.#writes.get(key);
+    const write = this.#bufferedWrites.get(key);
     if (write === undefined) return this.#getStored(key);
     if (write === null) return null;
     const ttlSeconds = write.keepTtl === 'no' ? write.ttlSeconds || null : (await this.#getStored(key))?.ttlSeconds;
@@ -106,15 +116,15 @@ export class Attempt {
 
   /** Reads each key only once, so that reads are repeatable. */
   #getStored(key: string): Promise<Item | null> {
-    const read = this.#reads.get(key) ?? this.#read(key);
-    this.#reads.set(key, read);
+    const read = this.#readPromises.get(key) ?? this.#read(key);
+    this.#readPromises.set(key, read);
     return read;
   }
 
   async #read(key: string): Promise<Item | null> {
     try {
       const item = await this.#commands.getItem(key);
-      this.#seen.set(key, item);
+      this.#readResults.set(key, item);
       return item;
     } catch (error) {
       this.readError = error;
@@ -125,9 +135,9 @@ export class Attempt {
   #set(key: string, value: string | Uint8Array, options: SetOptions): void {
     checkSetOptions(options);
     // Copied, because the application may reuse its buffer before the commit.
-    const write = writeOf(Buffer.from(toBytes(value)), options);
+    const write = buildWrite(Buffer.from(toBytes(value)), options);
     this.write(key, () => {
-      const earlier = this.#writes.get(key);
+      const earlier = this.#bufferedWrites.get(key);
       // After an earlier write of the same key, the TTL to keep is the result of that write, not the stored one.
       if (write.keepTtl === 'no' || earlier === undefined) return write;
       return { ...write, ttlSeconds: earlier?.ttlSeconds ?? 0, keepTtl: earlier?.keepTtl ?? 'no' };
@@ -135,18 +145,18 @@ export class Attempt {
   }
 
   #add(key: string, value: string | Uint8Array, options: WriteOptions): Promise<boolean> {
-    checkOptions(options, WRITE);
+    checkOptions(options, WRITE_OPTION_RULES);
     this.#checkWritable(key);
-    const write = writeOf(Buffer.from(toBytes(value)), options);
+    const write = buildWrite(Buffer.from(toBytes(value)), options);
     return this.#enqueue(key, async () => {
       if ((await this.#getCurrent(key)) !== null) return false;
-      this.#writes.set(key, write);
+      this.#bufferedWrites.set(key, write);
       return true;
     });
   }
 
   #incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint> {
-    checkOptions(options, INCR);
+    checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
     const delta = checkDelta(by);
     return this.#enqueue(key, async () => {
@@ -155,22 +165,22 @@ export class Attempt {
       // As on the server, a counter stops at 0 and wraps around at 2^64.
       const total = sum < 0n ? 0n : BigInt.asUintN(64, sum);
       const value = Buffer.from(`${total}`);
-      const write = this.#writes.get(key) ?? rewriteOf(item, value, item === null ? options : {});
-      this.#writes.set(key, { ...write, value });
+      const write = this.#bufferedWrites.get(key) ?? buildReplacementWrite(item, value, item === null ? options : {});
+      this.#bufferedWrites.set(key, { ...write, value });
       return total;
     });
   }
 
   #enqueue<Result>(key: string, operation: () => Promise<Result>): Promise<Result> {
-    const result = this.#lastOperations.get(key)?.then(operation) ?? operation();
-    this.#lastOperations.set(key, result);
-    // `settle` reports the error if the application does not await the result.
+    const result = this.#lastOperationByKey.get(key)?.then(operation) ?? operation();
+    this.#lastOperationByKey.set(key, result);
+    // `awaitPendingOperations` reports the error if the application does not await the result.
     result.catch(() => {});
     return result;
   }
 
   #checkWritable(key: string): void {
-    this.#commands.storedKey(key);
+    this.#commands.toPrefixedKey(key);
     if (!this.#hasEnded) return;
     const remedy = "Await everything that the transaction's function starts.";
     throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);
@@ -183,7 +193,7 @@ export class Attempt {
  * The flags cannot change without a new cas unique, so those that were read are current. The expiration time can
  * (`touch`), and is read only in whole seconds, so it is just the fallback for clusters that cannot keep it.
  */
-export function rewriteOf(item: Item | null, value: Uint8Array, options: UpdateOptions): Write {
+export function buildReplacementWrite(item: Item | null, value: Uint8Array, options: UpdateOptions): Write {
   const { flags = item?.flags ?? 0, ttlSeconds } = options;
   if (item === null || ttlSeconds !== undefined) return { value, flags, ttlSeconds: ttlSeconds ?? 0, keepTtl: 'no' };
   // An item in its last second may report 0, which as an exptime means no expiry.

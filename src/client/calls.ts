@@ -12,7 +12,7 @@ export type RunCall = <Result>(
   work: () => Promise<Result>,
 ) => Promise<Result>;
 
-const channel = tracingChannel<unknown, CallTrace>('raftkv:call');
+const callTracingChannel = tracingChannel<unknown, CallTrace>('raftkv:call');
 
 /** Errors with other codes are passed on unchanged, such as the LOCK_LOST with which a signal was aborted. */
 const CALL_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -33,16 +33,16 @@ export function markApplicationError(error: unknown): void {
 
 export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCall {
   return async (operation, key, work) => {
-    lifecycle.callStarted();
+    lifecycle.onCallStarted();
     try {
       if (lifecycle.closing.aborted) throw new ClientClosed();
-      return await (channel.hasSubscribers ? trace({ operation, key, keyPrefix }, work) : work());
+      return await (callTracingChannel.hasSubscribers ? traceCall({ operation, key, keyPrefix }, work) : work());
     } catch (error) {
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))
         throw error;
       throw describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
     } finally {
-      lifecycle.callFinished();
+      lifecycle.onCallFinished();
     }
   };
 }
@@ -55,7 +55,7 @@ function describeFailure(error: RaftkvError, call: string): RaftkvError {
 }
 
 /** `tracePromise` publishes the result or the error. Both may contain values, so they bypass it. */
-function trace<Result>(context: CallTrace, work: () => Promise<Result>): Promise<Result> {
+function traceCall<Result>(context: CallTrace, work: () => Promise<Result>): Promise<Result> {
   return new Promise((resolve, reject) => {
     const traced = async () => {
       try {
@@ -66,6 +66,6 @@ function trace<Result>(context: CallTrace, work: () => Promise<Result>): Promise
         throw Object.assign(new Error(`${context.operation} failed${code ? ` with ${code}` : ''}`), { code });
       }
     };
-    void Promise.allSettled([channel.tracePromise(traced, context)]);
+    void Promise.allSettled([callTracingChannel.tracePromise(traced, context)]);
   });
 }

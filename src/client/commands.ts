@@ -6,19 +6,28 @@ import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { IncrOptions, Item, SetOptions, WriteOptions } from './api.ts';
 import {
+  checkCasValue,
   checkDelta,
   checkKey,
   checkKeys,
   checkOptions,
   checkSetOptions,
-  checkUnique,
-  INCR,
+  INCR_OPTION_RULES,
   toBytes,
-  WRITE,
+  WRITE_OPTION_RULES,
 } from './arguments.ts';
-import { exptimeOf, itemOf, linesOf, parseJson, storeCommand, type Write, wordsOf, writeOf } from './items.ts';
-import { type ListedItem, textOf } from './listing.ts';
-import type { Effect, Sender } from './nodes/failover.ts';
+import {
+  buildWrite,
+  itemFromMetaFlags,
+  joinWithCrlf,
+  parseJson,
+  parseMetaFlags,
+  storeCommand,
+  ttlToExptime,
+  type Write,
+} from './items.ts';
+import { decodeListedKey, type ListedItem } from './listing.ts';
+import type { RequestEffect, Sender } from './nodes/failover.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
@@ -33,7 +42,7 @@ export interface Command {
 /** Keeps the command line of a `get` below 128 KiB. */
 const KEYS_PER_GET_MAX = 500;
 /** Ends the response to a transaction. Outside a session, one line per command precedes it. */
-const COMMIT_END = /^(NOT_)?COMMITTED/;
+const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
 /** The responses to a conditional write whose condition does not hold. */
 const CONDITION_FAILED = ['EXISTS', 'NOT_FOUND', 'NOT_STORED'];
 const META_CONDITION_FAILED = ['EX', 'NF'];
@@ -49,23 +58,23 @@ const KEEP_TTL_UNSUPPORTED = [
 export class Commands {
   readonly #sender: Sender;
   readonly #keyPrefix: string;
-  readonly #closed: AbortSignal;
+  readonly #closedSignal: AbortSignal;
   readonly #clock: Clock;
 
   constructor(sender: Sender, keyPrefix: string, closed: AbortSignal, clock: Clock) {
     this.#sender = sender;
     this.#keyPrefix = keyPrefix;
-    this.#closed = closed;
+    this.#closedSignal = closed;
     this.#clock = clock;
   }
 
   /** Validates the key, and returns it with the key prefix. */
-  storedKey(key: string): string {
+  toPrefixedKey(key: string): string {
     return checkKey(key, this.#keyPrefix);
   }
 
   async get(key: string): Promise<string | null> {
-    const stored = this.storedKey(key);
+    const stored = this.toPrefixedKey(key);
     const { values } = await this.#send('read', [stored], `get ${stored}`);
     return values.get(stored)?.toString() ?? null;
   }
@@ -75,10 +84,10 @@ export class Commands {
   }
 
   async getItem(key: string): Promise<Item | null> {
-    const stored = this.storedKey(key);
+    const stored = this.toPrefixedKey(key);
     const { line, values } = await this.#send('read', [stored], `mg ${stored} v f t c`);
     const value = values.get('');
-    return value === undefined ? null : itemOf(wordsOf(line), value);
+    return value === undefined ? null : itemFromMetaFlags(parseMetaFlags(line), value);
   }
 
   async getMany(keys: Iterable<string>): Promise<Map<string, string>> {
@@ -94,91 +103,98 @@ export class Commands {
 
   async set(key: string, value: string | Uint8Array, options: SetOptions = {}): Promise<void> {
     checkSetOptions(options);
-    await this.store(key, writeOf(toBytes(value), options), undefined);
+    await this.store(key, buildWrite(toBytes(value), options), undefined);
   }
 
   add(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
-    checkOptions(options, WRITE);
-    return this.store(key, writeOf(toBytes(value), options), null);
+    checkOptions(options, WRITE_OPTION_RULES);
+    return this.store(key, buildWrite(toBytes(value), options), null);
   }
 
   cas(key: string, value: string | Uint8Array, unique: string, options: SetOptions = {}): Promise<boolean> {
     checkSetOptions(options);
-    return this.store(key, writeOf(toBytes(value), options), checkUnique(unique));
+    return this.store(key, buildWrite(toBytes(value), options), checkCasValue(unique));
   }
 
   /** Returns false if the condition failed. See `storeCommand` for `unique`. */
   store(key: string, write: Write, unique: string | null | undefined): Promise<boolean> {
-    const stored = this.storedKey(key);
+    const stored = this.toPrefixedKey(key);
     const parts = storeCommand(stored, write, unique, this.#clock);
     if (write.keepTtl === 'required' && unique !== null) return this.commit([{ key, parts }]);
-    if (unique === undefined) return succeeded(this.#send('repeatable', [stored], ...parts), 'STORED', []);
-    return succeeded(this.#send('once', [stored], ...parts), 'STORED', CONDITION_FAILED);
+    if (unique === undefined) return didSucceed(this.#send('repeatable', [stored], ...parts), 'STORED', []);
+    return didSucceed(this.#send('once', [stored], ...parts), 'STORED', CONDITION_FAILED);
   }
 
   /** @param effect `once` if the caller could not tell a resent delete from a failed condition */
-  delete(key: string, unique?: string, effect: Effect = 'repeatable'): Promise<boolean> {
-    const stored = this.storedKey(key);
+  delete(key: string, unique?: string, effect: RequestEffect = 'repeatable'): Promise<boolean> {
+    const stored = this.toPrefixedKey(key);
     if (unique === undefined)
-      return succeeded(this.#send(effect, [stored], `delete ${stored}`), 'DELETED', ['NOT_FOUND']);
-    return succeeded(this.#send(effect, [stored], `md ${stored} C${checkUnique(unique)}`), 'HD', META_CONDITION_FAILED);
+      return didSucceed(this.#send(effect, [stored], `delete ${stored}`), 'DELETED', ['NOT_FOUND']);
+    return didSucceed(
+      this.#send(effect, [stored], `md ${stored} C${checkCasValue(unique)}`),
+      'HD',
+      META_CONDITION_FAILED,
+    );
   }
 
   /** Deletes an item from a listing, whose key may be any bytes, unless it has changed since. */
-  deleteListed({ key, words }: ListedItem): Promise<boolean> {
-    const reply = this.#send('repeatable', [textOf(key) ?? key], `md ${key} b C${words.get('c')}`);
-    return succeeded(reply, 'HD', META_CONDITION_FAILED);
+  deleteListed({ key, metaFlags: words }: ListedItem): Promise<boolean> {
+    const reply = this.#send('repeatable', [decodeListedKey(key) ?? key], `md ${key} b C${words.get('c')}`);
+    return didSucceed(reply, 'HD', META_CONDITION_FAILED);
   }
 
   async incr(key: string, by: number | bigint = 1, options: IncrOptions = {}): Promise<bigint> {
-    checkOptions(options, INCR);
-    const stored = this.storedKey(key);
+    checkOptions(options, INCR_OPTION_RULES);
+    const stored = this.toPrefixedKey(key);
     const delta = checkDelta(by);
     const change = delta < 0n ? `J0 D${-delta} MD` : `J${delta} D${delta} MI`;
-    const exptime = exptimeOf(options.ttlSeconds ?? 0, this.#clock);
+    const exptime = ttlToExptime(options.ttlSeconds ?? 0, this.#clock);
     const { line, values } = await this.#send('once', [stored], `ma ${stored} N${exptime} ${change} v`);
     const value = values.get('');
-    if (value === undefined) throw unexpectedReply(line);
+    if (value === undefined) throw unexpectedReplyError(line);
     return BigInt(value.toString());
   }
 
   touch(key: string, ttlSeconds?: number, unique?: string): Promise<boolean> {
-    checkOptions({ ttlSeconds }, INCR);
-    const stored = this.storedKey(key);
-    const line = `touch ${stored} ${exptimeOf(ttlSeconds ?? 0, this.#clock)}`;
-    if (unique === undefined) return succeeded(this.#send('repeatable', [stored], line), 'TOUCHED', ['NOT_FOUND']);
+    checkOptions({ ttlSeconds }, INCR_OPTION_RULES);
+    const stored = this.toPrefixedKey(key);
+    const line = `touch ${stored} ${ttlToExptime(ttlSeconds ?? 0, this.#clock)}`;
+    if (unique === undefined) return didSucceed(this.#send('repeatable', [stored], line), 'TOUCHED', ['NOT_FOUND']);
     return this.commit([
-      { key, parts: [`check ${stored} ${checkUnique(unique)}`] },
+      { key, parts: [`check ${stored} ${checkCasValue(unique)}`] },
       { key, parts: [line] },
     ]);
   }
 
   /** Sends the commands as one transaction. Returns false if the condition of one of them failed. */
   async commit(commands: readonly Command[]): Promise<boolean> {
-    if (this.#closed.aborted) throw new ClientClosed();
+    if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
-    const body = linesOf(['begin', ...commands.flatMap(({ parts }) => parts)]);
-    const request = Buffer.concat([body, linesOf(['commit'])]);
-    const { line } = await this.#sender.send(keys, request, 'once', { lastLine: COMMIT_END, numberAt: body.length });
+    const body = joinWithCrlf(['begin', ...commands.flatMap(({ parts }) => parts)]);
+    const request = Buffer.concat([body, joinWithCrlf(['commit'])]);
+    const { line } = await this.#sender.send(keys, request, 'once', {
+      lastLine: COMMIT_LAST_LINE_PATTERN,
+      numberAt: body.length,
+    });
     if (line.startsWith('COMMITTED')) return true;
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
     if (CONDITION_FAILED.includes(reason)) return false;
-    throw commitRefused(commands[Number(position) - 1], reason);
+    throw commitRejectedError(commands[Number(position) - 1], reason);
   }
 
-  #send(effect: Effect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {
-    if (this.#closed.aborted) throw new ClientClosed();
-    return this.#sender.send(storedKeys, linesOf(parts), effect);
+  #send(effect: RequestEffect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {
+    if (this.#closedSignal.aborted) throw new ClientClosed();
+    return this.#sender.send(storedKeys, joinWithCrlf(parts), effect);
   }
 }
 
-async function succeeded(reply: Promise<Reply>, success: string, failures: readonly string[]): Promise<boolean> {
+async function didSucceed(reply: Promise<Reply>, success: string, failures: readonly string[]): Promise<boolean> {
   const { line } = await reply;
-  if (line !== success && !failures.includes(line)) throw unexpectedReply(line);
+  if (line !== success && !failures.includes(line)) throw unexpectedReplyError(line);
   return line === success;
 }
 
-function commitRefused(command: Command | undefined, reason: string): RaftkvError {
+function commitRejectedError(command: Command | undefined, reason: string): RaftkvError {
   if (KEEP_TTL_UNSUPPORTED.includes(reason) && KEEPS_TTL.test(String(command?.parts[0]))) {
     const message = `nothing was changed: the cluster cannot keep the TTL of ${previewValue(command?.key)} yet`;
     return new RaftkvError(
@@ -193,7 +209,7 @@ function commitRefused(command: Command | undefined, reason: string): RaftkvErro
   );
 }
 
-function unexpectedReply(line: string): RaftkvError {
+function unexpectedReplyError(line: string): RaftkvError {
   return new RaftkvError(
     'MESSAGE_INVALID',
     `the node sent an unexpected reply: ${previewValue(line)}`,

@@ -8,7 +8,7 @@ import { parseJson } from './items.ts';
 
 type Decode<Source, Value> = (key: string, source: Source) => Value;
 
-export function viewCopy<Value>(copy: Copy, keyPrefix: string, decode: Decode<Item, Value>): Copy<Value> {
+export function createMirrorView<Value>(copy: Copy, keyPrefix: string, decode: Decode<Item, Value>): Copy<Value> {
   const decodeChange = (key: string, item: Item | null) => (item === null ? null : decode(key, item));
   return {
     items: new MapView(copy.items, keyPrefix, decode),

@@ -44,7 +44,7 @@ export function createCounter(client: Client, key: string): Counter {
       return count(step);
     },
     async total() {
-      return parse(key, await client.get(key)).total;
+      return parseCounterText(key, await client.get(key)).total;
     },
   };
 }
@@ -52,14 +52,17 @@ export function createCounter(client: Client, key: string): Counter {
 /** Returns the new total, or null if the caller should use `incr` because the item is a plain number or missing. */
 function addToText(client: Client, key: string, by: bigint): Promise<bigint | null> {
   return client.transact(async (transaction) => {
-    const { total, suffix } = parse(key, await transaction.get(key));
+    const { total, suffix } = parseCounterText(key, await transaction.get(key));
     if (suffix === null && fitsIn64Bits(by)) return null;
     transaction.set(key, `${total + by} ${suffix ?? OVERFLOW_SUFFIX}`);
     return total + by;
   });
 }
 
-function parse(key: string, text: string | null): { readonly total: bigint; readonly suffix: string | null } {
+function parseCounterText(
+  key: string,
+  text: string | null,
+): { readonly total: bigint; readonly suffix: string | null } {
   const [, digits, suffix = null] = /^(-?\d+)(?: (.*))?$/.exec(text ?? '0') ?? [];
   if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${previewValue(key)} is not a counter`);
   const total = BigInt(digits);

@@ -21,7 +21,7 @@ export interface Leadership {
   readonly signal: AbortSignal;
 }
 
-type Work = (leadership: Leadership) => Promise<void>;
+type LeaderCallback = (leadership: Leadership) => Promise<void>;
 
 /** The delay after a failed attempt, for example because no node was reachable. */
 const RETRY_DELAY_MS = 250;
@@ -29,7 +29,13 @@ const RETRY_DELAY_MS = 250;
 const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'REQUEST_REFUSED'];
 
 /** Implements `lead`. */
-export function elect(client: Client, key: string, options: LeadOptions, work: Work, clock: Clock): Promise<void> {
+export function runForLeadership(
+  client: Client,
+  key: string,
+  options: LeadOptions,
+  work: LeaderCallback,
+  clock: Clock,
+): Promise<void> {
   return withAnySignal([options.signal, closeSignalOf(client)], async (stopped) => {
     while (!stopped.aborted) {
       let lock: Lock;
@@ -41,12 +47,17 @@ export function elect(client: Client, key: string, options: LeadOptions, work: W
         await pause(RETRY_DELAY_MS, stopped, clock);
         continue;
       }
-      if ((await serveTerm(lock, work, stopped, clock)) === 'finished') return;
+      if ((await runWhileLeader(lock, work, stopped, clock)) === 'finished') return;
     }
   });
 }
 
-async function serveTerm(lock: Lock, work: Work, stopped: AbortSignal, clock: Clock): Promise<'finished' | 'lost'> {
+async function runWhileLeader(
+  lock: Lock,
+  work: LeaderCallback,
+  stopped: AbortSignal,
+  clock: Clock,
+): Promise<'finished' | 'lost'> {
   const signal = AbortSignal.any([lock.signal, stopped]);
   try {
     await work({ token: lock.token, signal });

@@ -5,15 +5,15 @@
  */
 import type { RaftkvError } from '../base/errors.ts';
 import type { Copy } from './api.ts';
-import { itemOf } from './items.ts';
-import { listedIn, prefixWord, textOf } from './listing.ts';
+import { itemFromMetaFlags } from './items.ts';
+import { decodeListedKey, encodePrefixArgument, parseListedItem } from './listing.ts';
 import { Mirror } from './mirror.ts';
-import { notDone } from './nodes/outcomes.ts';
+import { notDoneError } from './nodes/outcomes.ts';
 import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import { Subscriber } from './nodes/subscriber.ts';
 import { IdleTimer } from './nodes/timers.ts';
-import { shared } from './pause.ts';
+import { liftListenerLimit } from './pause.ts';
 
 type CopyWithStatus = Copy & Pick<Subscription, 'status' | 'lastError'>;
 
@@ -28,7 +28,7 @@ export function subscribe(
   isExact: boolean,
   signals: readonly AbortSignal[],
 ): Promise<CopyWithStatus> {
-  const request = `follow ${prefixWord(prefix)} v f t b${isExact ? ' o' : ''}`;
+  const request = `follow ${encodePrefixArgument(prefix)} v f t b${isExact ? ' o' : ''}`;
   return new Promise((resolve, reject) => {
     for (const signal of signals) signal.throwIfAborted();
     const subscription: Subscription = new Subscription(pool, request, signals, {
@@ -72,13 +72,13 @@ class Subscription {
   /** Null once the initial items have arrived. Its timeout restarts with every line, so any amount of data can load. */
   #initialLoad: Waiter | null;
   /** The callers that the sync request in flight is for. */
-  #syncing = new Set<Waiter>();
+  #waitersOfCurrentSync = new Set<Waiter>();
   /** Later callers share the next sync request: the one in flight may miss writes that they have seen. */
-  #queued = new Set<Waiter>();
+  #waitersOfNextSync = new Set<Waiter>();
   /** Only the first `EN` after the node's `MN` completes a sync. An earlier one may miss writes. */
   #syncState: 'idle' | 'requested' | 'acknowledged' = 'idle';
-  #ended: { readonly reason: unknown } | null = null;
-  readonly #abort = () => this.#end(this.#signals.find(({ aborted }) => aborted)?.reason);
+  #termination: { readonly reason: unknown } | null = null;
+  readonly #onAbort = () => this.#terminate(this.#signals.find(({ aborted }) => aborted)?.reason);
 
   constructor(pool: NodePool, request: string, signals: readonly AbortSignal[], loaded: Deferred) {
     this.#pool = pool;
@@ -86,15 +86,15 @@ class Subscription {
     this.#subscriber = new Subscriber(pool, {
       createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}\r\n`,
       onSubscribed: () => {
-        this.#queued = new Set([...this.#syncing, ...this.#queued]);
+        this.#waitersOfNextSync = new Set([...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]);
         this.#startSync();
       },
       onLine: (reply) => this.#handleLine(reply),
       onDisconnected: (error) => this.#handleDisconnected(error),
       onDenied: (error) => this.#handleDenied(error),
     });
-    this.#initialLoad = this.#createWaiter(loaded, (error) => this.#end(error));
-    for (const signal of signals) shared(signal).addEventListener('abort', this.#abort);
+    this.#initialLoad = this.#createWaiter(loaded, (error) => this.#terminate(error));
+    for (const signal of signals) liftListenerLimit(signal).addEventListener('abort', this.#onAbort);
   }
 
   get status(): 'connected' | 'reconnecting' | 'denied' {
@@ -104,15 +104,15 @@ class Subscription {
 
   /** Resolves when the mirror has every write that was acknowledged before this call. */
   sync(): Promise<void> {
-    if (this.#ended !== null) return Promise.reject(this.#ended.reason);
+    if (this.#termination !== null) return Promise.reject(this.#termination.reason);
     if (this.status === 'denied') return Promise.reject(this.lastError);
     return new Promise((resolve, reject) => {
       const waiter = this.#createWaiter({ resolve, reject }, (error) => {
-        this.#queued.delete(waiter);
-        this.#syncing.delete(waiter);
+        this.#waitersOfNextSync.delete(waiter);
+        this.#waitersOfCurrentSync.delete(waiter);
         reject(error);
       });
-      this.#queued.add(waiter);
+      this.#waitersOfNextSync.add(waiter);
       if (this.#syncState === 'idle') this.#startSync();
     });
   }
@@ -120,39 +120,42 @@ class Subscription {
   #createWaiter(deferred: Deferred, onTimeout: (error: RaftkvError) => void): Waiter {
     const { clock, timeoutMs } = this.#pool.settings;
     const timer = new IdleTimer(clock, timeoutMs, () =>
-      onTimeout(notDone(`no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`)),
+      onTimeout(
+        notDoneError(`no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`),
+      ),
     );
     timer.restart();
     return { ...deferred, timer };
   }
 
   #startSync(): void {
-    this.#syncing = this.#queued;
-    this.#queued = new Set();
-    this.#syncState = this.#syncing.size > 0 ? 'requested' : 'idle';
+    this.#waitersOfCurrentSync = this.#waitersOfNextSync;
+    this.#waitersOfNextSync = new Set();
+    this.#syncState = this.#waitersOfCurrentSync.size > 0 ? 'requested' : 'idle';
     if (this.#syncState === 'requested') this.#subscriber.requestSync();
   }
 
   #handleLine(reply: Reply): void {
     this.#initialLoad?.timer.restart();
     const [word, position = ''] = reply.line.split(' ', 2);
-    if (word === 'EN') this.#commit(position);
+    if (word === 'EN') this.#commitStagedChanges(position);
     else if (word === 'RS') this.mirror.beginSnapshot();
     else if (word === 'MN') this.#syncState = 'acknowledged';
     else {
-      const { key, words, value } = listedIn(reply);
-      const text = textOf(key);
-      if (text !== null) this.mirror.stage(text, word === 'NF' ? null : itemOf(words, unpooled(value)));
+      const { key, metaFlags: words, value } = parseListedItem(reply);
+      const text = decodeListedKey(key);
+      if (text !== null)
+        this.mirror.stage(text, word === 'NF' ? null : itemFromMetaFlags(words, copyOutOfBufferPool(value)));
     }
   }
 
-  #commit(position: string): void {
+  #commitStagedChanges(position: string): void {
     this.mirror.commit(position);
     this.lastError = null;
     if (this.#initialLoad !== null) resolveWaiter(this.#initialLoad);
     this.#initialLoad = null;
     if (this.#syncState === 'acknowledged') {
-      for (const waiter of this.#syncing) resolveWaiter(waiter);
+      for (const waiter of this.#waitersOfCurrentSync) resolveWaiter(waiter);
       this.#startSync();
     }
     if (this.#syncState === 'idle') this.#subscriber.markCaughtUp();
@@ -164,26 +167,26 @@ class Subscription {
     // A node that is down must not hide that the others refuse the login.
     if (!isTransient || this.status !== 'denied') this.lastError = error;
     // An established subscription keeps retrying, and resumes when the configuration has been fixed.
-    if (!isTransient && this.#initialLoad !== null) this.#end(error);
+    if (!isTransient && this.#initialLoad !== null) this.#terminate(error);
     else if (error.code === 'ACCESS_REFUSED') this.#rejectSyncs(error);
   }
 
   #handleDenied(error: RaftkvError): void {
     this.lastError = error;
-    this.#end(error);
+    this.#terminate(error);
     // After the initial load, there may be no pending call to reject.
     if (this.#initialLoad === null) this.#pool.settings.observer?.onError(error);
   }
 
   #rejectSyncs(reason: unknown): void {
-    for (const waiter of [...this.#syncing, ...this.#queued]) rejectWaiter(waiter, reason);
-    this.#syncing.clear();
-    this.#queued.clear();
+    for (const waiter of [...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]) rejectWaiter(waiter, reason);
+    this.#waitersOfCurrentSync.clear();
+    this.#waitersOfNextSync.clear();
   }
 
-  #end(reason: unknown): void {
-    this.#ended = { reason };
-    for (const signal of this.#signals) signal.removeEventListener('abort', this.#abort);
+  #terminate(reason: unknown): void {
+    this.#termination = { reason };
+    for (const signal of this.#signals) signal.removeEventListener('abort', this.#onAbort);
     this.#subscriber.close();
     this.mirror.end();
     this.#rejectSyncs(reason);
@@ -202,7 +205,7 @@ function rejectWaiter({ timer, reject }: Waiter, reason: unknown): void {
 }
 
 /** Small buffers are slices of Node.js's 8 KiB pool, and a long-lived one would keep the whole slab in memory. */
-function unpooled(value: Buffer): Buffer {
+function copyOutOfBufferPool(value: Buffer): Buffer {
   if (value.length === value.buffer.byteLength) return value;
   const copy = Buffer.allocUnsafeSlow(value.length);
   value.copy(copy);

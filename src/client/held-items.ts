@@ -49,7 +49,8 @@ function startPoller(client: Client, clock: Clock): Poller {
       const values = await client.getMany(polled.map(({ key }) => key));
       for (const item of polled) if (items.has(item) && values.get(item.key) !== item.value) item.onChanged();
     } catch (error) {
-      // An unreachable cluster is handled by the renewals, which then fail too.
+      // Other errors are ignored. If the cluster is unreachable, the holder of each lock or ephemeral key finds out
+      // when its own TTL renewal fails.
       if (error instanceof ClientClosed) for (const item of items) item.onClosed();
     }
   };

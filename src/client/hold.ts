@@ -44,19 +44,19 @@ export async function holdItem(
 }
 
 class HoldLease {
-  readonly #lost = new AbortController();
-  readonly signal: AbortSignal = this.#lost.signal;
+  readonly #lostController = new AbortController();
+  readonly signal: AbortSignal = this.#lostController.signal;
   readonly #client: Client;
   readonly #key: string;
   readonly #value: Buffer;
   readonly #ttlSeconds: number;
   readonly #clock: Clock;
   /** The cas unique of this holder's last write; null if it is unknown. */
-  #unique: string | null = null;
+  #lastWrittenCas: string | null = null;
   /** The functions that stop the background work; null while it is not running. */
   #cleanups: (() => unknown)[] | null = null;
   /** The renewal in flight. There is at most one, so that `release` can wait for it. */
-  #renewal: Promise<void> | null = null;
+  #renewalInFlight: Promise<void> | null = null;
   #cancelRetry = () => {};
 
   constructor(client: Client, key: string, value: Buffer, ttlSeconds: number, clock: Clock) {
@@ -72,7 +72,7 @@ class HoldLease {
     const closing = closeSignalOf(this.#client);
     if (closing?.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
-    const onClosed = () => this.#lose('the client was closed');
+    const onClosed = () => this.#markLost('the client was closed');
     this.#cleanups = [repeat(this.#clock, renewalIntervalMs(this.#ttlSeconds), renew), onAbort(closing, onClosed)];
     if (this.#value.length > WATCHED_VALUE_BYTES_MAX) return;
     const item = { key: this.#key, value: this.#value.toString(), onChanged: renew, onClosed };
@@ -80,10 +80,10 @@ class HoldLease {
   }
 
   async release(): Promise<void> {
-    this.#stop();
+    this.#stopBackgroundWork();
     // A renewal in flight may be re-creating the item.
-    if (this.#renewal !== null) await this.#renewal;
-    if (this.#unique !== null) await this.#client.delete(this.#key, this.#unique);
+    if (this.#renewalInFlight !== null) await this.#renewalInFlight;
+    if (this.#lastWrittenCas !== null) await this.#client.delete(this.#key, this.#lastWrittenCas);
   }
 
   /** Stores the value, and learns its cas unique from a pipelined read. */
@@ -92,17 +92,17 @@ class HoldLease {
       this.#client[command](this.#key, this.#value.toString(), { ttlSeconds: this.#ttlSeconds }),
       this.#client.getItem(this.#key),
     ]);
-    if (result !== false && item?.value.equals(this.#value)) this.#unique = item.unique;
+    if (result !== false && item?.value.equals(this.#value)) this.#lastWrittenCas = item.unique;
   }
 
   #renewOnce(): Promise<void> {
     this.#cancelRetry();
-    this.#renewal ??= this.#renew()
+    this.#renewalInFlight ??= this.#renew()
       .catch((error: unknown) => this.#handleRenewalError(error))
       .finally(() => {
-        this.#renewal = null;
+        this.#renewalInFlight = null;
       });
-    return this.#renewal;
+    return this.#renewalInFlight;
   }
 
   async #renew(): Promise<void> {
@@ -111,35 +111,35 @@ class HoldLease {
       const item = await this.#client.getItem(this.#key);
       if (this.#cleanups === null) return;
       if (item === null) return this.#write('add');
-      if (!item.value.equals(this.#value)) return this.#lose('it was overwritten with a different value');
-      if (await this.#extend(item)) return;
+      if (!item.value.equals(this.#value)) return this.#markLost('it was overwritten with a different value');
+      if (await this.#extendTtl(item)) return;
     }
   }
 
   /** Returns false if the item has changed since it was read. */
-  async #extend(item: Item): Promise<boolean> {
-    const isOwner = item.unique === this.#unique;
+  async #extendTtl(item: Item): Promise<boolean> {
+    const isOwner = item.unique === this.#lastWrittenCas;
     // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
     // allows one second for rounding.
     if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return true;
     const unique = await renewItem(this.#client, this.#key, item, this.#ttlSeconds);
-    if (isOwner && unique !== null) this.#unique = unique;
+    if (isOwner && unique !== null) this.#lastWrittenCas = unique;
     return unique !== null;
   }
 
   #handleRenewalError(error: unknown): void {
-    if (error instanceof ClientClosed) this.#lose('the client was closed');
+    if (error instanceof ClientClosed) this.#markLost('the client was closed');
     else if (this.#cleanups !== null) this.#cancelRetry = this.#clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
   }
 
-  #lose(reason: string): void {
+  #markLost(reason: string): void {
     if (this.#cleanups === null) return;
-    this.#stop();
+    this.#stopBackgroundWork();
     const message = `the item ${previewValue(this.#key)} is no longer held: ${reason}`;
-    this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Hold it again.'));
+    this.#lostController.abort(new RaftkvError('LOCK_LOST', message, 'Hold it again.'));
   }
 
-  #stop(): void {
+  #stopBackgroundWork(): void {
     this.#cancelRetry();
     for (const cleanup of this.#cleanups ?? []) cleanup();
     this.#cleanups = null;

@@ -11,40 +11,40 @@ const UNSUBSCRIBED_POLL_MS = 250;
 export class ItemWatch {
   readonly #key: string;
   readonly #clock: Clock;
-  readonly #stopped = new AbortController();
+  readonly #stopController = new AbortController();
   readonly #subscription: Promise<Copy>;
-  #pollMs = UNSUBSCRIBED_POLL_MS;
+  #pollIntervalMs = UNSUBSCRIBED_POLL_MS;
   /** Whether `#watch` is running. It outlives a wait that ends by polling, and serves the next one. */
   #isWatching = false;
-  #wake = () => {};
+  #wakeWaiter = () => {};
 
   constructor(client: Client, key: string, clock: Clock) {
     this.#key = key;
     this.#clock = clock;
-    this.#subscription = client.follow(key, { exact: true, signal: this.#stopped.signal });
+    this.#subscription = client.follow(key, { exact: true, signal: this.#stopController.signal });
   }
 
   /** Resolves when the item is gone, a poll is due, or `signal` is aborted. The caller must read the item again. */
   wait(signal: AbortSignal): Promise<void> {
     const woken = new AbortController();
-    this.#wake = () => woken.abort();
+    this.#wakeWaiter = () => woken.abort();
     if (!this.#isWatching) void this.#watch();
-    return withAnySignal([signal, woken.signal], (ended) => pause(this.#pollMs, ended, this.#clock));
+    return withAnySignal([signal, woken.signal], (ended) => pause(this.#pollIntervalMs, ended, this.#clock));
   }
 
   stop(): void {
-    this.#stopped.abort();
+    this.#stopController.abort();
   }
 
   async #watch(): Promise<void> {
     this.#isWatching = true;
     try {
       const mirror = await this.#subscription;
-      this.#pollMs = SUBSCRIBED_POLL_MS;
+      this.#pollIntervalMs = SUBSCRIBED_POLL_MS;
       // The mirror may lag behind the caller's read, and not have the item yet.
       await mirror.current();
       for await (const _ of mirror) if (!mirror.items.has(this.#key)) break;
-      this.#wake();
+      this.#wakeWaiter();
     } catch {
       // Polling continues without the subscription.
     } finally {

@@ -4,12 +4,12 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Item, SetOptions } from './api.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
-const RELATIVE_SECONDS_MAX = 30 * 24 * 3600;
+const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 3600;
 const LINE_BREAK = Buffer.from('\r\n');
 
 /** Returns the exptime for a TTL. */
-export function exptimeOf(ttlSeconds: number, clock: Clock): number {
-  return ttlSeconds <= RELATIVE_SECONDS_MAX ? ttlSeconds : Math.floor(clock.wallMs() / 1000) + ttlSeconds;
+export function ttlToExptime(ttlSeconds: number, clock: Clock): number {
+  return ttlSeconds <= RELATIVE_EXPTIME_SECONDS_MAX ? ttlSeconds : Math.floor(clock.wallMs() / 1000) + ttlSeconds;
 }
 
 /** A value to store, with its metadata. */
@@ -25,7 +25,7 @@ export interface Write {
   readonly keepTtl: 'no' | 'preferred' | 'required';
 }
 
-export function writeOf(value: Uint8Array, { flags = 0, ttlSeconds = 0, keepTtl }: SetOptions): Write {
+export function buildWrite(value: Uint8Array, { flags = 0, ttlSeconds = 0, keepTtl }: SetOptions): Write {
   return { value, flags, ttlSeconds, keepTtl: keepTtl ? 'required' : 'no' };
 }
 
@@ -41,7 +41,7 @@ export function storeCommand(
   unique: string | null | undefined,
   clock: Clock,
 ): [string, Uint8Array] {
-  const exptime = keepTtl === 'required' && unique !== null ? 'keep' : exptimeOf(ttlSeconds, clock);
+  const exptime = keepTtl === 'required' && unique !== null ? 'keep' : ttlToExptime(ttlSeconds, clock);
   const fields = `${key} ${flags} ${exptime} ${value.length}`;
   if (unique === null) return [`add ${fields}`, value];
   if (unique === undefined) return [`set ${fields} ${keepTtl === 'preferred' ? 'keepttl' : 'keepold'}`, value];
@@ -49,20 +49,20 @@ export function storeCommand(
 }
 
 /** Concatenates the lines and values of a request, terminating each with CRLF. */
-export function linesOf(parts: readonly (string | Uint8Array)[]): Buffer {
+export function joinWithCrlf(parts: readonly (string | Uint8Array)[]): Buffer {
   return Buffer.concat(
     parts.flatMap((part) => (typeof part === 'string' ? Buffer.from(`${part}\r\n`) : [part, LINE_BREAK])),
   );
 }
 
 /** Parses the flags of a meta response such as `VA 5 kYQ== c1093 b f0 t-1`, keyed by their first letter. */
-export function wordsOf(line: string): ReadonlyMap<string, string> {
+export function parseMetaFlags(line: string): ReadonlyMap<string, string> {
   const [, ...words] = line.split(' ');
   return new Map(words.map((word) => [word.charAt(0), word.slice(1)]));
 }
 
 /** Uses the meta flags `f` (client flags), `t` (remaining TTL, or -1 for none) and `c` (cas unique). */
-export function itemOf(words: ReadonlyMap<string, string>, value: Buffer): Item {
+export function itemFromMetaFlags(words: ReadonlyMap<string, string>, value: Buffer): Item {
   const ttlSeconds = Number(words.get('t'));
   return {
     value,

@@ -7,78 +7,80 @@
 import type { Clock } from '../base/clock.ts';
 import type { Client } from './api.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
-import { shared } from './pause.ts';
+import { liftListenerLimit } from './pause.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
-const ORIGIN = Symbol.for('raftkv.ClientOrigin');
+const UNWRAPPED_CLIENT_KEY = Symbol.for('raftkv.ClientOrigin');
 
-interface Origin {
+interface UnwrappedClient {
   readonly client: Client;
   readonly closing: AbortSignal;
 }
 
 export class Lifecycle {
-  readonly #closing = new AbortController();
-  readonly #closed = new AbortController();
+  readonly #closingController = new AbortController();
+  readonly #closedController = new AbortController();
   /** Aborted as soon as `close` is called. Ends subscriptions, locks, elections and holds. */
-  readonly closing: AbortSignal = shared(this.#closing.signal);
+  readonly closing: AbortSignal = liftListenerLimit(this.#closingController.signal);
   /** Aborted when pending calls must end too, which is later if they are being drained. */
-  readonly closed: AbortSignal = shared(this.#closed.signal);
+  readonly closed: AbortSignal = liftListenerLimit(this.#closedController.signal);
   readonly #clock: Clock;
   readonly #disconnect: () => Promise<unknown>;
-  readonly #disconnected: Promise<void>;
+  readonly #disconnectedPromise: Promise<void>;
   #resolveDisconnected = () => {};
   #cancelDrainTimeout = () => {};
-  #pendingCalls = 0;
+  #pendingCallCount = 0;
 
   constructor(clock: Clock, disconnect: () => Promise<unknown>) {
     this.#clock = clock;
     this.#disconnect = disconnect;
-    this.#disconnected = new Promise((resolve) => {
+    this.#disconnectedPromise = new Promise((resolve) => {
       this.#resolveDisconnected = resolve;
     });
   }
 
   /** Marks the client. The property is enumerable, so that a wrapper such as `{ ...client }` inherits it. */
   attach(client: Client): Client {
-    return Object.assign(client, { [ORIGIN]: { client, closing: this.closing } satisfies Origin });
+    return Object.assign(client, {
+      [UNWRAPPED_CLIENT_KEY]: { client, closing: this.closing } satisfies UnwrappedClient,
+    });
   }
 
-  callStarted(): void {
-    this.#pendingCalls++;
+  onCallStarted(): void {
+    this.#pendingCallCount++;
   }
 
-  callFinished(): void {
-    if (--this.#pendingCalls === 0 && this.closing.aborted) this.#terminate();
+  onCallFinished(): void {
+    if (--this.#pendingCallCount === 0 && this.closing.aborted) this.#terminate();
   }
 
   /** Gives pending calls up to `drainMs` to finish. A later call with 0 cuts that time short. */
   close(drainMs: number): Promise<void> {
     const isFirstCall = !this.closing.aborted;
-    this.#closing.abort(new ClientClosed());
-    if (drainMs === 0 || this.#pendingCalls === 0) this.#terminate();
+    this.#closingController.abort(new ClientClosed());
+    if (drainMs === 0 || this.#pendingCallCount === 0) this.#terminate();
     else if (isFirstCall) this.#cancelDrainTimeout = this.#clock.after(drainMs, () => this.#terminate());
-    return this.#disconnected;
+    return this.#disconnectedPromise;
   }
 
   #terminate(): void {
     if (this.closed.aborted) return;
     this.#cancelDrainTimeout();
-    this.#closed.abort(new ClientClosed());
+    this.#closedController.abort(new ClientClosed());
     this.#disconnect().then(this.#resolveDisconnected, this.#resolveDisconnected);
   }
 }
 
 /** Undefined for a wrapper that forwards only methods. There, a shutdown shows as `ClientClosed` on the next call. */
 export function closeSignalOf(client: Client): AbortSignal | undefined {
-  return originOf(client)?.closing;
+  return unwrapClient(client)?.closing;
 }
 
 /** Whether this is the very object that `connect` returned. A wrapper may lack newer methods or drop new arguments. */
 export function isUnwrapped(client: Client): boolean {
-  return originOf(client)?.client === client;
+  return unwrapClient(client)?.client === client;
 }
 
-function originOf(client: Client): Origin | undefined {
-  return Reflect.get(client, ORIGIN);
+function unwrapClient(client: Client): UnwrappedClient | undefined {
+  return Reflect.get(client, UNWRAPPED_CLIENT_KEY);
 }

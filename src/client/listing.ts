@@ -1,8 +1,8 @@
 /** Listings by prefix. Keys are sent and received in base64, because other clients may store keys with any bytes. */
 import { isUtf8 } from 'node:buffer';
 import type { Item, IterateOptions, ListOptions } from './api.ts';
-import { checkListedKey, checkOptions, checkPrefix, type Rules, TEXT } from './arguments.ts';
-import { itemOf, linesOf, wordsOf } from './items.ts';
+import { checkListedKey, checkOptions, checkPrefix, type OptionRules, TEXT_RULE } from './arguments.ts';
+import { itemFromMetaFlags, joinWithCrlf, parseMetaFlags } from './items.ts';
 import type { Sender } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
@@ -10,7 +10,7 @@ import type { Reply } from './nodes/reply-reader.ts';
 export interface ListedItem {
   /** In base64, including the key prefix. */
   readonly key: string;
-  readonly words: ReadonlyMap<string, string>;
+  readonly metaFlags: ReadonlyMap<string, string>;
   readonly value: Buffer;
 }
 
@@ -19,32 +19,32 @@ type RunRequest = (request: () => Promise<Reply>) => Promise<Reply>;
 
 /** The node's own limit. */
 const PAGE_ITEMS_MAX = 1_000;
-const LIST_END = /^EN/;
+const LIST_LAST_LINE_PATTERN = /^EN/;
 /** The flags that request the value, the client flags and the TTL, and base64 keys. */
-const WITH_VALUES = 'v f t b';
-const KEYS_ONLY = 'b';
+const FLAGS_WITH_VALUES = 'v f t b';
+const FLAGS_KEYS_ONLY = 'b';
 
-const ITERATE: Rules<IterateOptions> = { after: TEXT };
-const LIST: Rules<ListOptions> = {
-  ...ITERATE,
+const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE };
+const LIST_OPTION_RULES: OptionRules<ListOptions> = {
+  ...ITERATE_OPTION_RULES,
   limit: {
-    is: `a whole number from 1 to ${PAGE_ITEMS_MAX}`,
-    holds: (value) => Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= PAGE_ITEMS_MAX,
+    expectation: `a whole number from 1 to ${PAGE_ITEMS_MAX}`,
+    accepts: (value) => Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= PAGE_ITEMS_MAX,
   },
 };
 
 const toBase64 = (text: string) => Buffer.from(text).toString('base64');
-export const prefixWord = (prefix: string) => (prefix === '' ? '*' : toBase64(prefix));
+export const encodePrefixArgument = (prefix: string) => (prefix === '' ? '*' : toBase64(prefix));
 
 /** Decodes a listed key. Returns null if it is not valid UTF-8. */
-export function textOf(key: string): string | null {
+export function decodeListedKey(key: string): string | null {
   const bytes = Buffer.from(key, 'base64');
   return isUtf8(bytes) ? bytes.toString() : null;
 }
 
-export function listedIn({ line, values }: Reply): ListedItem {
-  const words = wordsOf(line);
-  return { key: words.get('k') ?? '', words, value: values.get('') ?? Buffer.alloc(0) };
+export function parseListedItem({ line, values }: Reply): ListedItem {
+  const words = parseMetaFlags(line);
+  return { key: words.get('k') ?? '', metaFlags: words, value: values.get('') ?? Buffer.alloc(0) };
 }
 
 export class Listings {
@@ -58,8 +58,8 @@ export class Listings {
 
   /** Skips pages that have only binary keys, since an empty result means the end of the listing. */
   async list(prefix: string, options: ListOptions = {}): Promise<Map<string, Item>> {
-    checkOptions(options, LIST);
-    for await (const page of this.#pages(prefix, WITH_VALUES, options.after)) {
+    checkOptions(options, LIST_OPTION_RULES);
+    for await (const page of this.#fetchPages(prefix, FLAGS_WITH_VALUES, options.after)) {
       const entries = this.#decode(page);
       if (entries.length > 0) return new Map(entries.slice(0, options.limit));
     }
@@ -67,13 +67,13 @@ export class Listings {
   }
 
   async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {
-    checkOptions(options, ITERATE);
-    for await (const page of this.#pages(prefix, WITH_VALUES, options.after, run)) yield* this.#decode(page);
+    checkOptions(options, ITERATE_OPTION_RULES);
+    for await (const page of this.#fetchPages(prefix, FLAGS_WITH_VALUES, options.after, run)) yield* this.#decode(page);
   }
 
   async *keys(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<string> {
-    checkOptions(options, ITERATE);
-    for await (const page of this.#pages(prefix, KEYS_ONLY, options.after, run))
+    checkOptions(options, ITERATE_OPTION_RULES);
+    for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY, options.after, run))
       for (const [key] of this.#decode(page)) yield key;
   }
 
@@ -81,25 +81,27 @@ export class Listings {
   async deleteAll(prefix: string, deleteItem: (item: ListedItem) => Promise<boolean>): Promise<number> {
     checkListedKey(prefix);
     let count = 0;
-    for await (const page of this.#pages(prefix, KEYS_ONLY)) {
+    for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY)) {
       const results = await Promise.all(page.map(deleteItem));
       count += results.filter(Boolean).length;
     }
     return count;
   }
 
-  async *#pages(
+  async *#fetchPages(
     prefix: string,
     flags: string,
     after?: string,
     run: RunRequest = (request) => request(),
   ): AsyncGenerator<ListedItem[]> {
-    const command = `list ${prefixWord(checkPrefix(prefix, this.#keyPrefix))} ${flags}`;
+    const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))} ${flags}`;
     let cursor = after === undefined ? '' : ` A${toBase64(checkListedKey(after, this.#keyPrefix))}`;
     for (let hasMore = true; hasMore; ) {
-      const request = linesOf([command + cursor]);
-      const { line, before = [] } = await run(() => this.#sender.send([], request, 'read', { lastLine: LIST_END }));
-      const page = before.map(listedIn);
+      const request = joinWithCrlf([command + cursor]);
+      const { line, before = [] } = await run(() =>
+        this.#sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN }),
+      );
+      const page = before.map(parseListedItem);
       hasMore = line === 'EN m';
       cursor = ` A${page.at(-1)?.key}`;
       yield page;
@@ -108,9 +110,9 @@ export class Listings {
 
   /** Omits binary keys, and a key that equals the key prefix, since the application could not address either. */
   #decode(page: readonly ListedItem[]): [string, Item][] {
-    return page.flatMap(({ key, words, value }): [string, Item][] => {
-      const text = textOf(key)?.slice(this.#keyPrefix.length);
-      return text ? [[text, itemOf(words, value)]] : [];
+    return page.flatMap(({ key, metaFlags: words, value }): [string, Item][] => {
+      const text = decodeListedKey(key)?.slice(this.#keyPrefix.length);
+      return text ? [[text, itemFromMetaFlags(words, value)]] : [];
     });
   }
 }

@@ -19,8 +19,8 @@ export interface WaitOptions extends LockOptions {
 }
 
 /** How long the next ticket gets to take a free lock before it is skipped: this time, or these many round trips. */
-const TURN_MS_MIN = 100;
-const TURN_ROUND_TRIPS = 4;
+const TICKET_TIMEOUT_MS_MIN = 100;
+const TICKET_TIMEOUT_ROUND_TRIPS = 4;
 /** While the lock is free, a waiter polls after this time per ticket ahead of it. It is about one handoff. */
 const POLL_MS_PER_TICKET = 5;
 /** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
@@ -55,44 +55,47 @@ export async function awaitRelease(release: Promise<unknown>, signal: AbortSigna
 class Contender {
   readonly #client: Client;
   readonly #key: string;
-  readonly #turns: TurnQueue;
+  readonly #localCallQueue: TurnQueue;
   /** Rejects the queued calls when the competing call fails. Otherwise they would time out one after another. */
-  #failure = new AbortController();
+  #failureController = new AbortController();
   /** Both are passed on from call to call, so that an aborted call leaves no unused ticket. 0 means no ticket. */
-  #ticket = 0;
+  #ticketNumber = 0;
   #watch: ItemWatch | null = null;
 
   constructor(client: Client, key: string, onIdle: () => void) {
     this.#client = client;
     this.#key = key;
-    this.#turns = new TurnQueue(() => {
+    this.#localCallQueue = new TurnQueue(() => {
       this.#stopWatching();
       onIdle();
     });
   }
 
   acquire(options: WaitOptions & LockRequest, clock: Clock): Promise<Lock> {
-    return withAnySignal([options.signal, closeSignalOf(this.#client), this.#failure.signal], async (signal) => {
-      await this.#turns.enter(signal);
-      try {
-        return this.#keepTurnWhileHeld(await this.#compete(options, signal, clock));
-      } catch (error) {
-        if (!signal.aborted) {
-          this.#failure.abort(error);
-          this.#failure = new AbortController();
+    return withAnySignal(
+      [options.signal, closeSignalOf(this.#client), this.#failureController.signal],
+      async (signal) => {
+        await this.#localCallQueue.enter(signal);
+        try {
+          return this.#keepTurnWhileHeld(await this.#competeForLock(options, signal, clock));
+        } catch (error) {
+          if (!signal.aborted) {
+            this.#failureController.abort(error);
+            this.#failureController = new AbortController();
+          }
+          this.#localCallQueue.leave();
+          throw error;
         }
-        this.#turns.leave();
-        throw error;
-      }
-    });
+      },
+    );
   }
 
   #keepTurnWhileHeld(lock: Lock): Lock {
     // A leader may hold its lock for days, and needs no subscription meanwhile.
-    if (!this.#turns.hasWaiters) this.#stopWatching();
+    if (!this.#localCallQueue.hasWaiters) this.#stopWatching();
     let hasTurn = true;
     const leave = () => {
-      if (hasTurn) this.#turns.leave();
+      if (hasTurn) this.#localCallQueue.leave();
       hasTurn = false;
     };
     onAbort(lock.signal, leave);
@@ -105,13 +108,13 @@ class Contender {
     this.#watch = null;
   }
 
-  async #compete(request: LockRequest, signal: AbortSignal, clock: Clock): Promise<Lock> {
+  async #competeForLock(request: LockRequest, signal: AbortSignal, clock: Clock): Promise<Lock> {
     /** When this waiter first saw the lock free at the current position of the queue. */
     let free: { readonly served: number; readonly sinceMs: number } | null = null;
     for (;;) {
       signal.throwIfAborted();
       const startMs = clock.monotonicMs();
-      const { isHeld, queue } = await unlessAborted(this.#observe(signal), signal);
+      const { isHeld, queue } = await unlessAborted(this.#readLockAndJoinQueue(signal), signal);
       if (isHeld) {
         free = null;
         this.#watch ??= new ItemWatch(this.#client, this.#key, clock);
@@ -120,8 +123,8 @@ class Contender {
       }
       const nowMs = clock.monotonicMs();
       if (free === null || free.served !== queue.served) free = { served: queue.served, sinceMs: nowMs };
-      const ahead = this.#hasTicket(queue) ? this.#ticket - queue.served - 1 : 0;
-      const remainingMs = skipDelayMs(ahead, nowMs - startMs) - (nowMs - free.sinceMs);
+      const ahead = this.#hasTicket(queue) ? this.#ticketNumber - queue.served - 1 : 0;
+      const remainingMs = delayBeforeSkippingTicketMs(ahead, nowMs - startMs) - (nowMs - free.sinceMs);
       if (remainingMs > 0) {
         await pause(Math.min(remainingMs, ahead * POLL_MS_PER_TICKET), signal, clock);
         continue;
@@ -132,20 +135,20 @@ class Contender {
   }
 
   /** Reads the lock and its queue, and takes a ticket if this client has to wait and has none. */
-  async #observe(signal: AbortSignal): Promise<{ readonly isHeld: boolean; readonly queue: TicketQueue }> {
+  async #readLockAndJoinQueue(signal: AbortSignal): Promise<{ readonly isHeld: boolean; readonly queue: TicketQueue }> {
     const [item, queue] = await Promise.all([this.#client.getItem(this.#key), readQueue(this.#client, this.#key)]);
     const isHeld = item !== null;
     if (this.#hasTicket(queue) || signal.aborted) return { isHeld, queue };
     const mustWait = isHeld || queue.issued > queue.served;
     // Without a ticket, for example because the store is full, a waiter tries whenever the lock is free.
     const joined = mustWait ? await joinQueue(this.#client, this.#key).catch(() => null) : null;
-    this.#ticket = joined?.issued ?? 0;
+    this.#ticketNumber = joined?.issued ?? 0;
     return { isHeld, queue: joined ?? queue };
   }
 
   /** False if the ticket was skipped, or the queue has expired or restarted. */
   #hasTicket({ served, issued }: TicketQueue): boolean {
-    return served < this.#ticket && this.#ticket <= issued;
+    return served < this.#ticketNumber && this.#ticketNumber <= issued;
   }
 
   async #takeUnlessAborted(
@@ -154,7 +157,7 @@ class Contender {
     signal: AbortSignal,
     clock: Clock,
   ): Promise<Lock | null> {
-    const taking = this.#take(request, queue, clock);
+    const taking = this.#tryTakeLock(request, queue, clock);
     try {
       const lock = await unlessAborted(taking, signal);
       signal.throwIfAborted();
@@ -167,12 +170,12 @@ class Contender {
     }
   }
 
-  async #take(request: LockRequest, queue: TicketQueue, clock: Clock): Promise<Lock | null> {
+  async #tryTakeLock(request: LockRequest, queue: TicketQueue, clock: Clock): Promise<Lock | null> {
     const lock = await takeLock(this.#client, this.#key, request, clock);
     if (lock === null) return null;
     // If this fails, the next waiter skips the ticket after a delay.
-    if (this.#hasTicket(queue)) await advanceQueue(this.#client, this.#key, queue, this.#ticket).catch(() => {});
-    this.#ticket = 0;
+    if (this.#hasTicket(queue)) await advanceQueue(this.#client, this.#key, queue, this.#ticketNumber).catch(() => {});
+    this.#ticketNumber = 0;
     return lock.signal.aborted ? null : lock;
   }
 }
@@ -182,6 +185,6 @@ class Contender {
  * up. The delay grows with the position, so that the first live waiter wins, but only logarithmically, so that
  * hundreds of abandoned tickets delay the lock by less than a second.
  */
-function skipDelayMs(ticketsAhead: number, roundTripMs: number): number {
-  return Math.max(TURN_MS_MIN, TURN_ROUND_TRIPS * roundTripMs) * Math.log2(1 + ticketsAhead);
+function delayBeforeSkippingTicketMs(ticketsAhead: number, roundTripMs: number): number {
+  return Math.max(TICKET_TIMEOUT_MS_MIN, TICKET_TIMEOUT_ROUND_TRIPS * roundTripMs) * Math.log2(1 + ticketsAhead);
 }

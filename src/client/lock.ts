@@ -93,8 +93,8 @@ async function deleteLockItem(client: Client, key: string, item: Item): Promise<
 
 /** Renews and watches a lock from when it is taken until it is released or lost. */
 class LockLease {
-  readonly #lost = new AbortController();
-  readonly signal: AbortSignal = this.#lost.signal;
+  readonly #lostController = new AbortController();
+  readonly signal: AbortSignal = this.#lostController.signal;
   readonly #client: Client;
   readonly #key: string;
   readonly #item: Item;
@@ -112,7 +112,7 @@ class LockLease {
     this.#ttlSeconds = ttlSeconds;
     this.#clock = clock;
     const onChanged = () => this.#handleChanged();
-    const onClosed = () => this.#lose('the client was closed');
+    const onClosed = () => this.#markLost('the client was closed');
     this.#setDeadline(takenMs);
     this.#cleanups = [
       repeat(clock, renewalIntervalMs(ttlSeconds), () => this.#renew()),
@@ -123,7 +123,7 @@ class LockLease {
 
   /** Need not wait for a renewal in flight, which is conditional and so cannot bring the item back. */
   async release(): Promise<void> {
-    this.#stop();
+    this.#stopBackgroundWork();
     const [wasHeld, queueItem] = await Promise.all([
       deleteLockItem(this.#client, this.#key, this.#item),
       readQueueItem(this.#client, this.#key),
@@ -152,22 +152,22 @@ class LockLease {
     this.#cancelDeadline();
     const remainingMs = sentMs + this.#ttlSeconds * 1000 * SAFE_TTL_FRACTION - this.#clock.monotonicMs();
     this.#cancelDeadline = this.#clock.after(Math.max(0, remainingMs), () =>
-      this.#lose(`it could not be renewed within ${this.#ttlSeconds} s`),
+      this.#markLost(`it could not be renewed within ${this.#ttlSeconds} s`),
     );
   }
 
   #handleChanged(): void {
-    this.#lose('its item was deleted, overwritten or has expired');
+    this.#markLost('its item was deleted, overwritten or has expired');
   }
 
-  #lose(reason: string): void {
+  #markLost(reason: string): void {
     if (this.#cleanups === null) return;
-    this.#stop();
+    this.#stopBackgroundWork();
     const message = `the lock ${previewValue(this.#key)} is lost: ${reason}`;
-    this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
+    this.#lostController.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
   }
 
-  #stop(): void {
+  #stopBackgroundWork(): void {
     this.#cancelDeadline();
     for (const cleanup of this.#cleanups ?? []) cleanup();
     this.#cleanups = null;

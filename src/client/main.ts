@@ -9,10 +9,19 @@
 import { systemClock, systemRandom } from '../base/clock.ts';
 import { type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, ClientOptions, UrlOptions } from './api.ts';
-import { checkClient, checkFunction, checkOptions, type Rules, required, SECONDS, SIGNAL, TEXT } from './arguments.ts';
+import {
+  asRequired,
+  checkClient,
+  checkFunction,
+  checkOptions,
+  type OptionRules,
+  SECONDS_RULE,
+  SIGNAL_RULE,
+  TEXT_RULE,
+} from './arguments.ts';
 import { createClient } from './client.ts';
 import { type Counter, createCounter } from './counter.ts';
-import { elect, type Leadership, type LeadOptions } from './election.ts';
+import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
 import { type Lock, type LockOptions, lockValueOf, takeLock } from './lock.ts';
 import { type WaitOptions, waitForLock } from './lock-waiter.ts';
@@ -34,13 +43,13 @@ export {
 /** The leader reads its own value several times per second. */
 const LEADER_VALUE_BYTES_MAX = 1024;
 
-const HOLD: Rules<LockOptions> = { ttlSeconds: required(SECONDS) };
-const WAIT: Rules<WaitOptions> = { ...HOLD, signal: SIGNAL };
-const LEAD: Rules<LeadOptions> = {
-  ...WAIT,
+const HOLD_OPTION_RULES: OptionRules<LockOptions> = { ttlSeconds: asRequired(SECONDS_RULE) };
+const WAIT_OPTION_RULES: OptionRules<WaitOptions> = { ...HOLD_OPTION_RULES, signal: SIGNAL_RULE };
+const LEAD_OPTION_RULES: OptionRules<LeadOptions> = {
+  ...WAIT_OPTION_RULES,
   value: {
-    is: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
-    holds: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
+    expectation: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
+    accepts: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
   },
 };
 
@@ -59,7 +68,7 @@ export function connect(target: string | ClientOptions, options?: UrlOptions): C
 /** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
 export async function tryLock(client: Client, key: string, options: LockOptions): Promise<Lock | null> {
   checkClient(client);
-  checkOptions(options, WAIT);
+  checkOptions(options, WAIT_OPTION_RULES);
   return takeLock(client, key, options, systemClock);
 }
 
@@ -69,7 +78,7 @@ export async function tryLock(client: Client, key: string, options: LockOptions)
  */
 export async function lock(client: Client, key: string, options: WaitOptions): Promise<Lock> {
   checkClient(client);
-  checkOptions(options, WAIT);
+  checkOptions(options, WAIT_OPTION_RULES);
   return waitForLock(client, key, options, systemClock);
 }
 
@@ -86,9 +95,9 @@ export async function lead(
   work: (leadership: Leadership) => Promise<void>,
 ): Promise<void> {
   checkClient(client);
-  checkOptions(options, LEAD);
+  checkOptions(options, LEAD_OPTION_RULES);
   checkFunction('work', work);
-  return elect(client, key, options, work, systemClock);
+  return runForLeadership(client, key, options, work, systemClock);
 }
 
 /** Returns the `value` that the leader of the election `key` passed to `lead`: '' for none, null if nobody leads. */
@@ -101,8 +110,8 @@ export async function currentLeader(client: Client, key: string): Promise<string
 /** Stores an ephemeral item, and renews it until it is released. If the process dies, it expires after `ttlSeconds`. */
 export async function hold(client: Client, key: string, value: string, options: LockOptions): Promise<Hold> {
   checkClient(client);
-  checkOptions(options, HOLD);
-  if (!TEXT.holds(value))
+  checkOptions(options, HOLD_OPTION_RULES);
+  if (!TEXT_RULE.accepts(value))
     throw new RaftkvError('REQUEST_INVALID', `the value must be text, not ${previewValue(value)}`);
   return holdItem(client, key, value, options, systemClock);
 }

@@ -20,35 +20,35 @@ export class Mirror {
   readonly items = new Map<string, Item>();
   /** The position in the store's history that `items` reflects; empty before the first commit. */
   position = '';
-  #staged: Changes = new Map();
+  #stagedChanges: Changes = new Map();
   /** Whether the staged items replace all existing ones. */
-  #isSnapshot = false;
+  #isStagingSnapshot = false;
   readonly #iterators = new Set<IteratorState>();
   #hasEnded = false;
 
   stage(key: string, item: Item | null): void {
-    this.#staged.set(key, item);
+    this.#stagedChanges.set(key, item);
   }
 
   /** The next commit deletes every item that has not been staged by then. */
   beginSnapshot(): void {
     this.discardStaged();
-    this.#isSnapshot = true;
+    this.#isStagingSnapshot = true;
   }
 
   discardStaged(): void {
-    this.#staged = new Map();
-    this.#isSnapshot = false;
+    this.#stagedChanges = new Map();
+    this.#isStagingSnapshot = false;
   }
 
   /** Applies the staged changes atomically, and notifies the iterators of those that changed anything. */
   commit(position: string): void {
-    const staged = this.#staged;
-    if (this.#isSnapshot) for (const key of this.items.keys()) if (!staged.has(key)) staged.set(key, null);
+    const staged = this.#stagedChanges;
+    if (this.#isStagingSnapshot) for (const key of this.items.keys()) if (!staged.has(key)) staged.set(key, null);
     this.discardStaged();
     this.position = position;
     for (const [key, item] of staged) {
-      if (isSame(item, this.items.get(key) ?? null)) staged.delete(key);
+      if (isSameItem(item, this.items.get(key) ?? null)) staged.delete(key);
       else if (item === null) this.items.delete(key);
       else this.items.set(key, item);
     }
@@ -68,7 +68,7 @@ export class Mirror {
   /** Yields all items, and then batches of changes. A slow consumer gets only the latest state of each key. */
   changes(): AsyncGenerator<Changes, undefined> {
     const iterator: IteratorState = { changes: null, isDone: false, wake() {} };
-    const generator = this.#generate(iterator);
+    const generator = this.#generateChanges(iterator);
     const finish = generator.return.bind(generator);
     // A generator's `return` waits for the pending `next()`, which could wait for a change forever.
     generator.return = (value) => {
@@ -79,7 +79,7 @@ export class Mirror {
     return generator;
   }
 
-  async *#generate(iterator: IteratorState): AsyncGenerator<Changes, undefined> {
+  async *#generateChanges(iterator: IteratorState): AsyncGenerator<Changes, undefined> {
     // Both happen at the first `next()`. An earlier snapshot would miss the changes in between, and an earlier
     // registration would collect changes forever for an iterator that is never started.
     iterator.changes = new Map(this.items);
@@ -101,7 +101,7 @@ export class Mirror {
 }
 
 /** An application can choose the CAS unique of a write, so equal uniques do not prove that the items are equal. */
-function isSame(a: Item | null, b: Item | null): boolean {
+function isSameItem(a: Item | null, b: Item | null): boolean {
   if (a === null || b === null) return a === b;
   return a.unique === b.unique && a.flags === b.flags && Buffer.compare(a.value, b.value) === 0;
 }

@@ -3,15 +3,15 @@ import { type ConnectionOptions, createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
 import type { ClientOptions, UrlOptions } from './api.ts';
 import {
+  asRequired,
+  asSecret,
   checkOptions,
   KEY_BYTES_MAX,
-  MILLISECONDS,
-  OBJECT,
+  MILLISECONDS_RULE,
+  OBJECT_RULE,
+  type OptionRules,
   parseAddress,
-  type Rules,
-  required,
-  secret,
-  TEXT,
+  TEXT_RULE,
 } from './arguments.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 
@@ -20,21 +20,21 @@ const DEFAULT_TIMEOUT_MS = 15_000;
 /** Longer than an election, during which a healthy node holds requests. */
 const DEFAULT_NODE_TIMEOUT_MS = 3_000;
 
-const URL_OPTIONS: Rules<UrlOptions> = {
+const URL_OPTION_RULES: OptionRules<UrlOptions> = {
   keyPrefix: {
-    is: `text of less than ${KEY_BYTES_MAX} bytes without spaces or line breaks`,
-    holds: (value) =>
+    expectation: `text of less than ${KEY_BYTES_MAX} bytes without spaces or line breaks`,
+    accepts: (value) =>
       typeof value === 'string' && !/[ \r\n\p{Surrogate}]/u.test(value) && Buffer.byteLength(value) < KEY_BYTES_MAX,
   },
-  user: TEXT,
-  password: secret(TEXT),
-  tls: secret(OBJECT),
-  timeoutMs: MILLISECONDS,
-  nodeTimeoutMs: MILLISECONDS,
+  user: TEXT_RULE,
+  password: asSecret(TEXT_RULE),
+  tls: asSecret(OBJECT_RULE),
+  timeoutMs: MILLISECONDS_RULE,
+  nodeTimeoutMs: MILLISECONDS_RULE,
 };
-const CLIENT_OPTIONS: Rules<ClientOptions> = {
-  nodes: secret(required({ is: "a list of addresses, as in ['10.0.0.1:11211']", holds: Array.isArray })),
-  ...URL_OPTIONS,
+const CLIENT_OPTION_RULES: OptionRules<ClientOptions> = {
+  nodes: asSecret(asRequired({ expectation: "a list of addresses, as in ['10.0.0.1:11211']", accepts: Array.isArray })),
+  ...URL_OPTION_RULES,
 };
 
 /** `new URL` rejects a list of hosts. The credentials end at the last `@`, so a password may contain one. */
@@ -44,7 +44,7 @@ const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.
 export function resolveOptions(
   options: ClientOptions,
 ): Pick<ClientSettings, 'nodes' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
-  checkOptions(options, CLIENT_OPTIONS, 'CONFIG_INVALID');
+  checkOptions(options, CLIENT_OPTION_RULES, 'CONFIG_INVALID');
   const { user, password = '', tls = null } = options;
   if (tls !== null) checkTls(tls);
   if (options.nodes.length === 0)
@@ -60,7 +60,7 @@ export function resolveOptions(
 
 /** Parses `raftkv[s]://[user[:password]@]host[:port][,host[:port]]…`. @throws RaftkvError CONFIG_INVALID */
 export function parseUrl(url: string, options: UrlOptions = {}): ClientOptions {
-  checkOptions(options, URL_OPTIONS, 'CONFIG_INVALID');
+  checkOptions(options, URL_OPTION_RULES, 'CONFIG_INVALID');
   const { secure, user, password, hosts } = URL_PATTERN.exec(url.trim())?.groups ?? {};
   if (hosts === undefined) throw invalidUrl('it must start with raftkv:// or raftkvs:// and end with the hosts');
   const nodes = hosts.split(',');

@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events';
 import type { Clock } from '../base/clock.ts';
 
 /** Lifts the signal's listener limit, since Node.js warns of a leak when more than ten calls share one signal. */
-export function shared<Signal extends AbortSignal | undefined>(signal: Signal): Signal {
+export function liftListenerLimit<Signal extends AbortSignal | undefined>(signal: Signal): Signal {
   if (signal !== undefined) setMaxListeners(0, signal);
   return signal;
 }
@@ -11,7 +11,7 @@ export function shared<Signal extends AbortSignal | undefined>(signal: Signal): 
 /** Calls `listener` when the signal is aborted, or at once if it already is. Returns a function that unsubscribes. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
-  else shared(signal)?.addEventListener('abort', listener);
+  else liftListenerLimit(signal)?.addEventListener('abort', listener);
   return () => signal?.removeEventListener('abort', listener);
 }
 

@@ -2,7 +2,7 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
 import { isUnwrapped } from './lifecycle.ts';
-import { noTransactions } from './nodes/outcomes.ts';
+import { transactionsUnsupportedError } from './nodes/outcomes.ts';
 
 /** Four renewals per TTL leave time for retries. */
 export const renewalIntervalMs = (ttlSeconds: number) => (ttlSeconds * 1000) / 4;
@@ -36,5 +36,5 @@ export async function renewItem(
 
 /** The error's code is the general NOT_DONE, so only its remedy identifies it. */
 function lacksTransactions(error: unknown): boolean {
-  return error instanceof RaftkvError && error.remedy === noTransactions('').remedy;
+  return error instanceof RaftkvError && error.remedy === transactionsUnsupportedError('').remedy;
 }

@@ -1,59 +1,59 @@
 /** The calls that stream changes over a connection of their own: `follow` and `watch`. */
 import type { Change, Copy, FollowOptions } from './api.ts';
 import {
-  BOOLEAN,
+  asRequired,
+  BOOLEAN_RULE,
   checkFunction,
   checkListedKey,
   checkOptions,
   checkPrefix,
-  type Rules,
-  required,
-  SIGNAL,
+  type OptionRules,
+  SIGNAL_RULE,
 } from './arguments.ts';
-import { createJsonDecoder, viewCopy } from './copy-view.ts';
+import { createJsonDecoder, createMirrorView } from './copy-view.ts';
 import { subscribe } from './follow.ts';
 import type { NodePool } from './nodes/pool.ts';
 import { watchStream } from './nodes/stream.ts';
 
-const FOLLOW: Rules<FollowOptions> = { signal: SIGNAL, exact: BOOLEAN };
-const WATCH: Rules<{ signal: AbortSignal }> = { signal: required(SIGNAL) };
+const FOLLOW_OPTION_RULES: OptionRules<FollowOptions> = { signal: SIGNAL_RULE, exact: BOOLEAN_RULE };
+const WATCH_OPTION_RULES: OptionRules<{ signal: AbortSignal }> = { signal: asRequired(SIGNAL_RULE) };
 
 export class Subscriptions {
   readonly #pool: NodePool;
   readonly #keyPrefix: string;
-  readonly #closing: AbortSignal;
+  readonly #closingSignal: AbortSignal;
 
   constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal) {
     this.#pool = pool;
     this.#keyPrefix = keyPrefix;
-    this.#closing = closing;
+    this.#closingSignal = closing;
   }
 
   async follow(prefix: string, options?: FollowOptions): Promise<Copy> {
     const copy = await this.#subscribe(prefix, options);
-    return this.#keyPrefix === '' ? copy : viewCopy(copy, this.#keyPrefix, (_, item) => item);
+    return this.#keyPrefix === '' ? copy : createMirrorView(copy, this.#keyPrefix, (_, item) => item);
   }
 
   async followJson<Type>(prefix: string, options?: FollowOptions): Promise<Copy<Type>> {
-    return viewCopy(await this.#subscribe(prefix, options), this.#keyPrefix, createJsonDecoder<Type>());
+    return createMirrorView(await this.#subscribe(prefix, options), this.#keyPrefix, createJsonDecoder<Type>());
   }
 
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void> {
     checkFunction('onChange', onChange);
-    checkOptions({ signal }, WATCH);
+    checkOptions({ signal }, WATCH_OPTION_RULES);
     const encodedPrefix = percentEncode(this.#keyPrefix);
     const onLine = (line: string) => {
       const change = parseChange(line, encodedPrefix);
       if (change !== null) onChange(change);
     };
-    return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closing, signal]);
+    return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closingSignal, signal]);
   }
 
   #subscribe(prefix: string, options: FollowOptions = {}): Promise<Copy> {
-    checkOptions(options, FOLLOW);
+    checkOptions(options, FOLLOW_OPTION_RULES);
     const { signal, exact = false } = options;
     const stored = exact ? checkListedKey(prefix, this.#keyPrefix) : checkPrefix(prefix, this.#keyPrefix);
-    const signals = signal === undefined ? [this.#closing] : [this.#closing, signal];
+    const signals = signal === undefined ? [this.#closingSignal] : [this.#closingSignal, signal];
     return subscribe(this.#pool, stored, exact, signals);
   }
 }

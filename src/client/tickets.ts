@@ -25,7 +25,7 @@ export interface TicketQueue {
 
 /** Removes a queue whose waiters have all given up. Those that are still waiting then take new tickets. */
 const QUEUE_TTL = { ttlSeconds: 600 };
-const HALF_BITS = 32n;
+const TICKET_COUNTER_BITS = 32n;
 /** How long a release waits for another client to take the lock. */
 const HANDOFF_TIMEOUT_MS = 500;
 /** The backoff of the reads during that wait. The first interval is about as long as a handoff takes. */
@@ -46,25 +46,25 @@ export async function readQueueItem(client: Client, key: string): Promise<Item |
 export async function readQueue(client: Client, key: string): Promise<TicketQueue> {
   const item = await readQueueItem(client, key);
   const [digits = '0'] = /^\d+/.exec(item?.value.toString() ?? '') ?? [];
-  return decode(BigInt(digits), item?.unique ?? null);
+  return decodeTicketQueue(BigInt(digits), item?.unique ?? null);
 }
 
 /** Takes a ticket, which is `issued` in the result. Restarts the queue if its item is not a valid counter. */
 export async function joinQueue(client: Client, key: string): Promise<TicketQueue> {
   try {
-    const queue = decode(await client.incr(queueKey(key), 1, QUEUE_TTL), null);
+    const queue = decodeTicketQueue(await client.incr(queueKey(key), 1, QUEUE_TTL), null);
     if (queue.issued > queue.served) return queue;
   } catch (error) {
     if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
   }
   await client.set(queueKey(key), '1', QUEUE_TTL);
-  return decode(1n, null);
+  return decodeTicketQueue(1n, null);
 }
 
 /** Marks all tickets up to `ticket` as served, and deletes the queue if that empties it. */
 export async function advanceQueue(client: Client, key: string, queue: TicketQueue, ticket: number): Promise<void> {
   if (ticket === queue.issued && queue.unique !== null && (await client.delete(queueKey(key), queue.unique))) return;
-  await client.incr(queueKey(key), BigInt(ticket - queue.served) << HALF_BITS, QUEUE_TTL);
+  await client.incr(queueKey(key), BigInt(ticket - queue.served) << TICKET_COUNTER_BITS, QUEUE_TTL);
 }
 
 /**
@@ -83,6 +83,10 @@ export async function awaitHandoff(client: Client, key: string, queueItem: Item,
   await client.delete(queueKey(key), queueItem.unique);
 }
 
-function decode(counter: bigint, unique: string | null): TicketQueue {
-  return { served: Number(counter >> HALF_BITS), issued: Number(BigInt.asUintN(Number(HALF_BITS), counter)), unique };
+function decodeTicketQueue(counter: bigint, unique: string | null): TicketQueue {
+  return {
+    served: Number(counter >> TICKET_COUNTER_BITS),
+    issued: Number(BigInt.asUintN(Number(TICKET_COUNTER_BITS), counter)),
+    unique,
+  };
 }

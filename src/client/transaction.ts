@@ -5,36 +5,44 @@
  * Retries use exponential backoff with jitter.
  */
 import type { Transaction, TransactionOptions, UpdateOptions } from './api.ts';
-import { checkFunction, checkOptions, type Rules, SIGNAL, toBytes, toJson, UPDATE } from './arguments.ts';
-import { Attempt, rewriteOf } from './attempt.ts';
+import {
+  checkFunction,
+  checkOptions,
+  type OptionRules,
+  SIGNAL_RULE,
+  toBytes,
+  toJson,
+  UPDATE_OPTION_RULES,
+} from './arguments.ts';
+import { buildReplacementWrite, TransactionAttempt } from './attempt.ts';
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
 import type { ClientSettings } from './nodes/connection.ts';
-import { notDone } from './nodes/outcomes.ts';
+import { notDoneError } from './nodes/outcomes.ts';
 import { pause, unlessAborted, withAnySignal } from './pause.ts';
 import { TurnQueue } from './turn-queue.ts';
 
 type Settings = Pick<ClientSettings, 'clock' | 'random' | 'timeoutMs'>;
-type Work<Result> = (attempt: Attempt) => Promise<Result>;
+type AttemptCallback<Result> = (attempt: TransactionAttempt) => Promise<Result>;
 
 const BACKOFF_MS_MIN = 2;
 /** Large enough for hundreds of clients to make progress on one item. */
 const BACKOFF_MS_MAX = 256;
 
-const TRANSACT: Rules<TransactionOptions> = { signal: SIGNAL };
+const TRANSACT_OPTION_RULES: OptionRules<TransactionOptions> = { signal: SIGNAL_RULE };
 
 export class Transactions {
   readonly #commands: Commands;
   readonly #settings: Settings;
-  readonly #closed: AbortSignal;
+  readonly #closedSignal: AbortSignal;
   /** Has an entry for each key with a pending `update`. */
   readonly #updateQueues = new Map<string, TurnQueue>();
 
   constructor(commands: Commands, settings: Settings, closed: AbortSignal) {
     this.#commands = commands;
     this.#settings = settings;
-    this.#closed = closed;
+    this.#closedSignal = closed;
   }
 
   transact<Result>(
@@ -42,8 +50,8 @@ export class Transactions {
     options: TransactionOptions = {},
   ): Promise<Result> {
     checkFunction('work', work);
-    checkOptions(options, TRANSACT);
-    return this.#retry(async (attempt) => work(attempt.transaction), options.signal);
+    checkOptions(options, TRANSACT_OPTION_RULES);
+    return this.#retryOnConflict(async (attempt) => work(attempt.transaction), options.signal);
   }
 
   update<Text extends string | null>(
@@ -52,11 +60,11 @@ export class Transactions {
     options: UpdateOptions = {},
   ): Promise<Text> {
     checkFunction('change', change);
-    checkOptions(options, UPDATE);
-    return this.#inTurn(key, async (attempt) => {
+    checkOptions(options, UPDATE_OPTION_RULES);
+    return this.#runSerializedByKey(key, async (attempt) => {
       const item = await attempt.transaction.getItem(key);
       const text = change(item?.value.toString() ?? null);
-      attempt.write(key, () => (text === null ? null : rewriteOf(item, toBytes(text), options)));
+      attempt.write(key, () => (text === null ? null : buildReplacementWrite(item, toBytes(text), options)));
       return text;
     });
   }
@@ -67,22 +75,22 @@ export class Transactions {
     options: UpdateOptions = {},
   ): Promise<Result> {
     checkFunction('change', change);
-    checkOptions(options, UPDATE);
-    return this.#inTurn(key, async (attempt) => {
+    checkOptions(options, UPDATE_OPTION_RULES);
+    return this.#runSerializedByKey(key, async (attempt) => {
       const item = await attempt.transaction.getItem(key);
       const value = change(parseJson(key, item?.value));
-      attempt.write(key, () => (value === null ? null : rewriteOf(item, toBytes(toJson(value)), options)));
+      attempt.write(key, () => (value === null ? null : buildReplacementWrite(item, toBytes(toJson(value)), options)));
       return value;
     });
   }
 
   /** Runs the updates of one key one at a time. Concurrent ones would all read the same version, and only one wins. */
-  async #inTurn<Result>(key: string, work: Work<Result>): Promise<Result> {
+  async #runSerializedByKey<Result>(key: string, work: AttemptCallback<Result>): Promise<Result> {
     const queue = this.#updateQueues.get(key) ?? new TurnQueue(() => this.#updateQueues.delete(key));
     this.#updateQueues.set(key, queue);
     if (!queue.tryEnter()) await this.#waitForTurn(queue);
     try {
-      return await this.#retry(work, undefined);
+      return await this.#retryOnConflict(work, undefined);
     } finally {
       queue.leave();
     }
@@ -93,36 +101,36 @@ export class Transactions {
     const { clock, timeoutMs } = this.#settings;
     const timeout = new AbortController();
     const cancelTimeout = clock.after(timeoutMs, () =>
-      timeout.abort(notDone(`earlier updates of the same key did not finish within ${timeoutMs} ms`)),
+      timeout.abort(notDoneError(`earlier updates of the same key did not finish within ${timeoutMs} ms`)),
     );
     await queue.enter(timeout.signal).finally(cancelTimeout);
   }
 
-  async #retry<Result>(work: Work<Result>, signal: AbortSignal | undefined): Promise<Result> {
+  async #retryOnConflict<Result>(work: AttemptCallback<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, random, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     for (let backoffMs = BACKOFF_MS_MIN; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MS_MAX)) {
       signal?.throwIfAborted();
-      const outcome = await runAttempt(new Attempt(this.#commands, clock), work, signal);
+      const outcome = await runAttempt(new TransactionAttempt(this.#commands, clock), work, signal);
       if (outcome !== 'conflict') return outcome.result;
       const nowMs = clock.monotonicMs();
       deadlineMs = Math.min(deadlineMs, nowMs + timeoutMs);
-      if (nowMs >= deadlineMs) throw notDone(`the transaction conflicted with other writes for ${timeoutMs} ms`);
-      await withAnySignal([signal, this.#closed], (aborted) => pause(random() * backoffMs, aborted, clock));
+      if (nowMs >= deadlineMs) throw notDoneError(`the transaction conflicted with other writes for ${timeoutMs} ms`);
+      await withAnySignal([signal, this.#closedSignal], (aborted) => pause(random() * backoffMs, aborted, clock));
     }
   }
 }
 
 async function runAttempt<Result>(
-  attempt: Attempt,
-  work: Work<Result>,
+  attempt: TransactionAttempt,
+  work: AttemptCallback<Result>,
   signal: AbortSignal | undefined,
 ): Promise<{ readonly result: Result } | 'conflict'> {
   let result: Result;
   try {
     result = await unlessAborted(work(attempt), signal);
     attempt.end();
-    await unlessAborted(attempt.settle(), signal);
+    await unlessAborted(attempt.awaitPendingOperations(), signal);
     signal?.throwIfAborted();
   } catch (error) {
     attempt.end();

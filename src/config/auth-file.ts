@@ -1,7 +1,7 @@
 import { RaftkvError } from '../base/errors.ts';
 import { describeFileError } from '../base/file-errors.ts';
 import { PASSWORD_BYTES_MAX, USER_BYTES_MAX } from '../memcached/login.ts';
-import { exposureWarnings } from './problems.ts';
+import { filePermissionWarnings } from './problems.ts';
 import { readTextFile } from './text-files.ts';
 
 /**
@@ -43,7 +43,7 @@ export function readAuthFile(path: string): AuthFile {
   if (credentials.length === 0) throw authFileError(path, 'is empty: no client could log in');
   if (credentials.length > ENTRIES_MAX)
     throw authFileError(path, `has ${credentials.length} entries; at most ${ENTRIES_MAX} are allowed`);
-  return { credentials, warnings: [...warnings, ...exposureWarnings('authFile', path)] };
+  return { credentials, warnings: [...warnings, ...filePermissionWarnings('authFile', path)] };
 }
 
 function readLines(path: string): string[] {

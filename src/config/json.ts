@@ -3,7 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 /** JSON parsing with helpful errors: when `JSON.parse` fails, a small scanner locates the first syntax error. */
 
 /** Deeper than any configuration; keeps the scanner's recursion bounded. */
-const DEPTH_MAX = 64;
+const NESTING_DEPTH_MAX = 64;
 
 /** Parses JSON; throws CONFIG_INVALID with line and column, which `JSON.parse` doesn't reliably give. */
 export function parseJson(text: string, name: string): unknown {
@@ -11,7 +11,7 @@ export function parseJson(text: string, name: string): unknown {
     return JSON.parse(text);
   } catch (cause) {
     const problem = findSyntaxProblem(text);
-    const { line, column } = positionOf(text, problem.offset);
+    const { line, column } = lineAndColumnAt(text, problem.offset);
     throw new RaftkvError(
       'CONFIG_INVALID',
       `${name} is not valid JSON: line ${line}, column ${column}: ${problem.description}`,
@@ -24,7 +24,7 @@ export function parseJson(text: string, name: string): unknown {
 type JsonPath = readonly (string | number)[];
 
 /** A string, a punctuation mark, a line break, or a number or keyword. */
-const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:\n]|[^\s{}[\],:"]+/g;
+const JSON_TOKEN_PATTERN = /"(?:[^"\\]|\\.)*"|[{}[\],:\n]|[^\s{}[\],:"]+/g;
 
 /** Finds the line of each value in valid JSON, and the names that `JSON.parse` would silently overwrite. */
 export function locateValues(text: string): { lineOf(path: JsonPath): number; readonly duplicates: JsonPath[] } {
@@ -33,7 +33,7 @@ export function locateValues(text: string): { lineOf(path: JsonPath): number; re
   const path: (string | number)[] = [];
   let line = 1;
   let previous = '';
-  for (const [token] of text.matchAll(TOKEN)) {
+  for (const [token] of text.matchAll(JSON_TOKEN_PATTERN)) {
     const current = path.at(-1);
     if (token === '\n') {
       line++;
@@ -45,7 +45,7 @@ export function locateValues(text: string): { lineOf(path: JsonPath): number; re
     } else if (token === ',') {
       if (typeof current === 'number') path[path.length - 1] = current + 1;
     } else if (token !== ':') {
-      if (path.length <= DEPTH_MAX) {
+      if (path.length <= NESTING_DEPTH_MAX) {
         if (lines.has(JSON.stringify(path)) && !duplicates.some((outer) => outer.every((key, i) => key === path[i])))
           duplicates.push([...path]);
         lines.set(JSON.stringify(path), line);
@@ -65,7 +65,7 @@ interface SyntaxProblem {
   readonly description: string;
 }
 
-function positionOf(text: string, offset: number): { line: number; column: number } {
+function lineAndColumnAt(text: string, offset: number): { line: number; column: number } {
   const before = text.slice(0, offset).split('\n');
   return { line: before.length, column: (before.at(-1)?.length ?? 0) + 1 };
 }
@@ -74,14 +74,14 @@ function positionOf(text: string, offset: number): { line: number; column: numbe
 function findSyntaxProblem(text: string): SyntaxProblem {
   const after = scanValue(text, skipWhitespace(text, 0), 0);
   if (typeof after !== 'number') return after;
-  return expected(text, skipWhitespace(text, after), 'the end of the file');
+  return expectedTokenProblem(text, skipWhitespace(text, after), 'the end of the file');
 }
 
 /** The offset just after the scanned text, or the syntax error that stopped the scan. */
 type ScanResult = number | SyntaxProblem;
 
 function scanValue(text: string, index: number, depth: number): ScanResult {
-  if (depth > DEPTH_MAX) return { offset: index, description: `nested more than ${DEPTH_MAX} deep` };
+  if (depth > NESTING_DEPTH_MAX) return { offset: index, description: `nested more than ${NESTING_DEPTH_MAX} deep` };
   const first = text[index];
   if (first === '{') return scanList(text, index, depth, '}', scanMember);
   if (first === '[') return scanList(text, index, depth, ']', scanValue);
@@ -95,11 +95,11 @@ function scanValue(text: string, index: number, depth: number): ScanResult {
 }
 
 function scanMember(text: string, index: number, depth: number): ScanResult {
-  if (text[index] !== '"') return expected(text, index, 'a name in double quotes');
+  if (text[index] !== '"') return expectedTokenProblem(text, index, 'a name in double quotes');
   const afterName = scanString(text, index);
   if (typeof afterName !== 'number') return afterName;
   const colon = skipWhitespace(text, afterName);
-  if (text[colon] !== ':') return expected(text, colon, 'a colon');
+  if (text[colon] !== ':') return expectedTokenProblem(text, colon, 'a colon');
   return scanValue(text, skipWhitespace(text, colon + 1), depth);
 }
 
@@ -113,7 +113,7 @@ function scanList(text: string, start: number, depth: number, close: string, ele
     if (typeof after !== 'number') return after;
     index = skipWhitespace(text, after);
     if (text[index] === close) return index + 1;
-    if (text[index] !== ',') return expected(text, index, `a comma or ${close}`);
+    if (text[index] !== ',') return expectedTokenProblem(text, index, `a comma or ${close}`);
     index = skipWhitespace(text, index + 1);
   }
 }
@@ -126,10 +126,10 @@ function scanString(text: string, index: number): ScanResult {
 
 function scanPattern(text: string, index: number, pattern: RegExp, description: string): ScanResult {
   pattern.lastIndex = index;
-  return pattern.test(text) ? pattern.lastIndex : expected(text, index, description);
+  return pattern.test(text) ? pattern.lastIndex : expectedTokenProblem(text, index, description);
 }
 
-function expected(text: string, offset: number, description: string): SyntaxProblem {
+function expectedTokenProblem(text: string, offset: number, description: string): SyntaxProblem {
   const found = offset >= text.length ? 'the end of the file' : JSON.stringify(text[offset]);
   return { offset, description: `expected ${description}, found ${found}` };
 }

@@ -61,7 +61,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   const origins = new Map<string, string>();
 
   const override = (fieldPath: readonly string[], value: EnvironmentSetting['value'], origin: string) => {
-    if (!setAt(raw, fieldPath, value)) return;
+    if (!trySetNestedField(raw, fieldPath, value)) return;
     origins.set(formatPath(fieldPath), origin);
   };
   for (const { name, path: fieldPath, value } of fromEnvironment.settings) override(fieldPath, value, name);
@@ -81,7 +81,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
  * and environment variables do not override it.
  * @throws RaftkvError CONFIG_INVALID
  */
-export function configOf(settings: ClusterConfig): Pick<LoadedConfig, 'config' | 'warnings'> {
+export function validateConfigObject(settings: ClusterConfig): Pick<LoadedConfig, 'config' | 'warnings'> {
   const config = checkConfig(settings, 'the given configuration', new Map(), (_, value) => resolve(value));
   return { config, warnings: crossFieldWarnings(config) };
 }
@@ -103,9 +103,9 @@ function checkConfig(
 
 const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
 
-type Parsed = ReturnType<typeof configSchema.parse>;
+type ParsedConfig = ReturnType<typeof configSchema.parse>;
 
-function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: string) => string): Parsed {
+function withAbsolutePaths(parsed: ParsedConfig, resolvePath: (field: string, value: string) => string): ParsedConfig {
   const { authFile, permissionsFile, tls, archive } = parsed;
   const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
   const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, resolvePath(`tls.${name}`, String(value))]));
@@ -160,7 +160,7 @@ function invalidConfigError(
 }
 
 /** Sets a nested field. Returns false if the path runs through a non-object, which schema validation then reports. */
-function setAt(raw: unknown, path: readonly string[], value: unknown): boolean {
+function trySetNestedField(raw: unknown, path: readonly string[], value: unknown): boolean {
   if (!isRecord(raw)) return false;
   const [key, ...rest] = path;
   if (key === undefined) return false;
@@ -169,7 +169,7 @@ function setAt(raw: unknown, path: readonly string[], value: unknown): boolean {
     return true;
   }
   if (raw[key] === undefined) raw[key] = {};
-  return setAt(raw[key], rest, value);
+  return trySetNestedField(raw[key], rest, value);
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {
@@ -186,9 +186,9 @@ function deepFreeze<T extends object>(value: T): T {
  * Lists such as `nodes` have no variable and can only be set in the file.
  */
 
-const PREFIX = 'RAFTKV_';
+const ENV_VARIABLE_PREFIX = 'RAFTKV_';
 /** Variables that the CLI reads itself. They are not configuration fields. */
-const COMMAND_LINE_NAMES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
+const CLI_ONLY_ENV_VARIABLES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
 
 interface EnvironmentVariable {
   readonly name: string;
@@ -203,7 +203,7 @@ export interface EnvironmentSetting {
   readonly value: string | number | boolean;
 }
 
-export const VARIABLES: readonly EnvironmentVariable[] = variablesOf(configSchema, []);
+export const ENV_VARIABLES: readonly EnvironmentVariable[] = envVariablesForSchema(configSchema, []);
 
 export function readEnvironment(environment: Readonly<Record<string, string | undefined>>): {
   readonly settings: readonly EnvironmentSetting[];
@@ -211,12 +211,12 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
 } {
   const settings: EnvironmentSetting[] = [];
   const warnings: string[] = [];
-  const byName = new Map(VARIABLES.map((variable) => [variable.name, variable]));
+  const byName = new Map(ENV_VARIABLES.map((variable) => [variable.name, variable]));
   for (const [name, value] of Object.entries(environment)) {
-    if (!name.startsWith(PREFIX) || value === undefined || COMMAND_LINE_NAMES.includes(name)) continue;
+    if (!name.startsWith(ENV_VARIABLE_PREFIX) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
     const variable = byName.get(name);
     if (variable === undefined) {
-      warnings.push(`environment: ${name} is unknown and has no effect${suggestion(name)}`);
+      warnings.push(`environment: ${name} is unknown and has no effect${suggestVariableName(name)}`);
       continue;
     }
     settings.push({ name, path: variable.path, value: variable.parse(value) });
@@ -225,20 +225,20 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
 }
 
 /** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */
-function suggestion(name: string): string {
-  const known = [...VARIABLES.map((variable) => variable.name), ...COMMAND_LINE_NAMES];
+function suggestVariableName(name: string): string {
+  const known = [...ENV_VARIABLES.map((variable) => variable.name), ...CLI_ONLY_ENV_VARIABLES];
   const closest = closestMatch(
-    name.slice(PREFIX.length),
-    known.map((knownName) => knownName.slice(PREFIX.length)),
+    name.slice(ENV_VARIABLE_PREFIX.length),
+    known.map((knownName) => knownName.slice(ENV_VARIABLE_PREFIX.length)),
   );
-  return closest === undefined ? '' : `; did you mean ${PREFIX}${closest}?`;
+  return closest === undefined ? '' : `; did you mean ${ENV_VARIABLE_PREFIX}${closest}?`;
 }
 
-function variablesOf(schema: z.ZodMiniObject, path: readonly string[]): EnvironmentVariable[] {
+function envVariablesForSchema(schema: z.ZodMiniObject, path: readonly string[]): EnvironmentVariable[] {
   return Object.entries(schema.shape).flatMap(([key, field]) => {
     const inner = unwrapSchema(field);
     const fieldPath = [...path, key];
-    if (inner instanceof z.ZodMiniObject) return variablesOf(inner, fieldPath);
+    if (inner instanceof z.ZodMiniObject) return envVariablesForSchema(inner, fieldPath);
     if (inner instanceof z.ZodMiniArray) return [];
     return [{ name: variableName(fieldPath), path: fieldPath, parse: parserFor(inner) }];
   });
@@ -257,11 +257,13 @@ function unwrapSchema(field: unknown): unknown {
 }
 
 function variableName(path: readonly string[]): string {
-  return PREFIX + path.map((key) => key.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()).join('_');
+  return (
+    ENV_VARIABLE_PREFIX + path.map((key) => key.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()).join('_')
+  );
 }
 
 /** Converts a node's configuration to its cluster membership record: its id and advertised address. */
-export function memberOf({ id, host, clientPort, peerPort, adminPort }: NodeConfig) {
+export function toMemberRecord({ id, host, clientPort, peerPort, adminPort }: NodeConfig) {
   return { id, address: { host, clientPort, peerPort, adminPort } };
 }
 

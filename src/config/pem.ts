@@ -7,14 +7,14 @@ import { readTextFile } from './text-files.ts';
  * only complete, normalized blocks, and a file with a partial block is rejected.
  */
 
-const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g;
+const PEM_BLOCK_PATTERN = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g;
 /**
  * Matches a leftover BEGIN or END line, or a full line of base64. Deliberately narrow, because comments may contain
  * banners, rulers and fingerprints.
  */
-const BLOCK_FRAGMENT =
+const PEM_BLOCK_FRAGMENT_PATTERN =
   /-{2,}\s*(?:BEGIN|END)[A-Z0-9 ]*(?:CERTIFICATE|KEY)\b|^\s*(?=\S*[a-z])(?=\S*[A-Z])[A-Za-z0-9+/]{60,}\s*$/m;
-const LINE = /.{1,64}/g;
+const BASE64_LINE_PATTERN = /.{1,64}/g;
 
 /**
  * Returns a file's PEM blocks in OpenSSL's canonical form, without the surrounding text. When only certificates are
@@ -23,15 +23,16 @@ const LINE = /.{1,64}/g;
  */
 export function readPem(path: string, wanted: 'certificates' | 'key' = 'certificates'): string {
   const text = readTextFile(path, 'latin1');
-  if (BLOCK_FRAGMENT.test(text.replaceAll(BLOCK, ''))) throw new Error('it contains an incomplete PEM block');
-  const all = [...text.matchAll(BLOCK)];
+  if (PEM_BLOCK_FRAGMENT_PATTERN.test(text.replaceAll(PEM_BLOCK_PATTERN, '')))
+    throw new Error('it contains an incomplete PEM block');
+  const all = [...text.matchAll(PEM_BLOCK_PATTERN)];
   const unencrypted = all.filter(
     ([, kind, content]) => !content?.includes('Proc-Type') && kind !== 'ENCRYPTED PRIVATE KEY',
   );
   if (unencrypted.length < all.length && (unencrypted.length === 0 || wanted === 'key'))
     throw new Error('it has a passphrase; remove it with `openssl pkey`');
   const blocks = unencrypted.map(([, kind, content = '']) => {
-    const lines = content.replaceAll(/\s/g, '').match(LINE) ?? [];
+    const lines = content.replaceAll(/\s/g, '').match(BASE64_LINE_PATTERN) ?? [];
     return [`-----BEGIN ${kind}-----`, ...lines, `-----END ${kind}-----`, ''].join('\n');
   });
   if (blocks.length === 0)
@@ -40,8 +41,8 @@ export function readPem(path: string, wanted: 'certificates' | 'key' = 'certific
 }
 
 /** Parses the certificates in the output of `readPem`, in file order. */
-export function certificatesIn(pem: string): X509Certificate[] {
-  const certificates = [...pem.matchAll(BLOCK)].filter(([, kind]) => kind === 'CERTIFICATE');
+export function parseCertificates(pem: string): X509Certificate[] {
+  const certificates = [...pem.matchAll(PEM_BLOCK_PATTERN)].filter(([, kind]) => kind === 'CERTIFICATE');
   if (certificates.length === 0) throw new Error('it has no certificate');
   return certificates.map(([block]) => new X509Certificate(block));
 }

@@ -4,7 +4,7 @@ import { describeFileError } from '../base/file-errors.ts';
 import { printable } from '../base/logger.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { locateValues, parseJson } from './json.ts';
-import { formatPath, listProblems, type Problem, problemsOf } from './problems.ts';
+import { formatPath, listProblems, type Problem, validateAgainstSchema } from './problems.ts';
 import type { Config } from './schema.ts';
 import { readTextFile } from './text-files.ts';
 
@@ -19,7 +19,7 @@ export const ANONYMOUS = 'anonymous';
 const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
 const USER_RULE = 'must be an object with read, write, flush or admin';
 
-const prefixes = () =>
+const prefixListSchema = () =>
   z._default(
     z.array(
       z
@@ -33,9 +33,9 @@ const prefixes = () =>
 const userSchema = z.strictObject(
   {
     /** The prefixes of the keys that the user may read. The empty prefix matches every key. */
-    read: prefixes(),
+    read: prefixListSchema(),
     /** The prefixes of the keys that the user may read and write. The empty prefix matches every key. */
-    write: prefixes(),
+    write: prefixListSchema(),
     /** Whether the user may delete all items with `flush_all`. */
     flush: z._default(z.boolean({ error: 'must be true or false' }), false),
     /**
@@ -89,7 +89,7 @@ export function readPermissionsFile(
   };
   throwIfAny([
     ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
-    ...problemsOf(permissionsSchema, raw, (at) =>
+    ...validateAgainstSchema(permissionsSchema, raw, (at) =>
       Object.keys((at.length === 0 ? permissionsSchema : userSchema).shape),
     ).map(withoutUserValue),
   ]);

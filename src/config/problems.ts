@@ -15,11 +15,11 @@ export interface Problem {
 
 /** Validates `raw` against the schema and returns the errors in readable form; empty if it is valid. */
 export function schemaProblems(raw: unknown): Problem[] {
-  return problemsOf(configSchema, raw, fieldsAt);
+  return validateAgainstSchema(configSchema, raw, knownFieldNamesAt);
 }
 
 /** @param knownFieldsAt returns the field names of the object at a path, for suggestions */
-export function problemsOf(
+export function validateAgainstSchema(
   schema: z.ZodMiniType,
   raw: unknown,
   knownFieldsAt: (path: Problem['path']) => string[],
@@ -54,7 +54,7 @@ export function formatPath(path: readonly (string | number)[]): string {
   return printable(path.map((key, i) => (typeof key === 'number' ? `[${key}]` : i === 0 ? key : `.${key}`)).join(''));
 }
 
-function fieldsAt(path: readonly (string | number)[]): string[] {
+function knownFieldNamesAt(path: readonly (string | number)[]): string[] {
   if (path.length === 0) return Object.keys(configSchema.shape);
   if (path[0] === 'nodes') return Object.keys(nodeSchema.shape);
   const { limits, tls, archive } = configSchema.shape;
@@ -69,7 +69,7 @@ const WORLD_ACCESS_BITS = 0o005;
  * Warns if a private file or directory is world-readable. Group permissions are ignored, because service managers and
  * container runtimes use them to grant a process access to its files.
  */
-export function exposureWarnings(field: string, path: string): string[] {
+export function filePermissionWarnings(field: string, path: string): string[] {
   const stats = statSync(path);
   if ((stats.mode & WORLD_ACCESS_BITS) === 0) return [];
   const mode = stats.isDirectory() ? '700' : '600';
@@ -81,7 +81,7 @@ export function exposureWarnings(field: string, path: string): string[] {
 /** One or two lost heartbeats must not trigger an election. */
 const HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3;
 /** Byte limits must fit this many maximum-size items, to leave headroom for keys, headers and other data. */
-const ITEMS_MIN = 2;
+const LARGEST_ITEMS_PER_STORE_MIN = 2;
 
 const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPort'] as const;
 
@@ -186,13 +186,13 @@ function tunableProblems({ heartbeatIntervalMs, electionTimeoutMs, tls, limits }
   if ((tls?.clientCert === undefined) !== (tls?.clientKey === undefined)) {
     problems.push({ path: ['tls'], message: 'must have both clientCert and clientKey, or neither' });
   }
-  const minimumBytes = ITEMS_MIN * limits.itemBytesMax;
+  const minimumBytes = LARGEST_ITEMS_PER_STORE_MIN * limits.itemBytesMax;
   for (const name of ['storeBytesMax', 'pendingWriteBytesMax'] as const) {
     const bytes = limits[name];
     if (bytes >= minimumBytes) continue;
     problems.push({
       path: ['limits', name],
-      message: `must be at least ${ITEMS_MIN} times limits.itemBytesMax (${minimumBytes}), not ${bytes}`,
+      message: `must be at least ${LARGEST_ITEMS_PER_STORE_MIN} times limits.itemBytesMax (${minimumBytes}), not ${bytes}`,
     });
   }
   return problems;

@@ -145,9 +145,10 @@ const limitsSchema = z.strictObject(
   { error: 'must be an object' },
 );
 
-const path = (kind: string) => checkedString(`the path of a ${kind}`, (value) => value !== '' && !value.includes('\0'));
+const pathSchema = (kind: string) =>
+  checkedString(`the path of a ${kind}`, (value) => value !== '' && !value.includes('\0'));
 
-const origin = () =>
+const originSchema = () =>
   checkedString('an origin as browsers send it, such as https://shop.example', (value) => {
     return URL.canParse(value) && new URL(value).origin === value;
   });
@@ -158,18 +159,18 @@ const clientSecurity = () =>
 const tlsSchema = z.strictObject(
   {
     /** The file with the CA certificate, or several, that the remote side's certificate must chain to. */
-    ca: path('file'),
+    ca: pathSchema('file'),
     /** The node's certificate file. `{id}` is replaced with the node id, so all nodes can share one configuration. */
-    cert: path('file'),
+    cert: pathSchema('file'),
     /** The private key file for `cert`. `{id}` is replaced with the node id. */
-    key: path('file'),
+    key: pathSchema('file'),
     /**
      * The operator certificate that `raftkv` commands present to admin ports. If omitted, they use the certificate of
      * any node whose files they can read.
      */
-    clientCert: z.optional(path('file')),
+    clientCert: z.optional(pathSchema('file')),
     /** The private key file for `clientCert`. */
-    clientKey: z.optional(path('file')),
+    clientKey: z.optional(pathSchema('file')),
     /**
      * The TLS mode of the client port. `mutual`: both sides present a certificate. `encrypted`: only the node does.
      * `plain`: no TLS.
@@ -189,7 +190,7 @@ export const ARCHIVE_DEFAULTS = { keepDays: 7, bytesMax: 20 * GIB, metricsListen
 const archiveSchema = z.strictObject(
   {
     /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
-    dir: path('directory'),
+    dir: pathSchema('directory'),
     /** How many days back the archive can restore. Older files are pruned. */
     keepDays: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.keepDays, 'a whole number of days', { min: 1, max: 36_500 }),
     /**
@@ -223,19 +224,19 @@ export const configSchema = z.strictObject(
       (name) => /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name),
     ),
     /** The parent of each node's data directory, such as `node-1`. Relative to this file. */
-    dataDir: z._default(path('directory'), './data'),
+    dataDir: z._default(pathSchema('directory'), './data'),
     /** A file of `user:password` lines. If set, clients must authenticate first. Reloaded when it changes. */
-    authFile: z.optional(path('file')),
+    authFile: z.optional(pathSchema('file')),
     /**
      * A JSON file that says what each user of `authFile` may do. If omitted, every user may do everything. Reloaded
      * when it changes.
      */
-    permissionsFile: z.optional(path('file')),
+    permissionsFile: z.optional(pathSchema('file')),
     /**
      * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
      * none are allowed.
      */
-    httpOrigins: z.optional(z.array(origin(), { error: 'must be a list of origins' })),
+    httpOrigins: z.optional(z.array(originSchema(), { error: 'must be a list of origins' })),
     /** Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. */
     flushEnabled: z._default(z.boolean({ error: 'must be true or false' }), true),
     /** Enables TLS on the node's ports. The files are reloaded when they change. */
@@ -303,10 +304,10 @@ export const configSchema = z.strictObject(
   { error: 'must be an object with cluster and nodes' },
 );
 
-type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T;
+type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T;
 
 /** A validated configuration, with every default filled in. `dataDir` is absolute. */
-export type Config = Frozen<z.output<typeof configSchema>>;
+export type Config = DeepReadonly<z.output<typeof configSchema>>;
 export type TlsConfig = NonNullable<Config['tls']>;
 export type NodeConfig = Config['nodes'][number];
 

@@ -27,7 +27,7 @@ export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' =
   const detected = UTF16_BOMS.find(({ mark }) => bytes.subarray(0, mark.length).equals(mark));
   const encoding = detected?.encoding ?? defaultEncoding;
   if (encoding === 'latin1') return bytes.toString('latin1').replaceAll('\xef\xbb\xbf', '');
-  const text = decode(bytes, encoding);
+  const text = tryDecode(bytes, encoding);
   if (text === null) throw new Error(`${describeEncodingError(bytes, encoding)}; save it as UTF-8`);
   if (text.includes('\0'))
     throw new Error('it contains NUL characters, so it may be UTF-16 without a byte-order mark; save it as UTF-8');
@@ -55,7 +55,7 @@ function readBounded(path: string): Buffer {
   }
 }
 
-function decode(bytes: Buffer, encoding: string): string | null {
+function tryDecode(bytes: Buffer, encoding: string): string | null {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
@@ -66,6 +66,6 @@ function decode(bytes: Buffer, encoding: string): string | null {
 function describeEncodingError(bytes: Buffer, encoding: string): string {
   if (encoding !== 'utf-8') return 'it has a UTF-16 byte-order mark but is not valid UTF-16';
   const lines = bytes.toString('latin1').split('\n');
-  const index = lines.findIndex((line) => decode(Buffer.from(line, 'latin1'), encoding) === null);
+  const index = lines.findIndex((line) => tryDecode(Buffer.from(line, 'latin1'), encoding) === null);
   return `line ${index + 1} is not UTF-8`;
 }

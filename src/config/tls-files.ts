@@ -4,8 +4,8 @@ import { RaftkvError } from '../base/errors.ts';
 import { describeFileError } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
 import type { TlsIdentity } from '../base/tls.ts';
-import { certificatesIn, readPem } from './pem.ts';
-import { exposureWarnings } from './problems.ts';
+import { parseCertificates, readPem } from './pem.ts';
+import { filePermissionWarnings } from './problems.ts';
 import type { Config, TlsConfig } from './schema.ts';
 
 /** Loads the files named in the `tls` settings, and validates them as far as possible without contacting a peer. */
@@ -96,8 +96,8 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
   const ca = withTlsFileError(caFile, () => readPem(caFile));
   const cert = withTlsFileError(certFile, () => readPem(certFile));
   const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
-  const caCertificates = withTlsFileError(caFile, () => certificatesIn(ca));
-  const chain = withTlsFileError(certFile, () => certificatesIn(cert));
+  const caCertificates = withTlsFileError(caFile, () => parseCertificates(ca));
+  const chain = withTlsFileError(certFile, () => parseCertificates(cert));
   const privateKey = withTlsFileError(keyFile, () => createPrivateKey(key));
   if (!chain[0]?.checkPrivateKey(privateKey)) throw tlsFileError(keyFile, `is not the key of ${certFile}`);
   const identity = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(key) };
@@ -109,15 +109,15 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
     ...chain.map((own) => datedCertificate(certFile, own)),
     ...caCertificates.map((caCertificate) => datedCertificate(caFile, caCertificate)),
   ];
-  const warnings = [...exposureWarnings('tls', keyFile), ...shadowedCaWarnings(caFile, caCertificates)];
+  const warnings = [...filePermissionWarnings('tls', keyFile), ...shadowedCaWarnings(caFile, caCertificates)];
   return { identity, certificates, warnings };
 }
 
 function datedCertificate(file: string, { subject, validTo }: X509Certificate): DatedCertificate {
-  return { file, name: nameOf(subject), validTo };
+  return { file, name: subjectOnOneLine(subject), validTo };
 }
 
-function nameOf(subject: string): string {
+function subjectOnOneLine(subject: string): string {
   return subject.replaceAll('\n', ', ');
 }
 
@@ -126,15 +126,15 @@ function findChainProblem(chain: readonly X509Certificate[], caCertificates: rea
   let [current] = chain;
   for (let i = 0; current !== undefined && i <= chain.length + caCertificates.length; i++) {
     const { subject, validFrom, validTo } = current;
-    const name = nameOf(subject);
+    const name = subjectOnOneLine(subject);
     if (Date.parse(validTo) < Date.now()) return `${name} expired on ${validTo}`;
     if (Date.parse(validFrom) > Date.now()) return `${name} is not valid before ${validFrom}`;
     const signed: X509Certificate = current;
     if (caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw)) && signed.checkIssued(signed))
       return '';
-    current = issuerOf(signed, caCertificates) ?? issuerOf(signed, chain.slice(1));
+    current = findIssuer(signed, caCertificates) ?? findIssuer(signed, chain.slice(1));
     if (isIssuerShadowed(signed, caCertificates))
-      return `ca has several CA certificates named ${nameOf(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
+      return `ca has several CA certificates named ${subjectOnOneLine(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
     if (!current?.ca || !signed.verify(current.publicKey)) return `no CA certificate in ca has signed ${name}`;
   }
   return 'its chain does not lead to a trusted CA';
@@ -144,7 +144,7 @@ function findChainProblem(chain: readonly X509Certificate[], caCertificates: rea
  * Returns the issuer that OpenSSL would pick: the first unexpired candidate with a matching name and key identifier.
  * OpenSSL checks the signature only afterwards, and does not try another candidate if that fails.
  */
-function issuerOf(signed: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
+function findIssuer(signed: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
   const issuers = candidates.filter((candidate) => signed.checkIssued(candidate));
   const isValid = ({ validFrom, validTo }: X509Certificate) =>
     Date.parse(validFrom) <= Date.now() && Date.now() <= Date.parse(validTo);
@@ -153,7 +153,7 @@ function issuerOf(signed: X509Certificate, candidates: readonly X509Certificate[
 
 /** Whether one of the CAs signed the certificate, but OpenSSL would pick another CA of the same name as its issuer. */
 function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509Certificate[]): boolean {
-  const issuer = issuerOf(signed, caCertificates);
+  const issuer = findIssuer(signed, caCertificates);
   if (issuer === undefined || signed.verify(issuer.publicKey)) return false;
   return caCertificates.some(
     (caCertificate) => signed.checkIssued(caCertificate) && signed.verify(caCertificate.publicKey),
@@ -167,7 +167,7 @@ function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509
 function shadowedCaWarnings(caFile: string, caCertificates: readonly X509Certificate[]): string[] {
   const names = caCertificates
     .filter((each) => isIssuerShadowed(each, caCertificates))
-    .map(({ subject }) => nameOf(subject));
+    .map(({ subject }) => subjectOnOneLine(subject));
   return [...new Set(names)].map(
     (name) =>
       `tls: ${caFile} has several CA certificates named ${name}; TLS tries only the first, so certificates issued by the others are rejected`,

@@ -23,32 +23,34 @@ const TRAILER_BYTES_MAX = 8 * 1024;
 /** The limit for a chunk's size line. Chunk extensions are ignored. */
 const LINE_BYTES_MAX = 256;
 const LENGTH_DIGITS_MAX = 8;
-const RETURN = 0x0d;
+const CARRIAGE_RETURN = 0x0d;
 const NEWLINE = 0x0a;
 
 /** The offset and length of the data of the most recently read chunk. */
-let dataAt = 0;
+let lastChunkDataOffset = 0;
 let dataBytes = 0;
 
-/** The result of `findEnd`. For `end`, `at` is the end of the body. For `incomplete`, it is where to resume. */
-export type ChunksFound = { readonly at: number; readonly state: 'end' | 'incomplete' | 'wrong' };
+/**
+ * The result of `findChunkedBodyEnd`. For `end`, `at` is the end of the body. For `incomplete`, it is where to resume.
+ */
+export type ChunkScanResult = { readonly at: number; readonly state: 'end' | 'incomplete' | 'wrong' };
 
-export function findEnd(buffer: Buffer, at: number, end: number): ChunksFound {
+export function findChunkedBodyEnd(buffer: Buffer, at: number, end: number): ChunkScanResult {
   for (let next = at; ; ) {
-    const state = readLine(buffer, next, end);
+    const state = readChunkSizeLine(buffer, next, end);
     if (state !== 'end') return { at: next, state };
     if (dataBytes === 0) return skipTrailer(buffer, next, end);
-    const after = dataAt + dataBytes;
+    const after = lastChunkDataOffset + dataBytes;
     // An excessive length is detected by the caller, once too many bytes have arrived.
     if (after + 2 > end) return { at: next, state: 'incomplete' };
-    if (buffer[after] !== RETURN || buffer[after + 1] !== NEWLINE) return { at: next, state: 'wrong' };
+    if (buffer[after] !== CARRIAGE_RETURN || buffer[after + 1] !== NEWLINE) return { at: next, state: 'wrong' };
     next = after + 2;
   }
 }
 
 /** Finds the empty line after the last chunk, which begins at `lastChunk` and whose line was just read. */
-function skipTrailer(buffer: Buffer, lastChunk: number, end: number): ChunksFound {
-  const start = dataAt - CHUNK_END.length;
+function skipTrailer(buffer: Buffer, lastChunk: number, end: number): ChunkScanResult {
+  const start = lastChunkDataOffset - CHUNK_END.length;
   const section = buffer.subarray(start, Math.min(end, start + TRAILER_BYTES_MAX));
   const length = section.indexOf('\r\n\r\n');
   if (length === -1) {
@@ -59,49 +61,52 @@ function skipTrailer(buffer: Buffer, lastChunk: number, end: number): ChunksFoun
   return { at: start + length + 2 * CHUNK_END.length, state: 'end' };
 }
 
-/** Returns the number of data bytes in the chunks from `start` to `end`, which `findEnd` has validated. */
-export function countData(buffer: Buffer, start: number, end: number): number {
+/** Returns the number of data bytes in the chunks from `start` to `end`, which `findChunkedBodyEnd` has validated. */
+export function countChunkDataBytes(buffer: Buffer, start: number, end: number): number {
   let bytes = 0;
-  for (let at = start; at < end; at = dataAt + dataBytes + 2) {
-    readLine(buffer, at, end);
+  for (let at = start; at < end; at = lastChunkDataOffset + dataBytes + 2) {
+    readChunkSizeLine(buffer, at, end);
     if (dataBytes === 0) break;
     bytes += dataBytes;
   }
   return bytes;
 }
 
-/** Returns the data of a complete body whose first chunk begins at `start`. `bytes` is the result of `countData`. */
+/**
+ * Returns the data of a complete body whose first chunk begins at `start`. `bytes` is the result of
+ * `countChunkDataBytes`.
+ */
 export function joinChunks(buffer: Buffer, start: number, bytes: number): Buffer {
   const body = Buffer.allocUnsafe(bytes);
-  for (let at = start, filled = 0; filled < bytes; at = dataAt + dataBytes + 2, filled += dataBytes) {
-    readLine(buffer, at, buffer.length);
-    copyBytes(buffer, dataAt, dataAt + dataBytes, body, filled);
+  for (let at = start, filled = 0; filled < bytes; at = lastChunkDataOffset + dataBytes + 2, filled += dataBytes) {
+    readChunkSizeLine(buffer, at, buffer.length);
+    copyBytes(buffer, lastChunkDataOffset, lastChunkDataOffset + dataBytes, body, filled);
   }
   return body;
 }
 
-/** Reads the line of a chunk into `dataAt` and `dataBytes`. */
-function readLine(buffer: Buffer, start: number, end: number): ChunksFound['state'] {
+/** Reads the line of a chunk into `lastChunkDataOffset` and `dataBytes`. */
+function readChunkSizeLine(buffer: Buffer, start: number, end: number): ChunkScanResult['state'] {
   let at = start;
   dataBytes = 0;
-  for (let digit = digitAt(buffer, at); at < end && digit !== -1; digit = digitAt(buffer, ++at)) {
+  for (let digit = hexDigitAt(buffer, at); at < end && digit !== -1; digit = hexDigitAt(buffer, ++at)) {
     if (at - start === LENGTH_DIGITS_MAX) return 'wrong';
     dataBytes = dataBytes * 16 + digit;
   }
   if (at === end) return 'incomplete';
   if (at === start) return 'wrong';
   const isExtended = buffer[at] === 0x3b || buffer[at] === 0x20 || buffer[at] === 0x09;
-  while (isExtended && at < end && buffer[at] !== RETURN) {
+  while (isExtended && at < end && buffer[at] !== CARRIAGE_RETURN) {
     if (buffer[at] === NEWLINE || at - start > LINE_BYTES_MAX) return 'wrong';
     at++;
   }
-  if (at < end && buffer[at] !== RETURN) return 'wrong';
+  if (at < end && buffer[at] !== CARRIAGE_RETURN) return 'wrong';
   if (at + 1 >= end) return 'incomplete';
-  dataAt = at + 2;
+  lastChunkDataOffset = at + 2;
   return buffer[at + 1] === NEWLINE ? 'end' : 'wrong';
 }
 
-function digitAt(buffer: Buffer, at: number): number {
+function hexDigitAt(buffer: Buffer, at: number): number {
   const code = buffer[at] ?? 0;
   if (code >= 0x30 && code <= 0x39) return code - 0x30;
   const letter = code | 0x20;

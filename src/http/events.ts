@@ -2,7 +2,7 @@
  * Whether an `Accept` header names the event stream and prefers it to JSON (RFC 9110, 12.5.1). A tie goes to JSON:
  * generated clients list every type of a response, and would wait forever for the end of a stream.
  */
-export function prefersEvents(accept: string): boolean {
+export function prefersEventStream(accept: string): boolean {
   const weights = new Map(accept.toLowerCase().split(',').map(readMediaRange));
   const events = weights.get('text/event-stream') ?? 0;
   const json = weights.get('application/json');

@@ -1,16 +1,16 @@
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
-import { ITEM_OVERHEAD_BYTES, NOTHING, type ParserLimits, Request } from '../requests/request.ts';
-import { countData, FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
-import { prefersEvents } from './events.ts';
-import { canBegin, type Head, lengthOf, readHead } from './head.ts';
-import { DESCRIPTION } from './openapi.ts';
-import { CONTINUE, conditionFailed, invalid, problem, reply } from './replies.ts';
-import { ITEM_PATH, type Method, type Operation, ROUTES, routeOf } from './routes.ts';
+import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../requests/request.ts';
+import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
+import { prefersEventStream } from './events.ts';
+import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
+import { OPENAPI_RESPONSE } from './openapi.ts';
+import { badRequestReply, CONTINUE_RESPONSE, conditionFailed, encodeHttpResponse, errorReply } from './replies.ts';
+import { ITEM_PATH, type Method, matchRoutePath, type Operation, ROUTES } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
-import { isCondition, readTimeToLive, readUint64 } from './values.ts';
+import { isValidConditionHeader, readTimeToLive, readUint64 } from './values.ts';
 
 /**
  * The wire format of the HTTP API.
@@ -24,28 +24,28 @@ import { isCondition, readTimeToLive, readUint64 } from './values.ts';
 /** The limit for the request line and headers. Browsers send a few hundred bytes, and proxies add some more. */
 const HEAD_BYTES_MAX = 8 * 1024;
 const HEAD_END = Buffer.from('\r\n\r\n');
-const RETURN = 0x0d;
+const CARRIAGE_RETURN = 0x0d;
 const NEWLINE = 0x0a;
 const NO_BYTES = Buffer.alloc(0);
 /** Errors that are returned instead of the end of a body. */
-const TOO_LONG = -1;
-const MALFORMED = -2;
-const FRAGMENTED = -3;
+const SCAN_TOO_LONG = -1;
+const SCAN_MALFORMED = -2;
+const SCAN_TOO_MANY_CHUNKS = -3;
 
 /** The access checks, which run before a request's body is read. */
 export interface AccessGuard<User> {
   /** Returns the origin that CORS allows to read the response, or an empty string. */
-  originOf(head: Head): string;
+  originOf(head: RequestHead): string;
   /** Returns the request's user, null if it needs none, or the response that rejects it. Called once per request. */
-  check(head: Head): User | null | Buffer;
+  check(head: RequestHead): User | null | Buffer;
 }
 
 /** The properties of a request that determine its response. */
-export interface HttpForm {
+export interface ResponseOptions {
   /** Whether the method is HEAD, so that the response has no body. */
   readonly isHead: boolean;
   /** Whether the connection closes after the response. */
-  readonly closes: boolean;
+  readonly closesConnection: boolean;
   /** Whether the client expects an event stream. */
   readonly isStream: boolean;
   /**
@@ -63,9 +63,9 @@ export interface HttpForm {
 }
 
 /** The form of a malformed request, after which the connection is closed. */
-const UNREADABLE: HttpForm = {
+const MALFORMED_REQUEST_OPTIONS: ResponseOptions = {
   isHead: false,
-  closes: true,
+  closesConnection: true,
   isStream: false,
   isChunked: false,
   origin: '',
@@ -75,37 +75,37 @@ const UNREADABLE: HttpForm = {
 };
 
 export class HttpParser<User = unknown> extends Request {
-  form: HttpForm = UNREADABLE;
+  responseOptions: ResponseOptions = MALFORMED_REQUEST_OPTIONS;
   /**
    * Whether the last call to `parse` has authenticated a request, as `user`. That happens once per request, and other
    * connections use this parser before the body is complete, so the caller must keep the user.
    */
   hasAuthenticated = false;
   user: User | null = null;
-  readonly #guard: AccessGuard<User>;
+  readonly #accessGuard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
   #body: Buffer = NO_BYTES;
 
   constructor(limits: ParserLimits, guard: AccessGuard<User>, nowMs: () => number) {
     super(limits);
-    this.#guard = guard;
+    this.#accessGuard = guard;
     this.#nowMs = nowMs;
   }
 
-  override get isLast(): boolean {
-    return this.form.closes;
+  override get isLastOnConnection(): boolean {
+    return this.responseOptions.closesConnection;
   }
 
   parse(buffer: Buffer, start: number, end: number, scanned: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
-    this.interim = NOTHING;
+    this.interimReply = EMPTY_REPLY;
     this.source = null;
     this.hasAuthenticated = false;
-    this.form = UNREADABLE;
+    this.responseOptions = MALFORMED_REQUEST_OPTIONS;
     // Some clients send an empty line after a body.
-    const isEmptyLine = end >= start + 2 && buffer[start] === RETURN && buffer[start + 1] === NEWLINE;
+    const isEmptyLine = end >= start + 2 && buffer[start] === CARRIAGE_RETURN && buffer[start + 1] === NEWLINE;
     const headStart = isEmptyLine ? start + 2 : start;
     const headEnd = buffer.indexOf(HEAD_END, headStart);
     const bodyStart = headEnd + HEAD_END.length;
@@ -113,19 +113,19 @@ export class HttpParser<User = unknown> extends Request {
     const isComplete = headEnd !== -1 && bodyStart <= end && bodyStart - headStart <= HEAD_BYTES_MAX;
     if (!isComplete) return this.#awaitHead(buffer, headStart, end);
     const head = readHead(buffer.toString('latin1', headStart, headEnd));
-    const length = head === null ? null : lengthOf(head);
+    const length = head === null ? null : bodyLengthOf(head);
     if (head === null || length === null) return this.replyWith(BAD_HEAD, end - start);
     // The head is parsed again with each chunk of the body, and when a waiting request is retried.
-    const checked = scanned > 0 ? null : this.#guard.check(head);
-    this.form = formOf(head, this.#guard.originOf(head));
-    if (Buffer.isBuffer(checked)) return this.#refuseLast(checked, end - start);
+    const checked = scanned > 0 ? null : this.#accessGuard.check(head);
+    this.responseOptions = responseOptionsOf(head, this.#accessGuard.originOf(head));
+    if (Buffer.isBuffer(checked)) return this.#rejectAndClose(checked, end - start);
     // Must not be set for a rejected request, which would then skip the checks on the next attempt.
     this.scannedBytes = bodyStart - start;
     this.hasAuthenticated = scanned === 0 && head.method !== 'OPTIONS';
     this.user = checked;
     const operation = findOperation(head);
     if (Buffer.isBuffer(operation)) {
-      return length === 0 ? this.replyWith(operation, bodyStart - start) : this.#refuseLast(operation, end - start);
+      return length === 0 ? this.replyWith(operation, bodyStart - start) : this.#rejectAndClose(operation, end - start);
     }
     const bodyBytesMax = this.#bodyBytesMax(operation);
     const bodyEnd =
@@ -133,27 +133,28 @@ export class HttpParser<User = unknown> extends Request {
         ? this.#joinChunks(buffer, start, bodyStart, end, scanned, bodyBytesMax)
         : this.#awaitBody(buffer, start, bodyStart, end, length, bodyBytesMax);
     if (bodyEnd < 0) {
-      const refusal = bodyEnd === MALFORMED ? BAD_CHUNKS : bodyEnd === FRAGMENTED ? TOO_MANY_CHUNKS : TOO_LARGE;
-      return this.#refuseLast(operation.takes === undefined ? UNWANTED_BODY : refusal, end - start);
+      const refusal =
+        bodyEnd === SCAN_MALFORMED ? BAD_CHUNKS : bodyEnd === SCAN_TOO_MANY_CHUNKS ? TOO_MANY_CHUNKS : TOO_LARGE;
+      return this.#rejectAndClose(operation.requestBodyType === undefined ? UNEXPECTED_BODY : refusal, end - start);
     }
     if (bodyEnd === 0) {
       // An HTTP/1.0 client would mistake an interim response for the final one.
       const expectsContinue = !head.isHttp10 && head.fields.get('expect')?.toLowerCase() === '100-continue';
-      if (expectsContinue) this.interim = CONTINUE;
+      if (expectsContinue) this.interimReply = CONTINUE_RESPONSE;
       return 0;
     }
-    return this.#read(operation, head, buffer, headStart, bodyEnd - start);
+    return this.#translateToCommand(operation, head, buffer, headStart, bodyEnd - start);
   }
 
   #awaitHead(buffer: Buffer, start: number, end: number): number {
     if (end - start >= HEAD_BYTES_MAX) return this.replyWith(HEAD_TOO_LONG, end - start);
     // Rejects early, because a client that uses another protocol would wait forever.
-    return canBegin(buffer.toString('latin1', start, end)) ? 0 : this.replyWith(BAD_HEAD, end - start);
+    return canBeginRequest(buffer.toString('latin1', start, end)) ? 0 : this.replyWith(BAD_HEAD, end - start);
   }
 
-  /** Returns where the body ends; 0 if it is incomplete, `TOO_LONG` or `MALFORMED`. */
+  /** Returns where the body ends; 0 if it is incomplete, `SCAN_TOO_LONG` or `SCAN_MALFORMED`. */
   #awaitBody(buffer: Buffer, start: number, bodyStart: number, end: number, length: number, bytesMax: number): number {
-    if (length > bytesMax) return TOO_LONG;
+    if (length > bytesMax) return SCAN_TOO_LONG;
     this.#body = buffer;
     this.valueStart = bodyStart;
     this.valueEnd = bodyStart + length;
@@ -162,7 +163,7 @@ export class HttpParser<User = unknown> extends Request {
     return 0;
   }
 
-  /** Like `#awaitBody`, for a chunked body. It can also return `FRAGMENTED`. */
+  /** Like `#awaitBody`, for a chunked body. It can also return `SCAN_TOO_MANY_CHUNKS`. */
   #joinChunks(
     buffer: Buffer,
     start: number,
@@ -171,44 +172,50 @@ export class HttpParser<User = unknown> extends Request {
     scanned: number,
     bytesMax: number,
   ): number {
-    const { at, state } = findEnd(buffer, Math.max(bodyStart, start + scanned), end);
+    const { at, state } = findChunkedBodyEnd(buffer, Math.max(bodyStart, start + scanned), end);
     // More requests may follow the body.
     const bytes = (state === 'end' ? at : end) - bodyStart;
-    if (state === 'wrong') return MALFORMED;
+    if (state === 'wrong') return SCAN_MALFORMED;
     if (state === 'incomplete' && bytes <= bytesMax + FRAMING_BYTES_MAX) {
       this.scannedBytes = at - start;
       return 0;
     }
-    const dataBytes = countData(buffer, bodyStart, at);
-    if (at - bodyStart - dataBytes > FRAMING_BYTES_MAX) return FRAGMENTED;
-    if (state === 'incomplete' || dataBytes > bytesMax) return TOO_LONG;
+    const dataBytes = countChunkDataBytes(buffer, bodyStart, at);
+    if (at - bodyStart - dataBytes > FRAMING_BYTES_MAX) return SCAN_TOO_MANY_CHUNKS;
+    if (state === 'incomplete' || dataBytes > bytesMax) return SCAN_TOO_LONG;
     this.#body = joinChunks(buffer, bodyStart, dataBytes);
     this.valueStart = 0;
     this.valueEnd = dataBytes;
     return at;
   }
 
-  #bodyBytesMax({ takes }: Operation): number {
+  #bodyBytesMax({ requestBodyType: takes }: Operation): number {
     if (takes === undefined) return 0;
     // JSON escapes can double the size of text, and base64 adds a third.
     return takes === 'bytes' ? this.limits.itemBytesMax - ITEM_OVERHEAD_BYTES : 2 * this.limits.itemBytesMax;
   }
 
   /** Rejects the request, and closes the connection after the response. */
-  #refuseLast(refusal: Buffer, consumed: number): number {
-    this.form = { ...this.form, closes: true };
+  #rejectAndClose(refusal: Buffer, consumed: number): number {
+    this.responseOptions = { ...this.responseOptions, closesConnection: true };
     return this.replyWith(refusal, consumed);
   }
 
   /** Translates a complete request into a command. */
-  #read(operation: Operation, head: Head, buffer: Buffer, headStart: number, consumed: number): number {
+  #translateToCommand(
+    operation: Operation,
+    head: RequestHead,
+    buffer: Buffer,
+    headStart: number,
+    consumed: number,
+  ): number {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
-    if (typeof query === 'string') return this.replyWith(invalid(query), consumed);
-    const { ifMatch, ifNoneMatch } = this.form;
+    if (typeof query === 'string') return this.replyWith(badRequestReply(query), consumed);
+    const { ifMatch, ifNoneMatch } = this.responseOptions;
     // An application without an ETag may send an empty header. That must not become an unconditional write.
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
-    if (isEmptyCondition || !isCondition(ifMatch) || !isCondition(ifNoneMatch))
+    if (isEmptyCondition || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
       return this.replyWith(BAD_CONDITION, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
     switch (operation.id) {
@@ -225,7 +232,7 @@ export class HttpParser<User = unknown> extends Request {
           ? this.#readTransaction(head, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
       case 'describe':
-        return this.replyWith(DESCRIPTION, consumed);
+        return this.replyWith(OPENAPI_RESPONSE, consumed);
     }
   }
 
@@ -248,10 +255,10 @@ export class HttpParser<User = unknown> extends Request {
     return true;
   }
 
-  #readPut(head: Head, ttl: string | undefined, consumed: number): number {
-    const { ifMatch, ifNoneMatch } = this.form;
+  #readPut(head: RequestHead, ttl: string | undefined, consumed: number): number {
+    const { ifMatch, ifNoneMatch } = this.responseOptions;
     // A partial value would replace the whole one.
-    if (head.fields.has('content-range')) return this.replyWith(NO_PARTS, consumed);
+    if (head.fields.has('content-range')) return this.replyWith(PARTIAL_PUT_UNSUPPORTED, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
       return this.replyWith(TOO_LARGE, consumed);
     const exptimeSeconds = ttl === undefined ? 0 : readTimeToLive(ttl, this.#nowMs());
@@ -272,12 +279,12 @@ export class HttpParser<User = unknown> extends Request {
   }
 
   #readDelete(consumed: number): number {
-    const { ifMatch, ifNoneMatch } = this.form;
+    const { ifMatch, ifNoneMatch } = this.responseOptions;
     if (ifNoneMatch !== '') return this.replyWith(BAD_CONDITION, consumed);
     if (ifMatch === '' || ifMatch === '*') return this.complete(Command.delete, consumed);
     const refusal = this.#readCas();
     if (refusal !== null) return this.replyWith(refusal, consumed);
-    this.meta.begin('C');
+    this.meta.resetToLetters('C');
     this.meta.cas.high = this.argHigh;
     this.meta.cas.low = this.argLow;
     return this.complete(Command.metaDelete, consumed);
@@ -285,7 +292,7 @@ export class HttpParser<User = unknown> extends Request {
 
   /** Reads the CAS value that `If-Match` requires. Returns an error response if no item can have it. */
   #readCas(): Buffer | null {
-    const { ifMatch } = this.form;
+    const { ifMatch } = this.responseOptions;
     if (ifMatch.includes(',')) return BAD_CONDITION;
     const unique = readUint64(ifMatch.replaceAll('"', ''));
     if (unique === null || (unique.high === 0 && unique.low === 0)) return conditionFailed(ifMatch);
@@ -294,24 +301,29 @@ export class HttpParser<User = unknown> extends Request {
     return null;
   }
 
-  #readListing({ fields, isHttp10 }: Head, query: ReadonlyMap<string, string>, consumed: number): number {
+  #readListing({ fields, isHttp10 }: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
     const [key, from] = ['prefix', 'from'].map((name) => Buffer.from(query.get(name) ?? '', 'latin1'));
     if (key === undefined || from === undefined || Math.max(key.length, from.length) > KEY_BYTES_MAX) {
       return this.replyWith(BAD_KEY, consumed);
     }
-    const isStream = !this.form.isHead && prefersEvents(fields.get('accept') ?? '');
-    this.form = { ...this.form, isStream, isChunked: isStream && !isHttp10, closes: isStream || this.form.closes };
+    const isStream = !this.responseOptions.isHead && prefersEventStream(fields.get('accept') ?? '');
+    this.responseOptions = {
+      ...this.responseOptions,
+      isStream,
+      isChunked: isStream && !isHttp10,
+      closesConnection: isStream || this.responseOptions.closesConnection,
+    };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
     this.listing = { key, from, position, isExact: false };
     return this.complete(isStream ? Command.follow : Command.list, consumed);
   }
 
-  #readTransaction({ fields }: Head, consumed: number): number {
+  #readTransaction({ fields }: RequestHead, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
     const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs());
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
-      return this.replyWith(isCompressed ? COMPRESSED : invalid(read), consumed);
+      return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);
     }
     const { commands, names } = read;
     this.source = commands.bytes;
@@ -324,13 +336,13 @@ export class HttpParser<User = unknown> extends Request {
   }
 }
 
-function formOf({ method, isHttp10, fields, bytes }: Head, origin: string): HttpForm {
+function responseOptionsOf({ method, isHttp10, fields, bytes }: RequestHead, origin: string): ResponseOptions {
   const ifMatch = fields.get('if-match') ?? '';
   const ifNoneMatch = fields.get('if-none-match') ?? '';
   const connection = fields.get('connection');
   return {
     isHead: method === 'HEAD',
-    closes: isHttp10 || (connection !== undefined && /\bclose\b/i.test(connection)),
+    closesConnection: isHttp10 || (connection !== undefined && /\bclose\b/i.test(connection)),
     isStream: false,
     isChunked: false,
     origin,
@@ -341,66 +353,70 @@ function formOf({ method, isHttp10, fields, bytes }: Head, origin: string): Http
 }
 
 const OPERATIONS = Object.values(ROUTES).flatMap((route) => Object.values(route));
-const FIELDS = new Set(OPERATIONS.flatMap(({ fields = {} }) => Object.keys(fields)));
+const OPERATION_HEADER_NAMES = new Set(OPERATIONS.flatMap(({ fields = {} }) => Object.keys(fields)));
 /** The headers that web pages may send, and how many seconds a browser may cache the preflight. */
-const CORS_HEADERS = `access-control-allow-headers: ${['authorization', 'content-type', ...FIELDS].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
+const CORS_HEADERS = `access-control-allow-headers: ${['authorization', 'content-type', ...OPERATION_HEADER_NAMES].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
 
 /** Returns the request's operation, or the response if there is none. */
-function findOperation({ method, path }: Head): Operation | Buffer {
-  const route = ROUTES[routeOf(path) ?? ''];
+function findOperation({ method, path }: RequestHead): Operation | Buffer {
+  const route = ROUTES[matchRoutePath(path) ?? ''];
   if (route === undefined) return NO_ROUTE;
   const operation = route[(method === 'HEAD' ? 'GET' : method) as Method];
   if (operation !== undefined) return operation;
   const methods = Object.keys(route).join(', ');
   const allow = `allow: ${methods}${'GET' in route ? ', HEAD' : ''}, OPTIONS\r\n`;
-  if (method === 'OPTIONS') return reply(204, `${allow}access-control-allow-methods: ${methods}\r\n${CORS_HEADERS}`);
+  if (method === 'OPTIONS')
+    return encodeHttpResponse(204, `${allow}access-control-allow-methods: ${methods}\r\n${CORS_HEADERS}`);
   const error = 'this method is not allowed for this path';
-  return problem({ status: 405, error, remedy: `Allowed methods: ${methods}.`, fields: allow });
+  return errorReply({ status: 405, error, remedy: `Allowed methods: ${methods}.`, fields: allow });
 }
 
-const BAD_HEAD = invalid(
+const BAD_HEAD = badRequestReply(
   'the request is not valid HTTP/1.1, or its framing is ambiguous',
   'This port speaks HTTP. Percent-encode the key, end each line with CRLF, and send one Host header and at most one of Content-Length and Transfer-Encoding.',
 );
-const HEAD_TOO_LONG = problem({
+const HEAD_TOO_LONG = errorReply({
   status: 431,
   error: `the request line and headers exceed ${HEAD_BYTES_MAX} bytes`,
   remedy: 'Send fewer or smaller headers and cookies.',
 });
-const NO_ROUTE = problem({
+const NO_ROUTE = errorReply({
   status: 404,
   error: 'no route matches this path',
   remedy: 'GET /openapi.json describes all requests.',
 });
-const TOO_LARGE = problem({
+const TOO_LARGE = errorReply({
   status: 413,
   error: 'the body is too large; nothing was changed',
   remedy: 'Send less data, or raise limits.itemBytesMax on every node.',
 });
-const TOO_MANY_CHUNKS = problem({
+const TOO_MANY_CHUNKS = errorReply({
   status: 413,
   error: `the body has too many chunks (more than ${FRAMING_BYTES_MAX} bytes of framing); nothing was changed`,
   remedy: 'Send larger chunks, or a Content-Length.',
 });
-const COMPRESSED = invalid(
+const CONTENT_ENCODING_UNSUPPORTED = badRequestReply(
   'Content-Encoding is not supported; nothing was changed',
   'Send the transaction as uncompressed JSON.',
 );
-const BAD_CHUNKS = invalid(
+const BAD_CHUNKS = badRequestReply(
   'the chunked encoding of the body is invalid; nothing was changed',
   'Send the length of each chunk in hexadecimal, and end each line with CRLF.',
 );
-const UNWANTED_BODY = invalid('this request must not have a body');
-const BAD_KEY = invalid(
+const UNEXPECTED_BODY = badRequestReply('this request must not have a body');
+const BAD_KEY = badRequestReply(
   `a key must be 1 to ${KEY_BYTES_MAX} bytes long, and each % in a path must be followed by two hexadecimal digits`,
   'Percent-encode the key, as encodeURIComponent does.',
 );
-const BAD_CONDITION = invalid(
+const BAD_CONDITION = badRequestReply(
   'the If-Match or If-None-Match header is invalid for this request',
   'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
 );
-const NO_PARTS = invalid('partial writes are not supported', 'Send the whole value, without Content-Range.');
-const BAD_TTL = invalid(
+const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
+  'partial writes are not supported',
+  'Send the whole value, without Content-Range.',
+);
+const BAD_TTL = badRequestReply(
   'ttl must be a positive integer number of seconds',
   'Omit it for an item that does not expire.',
 );

@@ -25,7 +25,7 @@ const STATUSES = {
 } as const;
 type Status = keyof typeof STATUSES;
 
-interface Problem {
+interface HttpErrorDetails {
   readonly status: Status;
   /** A human-readable description. */
   readonly error: string;
@@ -38,43 +38,43 @@ interface Problem {
 }
 
 /** @param fields headers, each with its line ending */
-export function reply(status: Status, fields = '', body: Buffer | null = null): Buffer {
+export function encodeHttpResponse(status: Status, fields = '', body: Buffer | null = null): Buffer {
   const length = body === null ? '' : `content-length: ${body.length}\r\n`;
   const head = Buffer.from(`${status} ${STATUSES[status][0]}\r\n${fields}${length}\r\n`, 'latin1');
   return body === null ? head : Buffer.concat([head, body]);
 }
 
-export const JSON_FIELDS =
+export const JSON_HEADERS =
   'content-type: application/json\r\ncache-control: no-store\r\nx-content-type-options: nosniff\r\n';
 
 export function jsonReply(status: Status, body: object, fields = ''): Buffer {
-  return reply(status, `${JSON_FIELDS}${fields}`, Buffer.from(`${JSON.stringify(body)}\n`));
+  return encodeHttpResponse(status, `${JSON_HEADERS}${fields}`, Buffer.from(`${JSON.stringify(body)}\n`));
 }
 
-export function problem({ status, error, remedy, fields, details }: Problem): Buffer {
+export function errorReply({ status, error, remedy, fields, details }: HttpErrorDetails): Buffer {
   return jsonReply(status, { code: STATUSES[status][1], error, remedy, ...details }, fields);
 }
 
-export function invalid(error: string, remedy = 'GET /openapi.json describes all requests.'): Buffer {
-  return problem({ status: 400, error, remedy });
+export function badRequestReply(error: string, remedy = 'GET /openapi.json describes all requests.'): Buffer {
+  return errorReply({ status: 400, error, remedy });
 }
 
 /** A temporary error: nothing was changed, and a retry may succeed, possibly at another node. */
-export function notDone(why: string, fields = ''): Buffer {
+export function notDoneReply(why: string, fields = ''): Buffer {
   const remedy = 'Retry, preferably on another node.';
-  return problem({ status: 503, error: `nothing was changed: ${why}`, remedy, fields });
+  return errorReply({ status: 503, error: `nothing was changed: ${why}`, remedy, fields });
 }
 
-export function outcomeUnknown(why: string): Buffer {
+export function outcomeUnknownReply(why: string): Buffer {
   const remedy = 'The write may have taken effect, or may still do so. Read the item before retrying.';
-  return problem({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
+  return errorReply({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 
 /** The interim response to `Expect: 100-continue`. */
-export const CONTINUE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
-export const STOPPING = notDone('the node is stopping', 'connection: close\r\n');
-export const NO_ITEM = problem({ status: 404, error: 'the item does not exist', remedy: '' });
-const CONDITION_FAILED = problem({
+export const CONTINUE_RESPONSE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
+export const NODE_STOPPING_REPLY = notDoneReply('the node is stopping', 'connection: close\r\n');
+export const ITEM_NOT_FOUND = errorReply({ status: 404, error: 'the item does not exist', remedy: '' });
+const CONDITION_FAILED = errorReply({
   status: 412,
   error: 'the If-Match or If-None-Match condition failed; nothing was changed',
   remedy: 'Read the item again.',
@@ -86,7 +86,7 @@ const WEAK_ETAG = /W\/("[^"]{0,64}")/;
 export function conditionFailed(ifMatch: string): Buffer {
   const [weak, strong] = WEAK_ETAG.exec(ifMatch) ?? [];
   if (weak === undefined) return CONDITION_FAILED;
-  return problem({
+  return errorReply({
     status: 412,
     error: `If-Match contains the weak ETag ${weak}, which never matches; nothing was changed`,
     remedy: `Send the ETag without W/, as ${strong}. A proxy that compresses responses may have added that prefix.`,
@@ -96,5 +96,5 @@ export function conditionFailed(ifMatch: string): Buffer {
 /** The complete response to a client that exceeds the connection limit. */
 export const TOO_MANY_CLIENTS = Buffer.concat([
   Buffer.from('HTTP/1.1 '),
-  notDone('too many connections are open', 'connection: close\r\n'),
+  notDoneReply('too many connections are open', 'connection: close\r\n'),
 ]);

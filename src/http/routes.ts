@@ -15,13 +15,13 @@ export interface Operation {
   /** The headers that affect the operation. */
   readonly fields?: Parameters;
   /** The type of the body, if the request has one. */
-  readonly takes?: 'bytes' | 'transaction';
+  readonly requestBodyType?: 'bytes' | 'transaction';
   /** The meaning of each status, apart from those that all operations share. */
   readonly responses: Readonly<Record<number, string>>;
   /** The statuses whose responses have an ETag header. */
-  readonly etagWith?: readonly number[];
+  readonly statusesWithEtag?: readonly number[];
   /** The type of the body of a 200. */
-  readonly gives?: 'bytes' | 'items' | 'committed' | 'description';
+  readonly responseBodyType?: 'bytes' | 'items' | 'committed' | 'description';
 }
 
 export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
@@ -48,8 +48,8 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         404: 'The item does not exist.',
         412: CONDITION_FAILED,
       },
-      etagWith: [200, 304],
-      gives: 'bytes',
+      statusesWithEtag: [200, 304],
+      responseBodyType: 'bytes',
     },
     PUT: {
       id: 'putItem',
@@ -61,8 +61,8 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         'If-Match': IF_MATCH,
         'If-None-Match': { description: 'With *, requires that the item does not exist.' },
       },
-      takes: 'bytes',
-      etagWith: [204],
+      requestBodyType: 'bytes',
+      statusesWithEtag: [204],
       responses: {
         204: 'Stored on a majority of the nodes. The response has the new ETag.',
         412: CONDITION_FAILED,
@@ -96,20 +96,20 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       responses: {
         200: 'A snapshot of up to 1000 items and the path of the next page, or an event stream.',
       },
-      gives: 'items',
+      responseBodyType: 'items',
     },
   },
   '/transactions': {
     POST: {
       id: 'transact',
       summary: 'Write several items atomically',
-      takes: 'transaction',
+      requestBodyType: 'transaction',
       responses: {
         200: 'The transaction was committed. `cas` is the new ETag, without quotes, of every written item.',
         409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
         413: 'The transaction is too large. Nothing was changed.',
       },
-      gives: 'committed',
+      responseBodyType: 'committed',
     },
   },
   '/openapi.json': {
@@ -117,13 +117,13 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       id: 'describe',
       summary: 'Get this API description',
       responses: { 200: 'An OpenAPI 3.1 document.' },
-      gives: 'description',
+      responseBodyType: 'description',
     },
   },
 };
 
 /** Returns the key of `ROUTES` that matches `path`, or null. */
-export function routeOf(path: string): string | null {
+export function matchRoutePath(path: string): string | null {
   if (path.startsWith(ITEM_PATH)) return `${ITEM_PATH}{key}`;
   return Object.hasOwn(ROUTES, path) ? path : null;
 }

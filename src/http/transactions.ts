@@ -14,41 +14,41 @@ type Field = 'value' | 'ttl' | 'cas' | 'by';
 interface OperationTraits {
   readonly op: Op;
   readonly command: Command;
-  readonly needs?: readonly Field[];
-  readonly may?: readonly Field[];
+  readonly requiredFields?: readonly Field[];
+  readonly optionalFields?: readonly Field[];
 }
 
 export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
-  set: { op: Op.set, command: Command.set, needs: ['value'], may: ['ttl'] },
-  add: { op: Op.add, command: Command.add, needs: ['value'], may: ['ttl'] },
-  replace: { op: Op.replace, command: Command.replace, needs: ['value'], may: ['ttl'] },
-  cas: { op: Op.cas, command: Command.cas, needs: ['value', 'cas'], may: ['ttl'] },
+  set: { op: Op.set, command: Command.set, requiredFields: ['value'], optionalFields: ['ttl'] },
+  add: { op: Op.add, command: Command.add, requiredFields: ['value'], optionalFields: ['ttl'] },
+  replace: { op: Op.replace, command: Command.replace, requiredFields: ['value'], optionalFields: ['ttl'] },
+  cas: { op: Op.cas, command: Command.cas, requiredFields: ['value', 'cas'], optionalFields: ['ttl'] },
   delete: { op: Op.delete, command: Command.delete },
-  incr: { op: Op.incr, command: Command.incr, may: ['by'] },
-  decr: { op: Op.decr, command: Command.decr, may: ['by'] },
-  touch: { op: Op.touch, command: Command.touch, needs: ['ttl'] },
-  check: { op: Op.check, command: Command.check, needs: ['cas'] },
+  incr: { op: Op.incr, command: Command.incr, optionalFields: ['by'] },
+  decr: { op: Op.decr, command: Command.decr, optionalFields: ['by'] },
+  touch: { op: Op.touch, command: Command.touch, requiredFields: ['ttl'] },
+  check: { op: Op.check, command: Command.check, requiredFields: ['cas'] },
 };
 
 /** The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects. */
-const SIGNS_MAX = 8000;
+const JSON_STRUCTURAL_CHARACTERS_MAX = 8000;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COMMA = 0x2c;
-const OBJECT = 0x7b;
-const LIST = 0x5b;
+const OPEN_BRACE = 0x7b;
+const OPEN_BRACKET = 0x5b;
 
-export interface ReadTransaction {
+export interface ParsedTransaction {
   readonly commands: CommandList;
   /** The `Command` of each operation, as one character. */
   readonly names: string;
 }
 
-const write = new WriteCommand();
+const scratchCommand = new WriteCommand();
 
 /** Returns an error message if the body is not a valid transaction. */
-export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ReadTransaction | string {
-  if (!hasFewParts(body)) return 'the body has too many JSON elements';
+export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ParsedTransaction | string {
+  if (!isWithinStructureLimit(body)) return 'the body has too many JSON elements';
   if (!isUtf8(body)) return 'the body is not valid UTF-8';
   let content: unknown;
   try {
@@ -65,66 +65,74 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
     const op = fields['op'];
     const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
     const fault =
-      traits === undefined ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}` : fill(traits, fields, nowMs);
+      traits === undefined
+        ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}`
+        : fillScratchCommand(traits, fields, nowMs);
     if (traits === undefined || fault !== null) return `operation ${names.length + 1}: ${fault}`;
-    if (!fitsTransaction(commands, write, itemBytesMax)) return 'the transaction is too large';
-    commands.add(write);
+    if (!fitsTransaction(commands, scratchCommand, itemBytesMax)) return 'the transaction is too large';
+    commands.add(scratchCommand);
     names += String.fromCharCode(traits.command);
   }
   return { commands, names };
 }
 
-/** Fills `write`. Returns an error message, or null if the operation is valid. */
-function fill(traits: OperationTraits, fields: Readonly<Record<string, unknown>>, nowMs: number): string | null {
-  const { op, needs = [], may = [] } = traits;
+/** Fills `scratchCommand`. Returns an error message, or null if the operation is valid. */
+function fillScratchCommand(
+  traits: OperationTraits,
+  fields: Readonly<Record<string, unknown>>,
+  nowMs: number,
+): string | null {
+  const { op, requiredFields: needs = [], optionalFields: may = [] } = traits;
   const known = ['op', 'key', ...needs, ...may];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
   if (unknown !== undefined) return `${previewValue(unknown)} is not a field of this operation`;
-  const key = bytesOf(fields, 'key');
+  const key = readTextOrBase64(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
-  const value = needs.includes('value') ? bytesOf(fields, 'value') : NO_BYTES;
+  const value = needs.includes('value') ? readTextOrBase64(fields, 'value') : NO_BYTES;
   if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
   const isLasting = fields['ttl'] === undefined && !needs.includes('ttl');
-  const ttl = isLasting ? 0 : readTimeToLive(digitsOf(fields['ttl']), nowMs);
+  const ttl = isLasting ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return 'ttl must be a positive integer number of seconds';
   const name = needs.includes('cas') ? 'cas' : 'by';
-  const number = readUint64(digitsOf(fields[name] ?? (name === 'by' ? 1 : '')));
+  const number = readUint64(toDecimalString(fields[name] ?? (name === 'by' ? 1 : '')));
   if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
-  write.begin(op, Buffer.concat([key, value]), 0, key.length).store(0, ttl, key.length, key.length + value.length);
-  if (needs.includes('cas') || may.includes('by')) write.arg(number.high, number.low);
+  scratchCommand
+    .begin(op, Buffer.concat([key, value]), 0, key.length)
+    .setStorageFields(0, ttl, key.length, key.length + value.length);
+  if (needs.includes('cas') || may.includes('by')) scratchCommand.setArg(number.high, number.low);
   return null;
 }
 
 const NO_BYTES = Buffer.alloc(0);
 
 /** Returns an empty string unless the value is a string or a safe integer. JSON parsing has rounded larger ones. */
-function digitsOf(value: unknown): string {
+function toDecimalString(value: unknown): string {
   if (typeof value === 'string') return value;
   return Number.isSafeInteger(value) ? `${value}` : '';
 }
 
 /** Reads `name` as text or `nameBase64` as base64. Returns null unless exactly one of them is present and valid. */
-function bytesOf(fields: Readonly<Record<string, unknown>>, name: string): Buffer | null {
+function readTextOrBase64(fields: Readonly<Record<string, unknown>>, name: string): Buffer | null {
   const text = fields[name];
   const encoded = fields[`${name}Base64`];
   if (typeof text === 'string' && encoded === undefined) return Buffer.from(text);
   return typeof encoded === 'string' && text === undefined ? decodeKey(encoded) : null;
 }
 
-function hasFewParts(body: Buffer): boolean {
+function isWithinStructureLimit(body: Buffer): boolean {
   let signs = 0;
   for (let at = 0; at < body.length; at++) {
     const byte = body[at];
-    if (byte === QUOTE) at = endOfText(body, at);
-    else if (byte === COMMA || byte === OBJECT || byte === LIST) signs++;
-    if (signs > SIGNS_MAX) return false;
+    if (byte === QUOTE) at = endOfJsonString(body, at);
+    else if (byte === COMMA || byte === OPEN_BRACE || byte === OPEN_BRACKET) signs++;
+    if (signs > JSON_STRUCTURAL_CHARACTERS_MAX) return false;
   }
   return true;
 }
 
 /** Returns the end of the JSON string that begins at `start`, or the end of the body. */
-function endOfText(body: Buffer, start: number): number {
+function endOfJsonString(body: Buffer, start: number): number {
   for (let at = body.indexOf(QUOTE, start + 1); at !== -1; at = body.indexOf(QUOTE, at + 1)) {
     let slashes = 0;
     while (body[at - 1 - slashes] === BACKSLASH) slashes++;

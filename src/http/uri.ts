@@ -3,17 +3,17 @@ import { encodeKey } from '../memcached/items.ts';
 
 /** Percent-encoding in request targets (RFC 3986). Strings are latin1. */
 
-const HALF_CODE = /%(?![0-9A-Fa-f]{2})/;
+const INCOMPLETE_ESCAPE_PATTERN = /%(?![0-9A-Fa-f]{2})/;
 
 /** Returns null if a `%` is not followed by two hexadecimal digits. */
 export function decodeUri(text: string): string | null {
   if (!text.includes('%')) return text;
-  if (HALF_CODE.test(text)) return null;
+  if (INCOMPLETE_ESCAPE_PATTERN.test(text)) return null;
   return text.replace(/%(..)/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
 /** Returns the URL of a listing's next page. */
-export function itemsTarget(prefix: Buffer, from: Buffer): string {
+export function itemsPageUrl(prefix: Buffer, from: Buffer): string {
   return `/items?prefix=${encodeKey(prefix.toString('latin1'))}&from=${encodeKey(from.toString('latin1'))}`;
 }
 

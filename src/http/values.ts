@@ -9,23 +9,23 @@ export function readUint64(text: string): Uint64Field | null {
   return number.read(Buffer.from(text), 0, text.length) ? number : null;
 }
 
-const SECONDS_MAX = 1e10;
+const TTL_SECONDS_MAX = 1e10;
 
 /** Converts a TTL in seconds to a memcached exptime. Returns null unless it is a positive integer. */
 export function readTimeToLive(ttl: string, nowMs: number): number | null {
   const seconds = /^\d{1,11}$/.test(ttl) ? Number(ttl) : 0;
-  if (seconds < 1 || seconds > SECONDS_MAX) return null;
+  if (seconds < 1 || seconds > TTL_SECONDS_MAX) return null;
   return seconds <= RELATIVE_EXPTIME_SECONDS_MAX ? seconds : Math.ceil(nowMs / 1000) + seconds;
 }
 
-const ETAGS = /^(?:W\/)?"[!#-~\x80-\xff]*"(?:[\t ]*,[\t ]*(?:W\/)?"[!#-~\x80-\xff]*")*$/;
+const ETAG_LIST_PATTERN = /^(?:W\/)?"[!#-~\x80-\xff]*"(?:[\t ]*,[\t ]*(?:W\/)?"[!#-~\x80-\xff]*")*$/;
 
 /** Whether `condition` is `*`, a list of ETags, or empty. */
-export function isCondition(condition: string): boolean {
-  return condition === '' || condition === '*' || ETAGS.test(condition);
+export function isValidConditionHeader(condition: string): boolean {
+  return condition === '' || condition === '*' || ETAG_LIST_PATTERN.test(condition);
 }
 
 /** Whether `condition` matches an item with this CAS value. */
-export function isMatch(condition: string, cas: number | bigint): boolean {
+export function matchesEtagCondition(condition: string, cas: number | bigint): boolean {
   return condition === '*' || condition.split(',').some((etag) => etag.trim() === `"${cas}"`);
 }

@@ -5,7 +5,7 @@
  * A value is numeric if memcached's use of strtoull accepts it: leading white space and a plus sign are skipped, and
  * the digits end at white space, a NUL or the end of the value (so `5 apples` is 5). There are two differences: a minus
  * sign is never accepted, whereas strtoull wraps some large negative numbers to positive ones; and a value longer than
- * `NUMBER_BYTES_MAX` is never numeric.
+ * `NUMERIC_VALUE_BYTES_MAX` is never numeric.
  */
 
 /**
@@ -13,12 +13,12 @@
  * length; the remainder allows for leading zeros and white space. Without a limit, a 30-byte command could read and
  * copy a value of any size, on every replica and again on every restart.
  */
-export const NUMBER_BYTES_MAX = 64;
+export const NUMERIC_VALUE_BYTES_MAX = 64;
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 const TWO_TO_32 = 0x1_0000_0000;
 /** Any number with at most this many digits is exact as a double, even after adding a 32-bit delta. */
-const EXACT_DIGITS_MAX = 15;
+const SAFE_DOUBLE_DIGITS_MAX = 15;
 /** The number of decimal digits in the largest 64-bit integer. */
 const UINT64_DIGITS_MAX = 20;
 
@@ -29,7 +29,7 @@ const NINE = 0x39;
 
 /** Returns the new number as decimal text, or null if `value` is not an unsigned 64-bit integer. */
 export function addDelta(value: string, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {
-  if (value.length > NUMBER_BYTES_MAX) return null;
+  if (value.length > NUMERIC_VALUE_BYTES_MAX) return null;
   let start = 0;
   while (isWhiteSpace(value.charCodeAt(start))) start++;
   if (value.charCodeAt(start) === PLUS) start++;
@@ -39,7 +39,7 @@ export function addDelta(value: string, deltaHigh: number, deltaLow: number, dir
   while (start < end - 1 && value.charCodeAt(start) === ZERO) start++;
 
   if (end - start > UINT64_DIGITS_MAX) return null;
-  if (end - start > EXACT_DIGITS_MAX || deltaHigh > 0) {
+  if (end - start > SAFE_DOUBLE_DIGITS_MAX || deltaHigh > 0) {
     return addBigDelta(BigInt(value.slice(start, end)), deltaHigh, deltaLow, direction);
   }
   let number = 0;

@@ -10,7 +10,7 @@ export function encodeCachedText(text: string, detail: ResultDetail | null): str
   if (detail === null) return text;
   switch (detail.kind) {
     case 'meta':
-      return `${text},${detail.won ? 'W' : ''},${detail.beforeMs},${detail.betweenMs}`;
+      return `${text},${detail.won ? 'W' : ''},${detail.previousExpiryMs},${detail.intermediateExpiryMs}`;
     case 'commit':
       return `${detail.cas}`;
     case 'refusal':
@@ -32,6 +32,11 @@ export function decodeCachedResult({ code, text }: CachedResult): Result {
   return {
     code,
     text: number,
-    detail: { kind: 'meta', won: won === 'W', beforeMs: Number(beforeMs), betweenMs: Number(betweenMs) },
+    detail: {
+      kind: 'meta',
+      won: won === 'W',
+      previousExpiryMs: Number(beforeMs),
+      intermediateExpiryMs: Number(betweenMs),
+    },
   };
 }

@@ -1,7 +1,7 @@
 import type { MachineState } from './machine-state.ts';
 import type { CommandReader } from './operations/command-reader.ts';
 import { META_BLOCK_BYTES, type MetaBlock, MetaFlag, MetaMode } from './operations/meta.ts';
-import { expiryOf, Op, opTraits, type ResultCode } from './operations/operations.ts';
+import { exptimeToExpiryMs, Op, opTraits, type ResultCode } from './operations/operations.ts';
 
 /** Describes applied commands as change events, which the `watch mutations` command streams to clients. */
 
@@ -27,7 +27,7 @@ type ChangeVerb = 'set' | 'add' | 'replace' | 'append' | 'prepend' | 'cas' | 'in
 
 /** Receives each change as it is applied, in log order. Must not throw. */
 export interface ChangeObserver {
-  changed(change: Change): void;
+  onChange(change: Change): void;
 }
 
 /**
@@ -35,7 +35,7 @@ export interface ChangeObserver {
  * @param block the command's arguments, if it is a meta command
  * @param bytesBefore the length of the item's value before the command
  */
-export function changeOf(
+export function buildChangeEvent(
   command: CommandReader,
   payload: Buffer,
   code: ResultCode,
@@ -49,13 +49,13 @@ export function changeOf(
   const verb = verbOf(command.op, block, code, item !== undefined);
   if (verb === null) return null;
   const written = code === 'stored' || code === 'number' ? item : undefined;
-  const expiresAtMs = written?.expiresAtMs ?? expiryOf(command.exptimeSeconds, timeMs);
+  const expiresAtMs = written?.expiresAtMs ?? exptimeToExpiryMs(command.exptimeSeconds, timeMs);
   const valueBytes = verb === 'delete' ? bytesBefore : (written?.valueLength ?? commandValueBytes(command));
   return { timeMs, key, verb, code, expiresAtMs, valueBytes, author: command.author.name };
 }
 
 /** The verb reported for each operation: `byFlags` if it depends on the meta flags, null if never reported. */
-const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
+const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.set]: 'set',
   [Op.add]: 'add',
   [Op.replace]: 'replace',
@@ -90,7 +90,7 @@ const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 're
 
 /** @param itemExists whether the key is in the store after the command */
 function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean): ChangeVerb | null {
-  const tableVerb = VERBS[op];
+  const tableVerb = VERBS_BY_OP[op];
   const verb = tableVerb === 'byFlags' ? metaVerbOf(op, block) : tableVerb;
   switch (verb) {
     case null:

@@ -1,9 +1,9 @@
 import { ItemCommands } from './item-commands.ts';
-import { accountedBytesOf, growthOf, isTooLarge } from './items/store.ts';
+import { accountedBytesOf, isTooLarge, storeGrowthBytes } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import { nextCas } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
-import { type ClassicOp, expiryOf, Op, type ResultCode } from './operations/operations.ts';
+import { type ClassicOp, exptimeToExpiryMs, Op, type ResultCode } from './operations/operations.ts';
 
 /**
  * Executes the classic (non-meta) memcached commands that act on a single item. Holds no replicated state.
@@ -13,12 +13,12 @@ import { type ClassicOp, expiryOf, Op, type ResultCode } from './operations/oper
  */
 export class ClassicCommands extends ItemCommands {
   /** How many bytes the store will grow by if the command that `prepare` just accepted is performed. */
-  growthBytes = 0;
+  preparedGrowthBytes = 0;
   /** The item's new expiration time, computed by `prepare` for commands that have an exptime. */
   #expiresAtMs = 0;
 
   execute(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
-    const rejection = this.prepare(op, item, limits) ?? this.checkCapacity(this.growthBytes, limits);
+    const rejection = this.prepare(op, item, limits) ?? this.checkCapacity(this.preparedGrowthBytes, limits);
     if (rejection === null) return this.perform(op, item, payload);
     this.text = '';
     // As in memcached, a failed `set` removes the old item, so that clients do not keep reading an outdated value.
@@ -30,7 +30,7 @@ export class ClassicCommands extends ItemCommands {
   prepare(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     this.item = null;
     this.text = '';
-    this.growthBytes = 0;
+    this.preparedGrowthBytes = 0;
     this.nowMs = this.state.timeMs;
     switch (op) {
       case Op.set:
@@ -46,7 +46,7 @@ export class ClassicCommands extends ItemCommands {
         return this.#prepareConcat(item, limits);
       case Op.delete:
         if (item === undefined) return 'notFound';
-        this.growthBytes = -accountedBytesOf(item);
+        this.preparedGrowthBytes = -accountedBytesOf(item);
         return null;
       case Op.incr:
       case Op.decr:
@@ -54,7 +54,7 @@ export class ClassicCommands extends ItemCommands {
       case Op.touch:
       case Op.getAndTouch:
         if (item === undefined) return 'notFound';
-        if (this.#expiresImmediately()) this.growthBytes = -accountedBytesOf(item);
+        if (this.#expiresImmediately()) this.preparedGrowthBytes = -accountedBytesOf(item);
         return null;
       case Op.get:
         return item === undefined ? 'notFound' : null;
@@ -102,7 +102,7 @@ export class ClassicCommands extends ItemCommands {
   }
 
   #expiresImmediately(): boolean {
-    this.#expiresAtMs = expiryOf(this.command.exptimeSeconds, this.nowMs);
+    this.#expiresAtMs = exptimeToExpiryMs(this.command.exptimeSeconds, this.nowMs);
     return this.#expiresAtMs <= this.nowMs;
   }
 
@@ -116,9 +116,9 @@ export class ClassicCommands extends ItemCommands {
       if (item.cas !== this.command.cas()) return 'exists';
     }
     const keepsTtl = item !== undefined && (op === Op.putKeepTtl || op === Op.casKeepTtl);
-    this.#expiresAtMs = keepsTtl ? item.expiresAtMs : expiryOf(this.command.exptimeSeconds, this.nowMs);
-    if (this.#expiresAtMs > this.nowMs) this.growthBytes = growthOf(keyLength, item, valueLength);
-    else if (item !== undefined) this.growthBytes = -accountedBytesOf(item);
+    this.#expiresAtMs = keepsTtl ? item.expiresAtMs : exptimeToExpiryMs(this.command.exptimeSeconds, this.nowMs);
+    if (this.#expiresAtMs > this.nowMs) this.preparedGrowthBytes = storeGrowthBytes(keyLength, item, valueLength);
+    else if (item !== undefined) this.preparedGrowthBytes = -accountedBytesOf(item);
     return null;
   }
 
@@ -131,7 +131,7 @@ export class ClassicCommands extends ItemCommands {
       if (item !== undefined) this.store.remove(item);
       return 'stored';
     }
-    const value = this.value.ofBytes(payload, valueStart, valueStart + valueLength);
+    const value = this.value.setToBytes(payload, valueStart, valueStart + valueLength);
     if (item !== undefined) this.store.update(item, value, flags, expiresAtMs, cas, this.nowMs);
     this.item = item ?? this.store.insert(payload, keyStart, valueStart, value, flags, expiresAtMs, cas, this.nowMs);
     return 'stored';
@@ -142,13 +142,13 @@ export class ClassicCommands extends ItemCommands {
     if (isTooLarge(keyLength + addedLength, limits)) return 'tooLarge';
     if (item === undefined) return 'notStored';
     if (isTooLarge(keyLength + item.valueLength + addedLength, limits)) return 'tooLarge';
-    this.growthBytes = addedLength;
+    this.preparedGrowthBytes = addedLength;
     return null;
   }
 
   #concat(op: Op, item: StoredItem, payload: Buffer): ResultCode {
     const { valueStart, valueLength: addedLength } = this.command;
-    const value = this.value.ofConcatenation(item, op === Op.prepend, payload, valueStart, valueStart + addedLength);
+    const value = this.value.setToConcatenation(item, op === Op.prepend, payload, valueStart, valueStart + addedLength);
     this.state.totalItems++;
     this.store.update(item, value, item.flags, item.expiresAtMs, nextCas(this.state), this.nowMs);
     this.item = item;
@@ -162,13 +162,13 @@ export class ClassicCommands extends ItemCommands {
     if (text === null) return 'nonNumeric';
     this.text = text;
     if (text.length <= item.valueLength) return null;
-    this.growthBytes = text.length - item.valueLength;
+    this.preparedGrowthBytes = text.length - item.valueLength;
     return isTooLarge(item.keyLength + text.length, limits) ? 'tooLarge' : null;
   }
 
   #touch(item: StoredItem, code: 'touched' | 'value'): ResultCode {
     if (this.#expiresAtMs <= this.nowMs) this.store.remove(item);
-    else this.store.reschedule(item, this.#expiresAtMs);
+    else this.store.setExpiry(item, this.#expiresAtMs);
     if (code === 'value') this.item = item;
     return code;
   }

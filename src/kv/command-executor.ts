@@ -1,16 +1,16 @@
 import { decodeCachedResult, encodeCachedText } from './cached-results.ts';
-import { type ChangeObserver, changeOf } from './changes.ts';
+import { buildChangeEvent, type ChangeObserver } from './changes.ts';
 import { ClassicCommands } from './classic-commands.ts';
 import { NewValue } from './items/new-value.ts';
-import { type MachineState, maintainStore, nextCas, removeIfExpired } from './machine-state.ts';
+import { type MachineState, nextCas, removeIfExpired, runExpiryAndCompactionStep } from './machine-state.ts';
 import { MetaCommands } from './meta-commands.ts';
 import type { CurrentAuthor } from './operations/author.ts';
 import type { BatchHeader } from './operations/batch.ts';
-import { levelOfAssembledCommand } from './operations/batch-validation.ts';
+import { validateAssembledCommand } from './operations/batch-validation.ts';
 import { CommandReader } from './operations/command-reader.ts';
 import {
   type ClassicOp,
-  expiryOf,
+  exptimeToExpiryMs,
   type Item,
   isMetaOp,
   isSessionOp,
@@ -46,17 +46,17 @@ export class CommandExecutor {
   readonly #state: MachineState;
   readonly #hooks: ExecutionHooks;
   readonly #command = new CommandReader();
-  readonly #classic: ClassicCommands;
-  readonly #meta: MetaCommands;
+  readonly #classicCommands: ClassicCommands;
+  readonly #metaCommands: MetaCommands;
   readonly #transactions: Transactions;
 
   constructor(state: MachineState, hooks: ExecutionHooks) {
     const value = new NewValue();
     this.#state = state;
     this.#hooks = hooks;
-    this.#classic = new ClassicCommands(state, this.#command, value);
-    this.#meta = new MetaCommands(state, this.#command, value);
-    this.#transactions = new Transactions(state, this.#command, this.#classic, this.#notifyObserver);
+    this.#classicCommands = new ClassicCommands(state, this.#command, value);
+    this.#metaCommands = new MetaCommands(state, this.#command, value);
+    this.#transactions = new Transactions(state, this.#command, this.#classicCommands, this.#notifyObserver);
   }
 
   get author(): CurrentAuthor {
@@ -71,17 +71,17 @@ export class CommandExecutor {
 
   /** Decodes the command at offset `at` for the next call to `execute`. Returns the offset of the next command. */
   read(payload: Buffer, at: number): number {
-    maintainStore(this.#state);
+    runExpiryAndCompactionStep(this.#state);
     return this.#command.read(payload, at);
   }
 
   execute(payload: Buffer, limits: BatchHeader): ResultCode {
-    const { op, sessionId, epoch, number, author } = this.#command;
+    const { op, sessionId, sessionEpoch: epoch, writeNumber: number, author } = this.#command;
     const { clientSessions, timeMs } = this.#state;
     this.item = null;
     this.text = '';
     this.detail = null;
-    if (op === Op.part) return this.#addPart(payload, limits);
+    if (op === Op.part) return this.#bufferCommandPart(payload, limits);
     if (isSessionOp(op))
       return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs, author));
     const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs, author);
@@ -96,7 +96,7 @@ export class CommandExecutor {
   }
 
   /** Buffers one part of a large command. The final part executes the assembled command and returns its result. */
-  #addPart(payload: Buffer, limits: BatchHeader): ResultCode {
+  #bufferCommandPart(payload: Buffer, limits: BatchHeader): ResultCode {
     const { argHigh: totalBytes, argLow: offset, valueStart, valueLength } = this.#command;
     const { sessions, level } = this.#state;
     const assembled = sessions.addPart(
@@ -108,7 +108,7 @@ export class CommandExecutor {
       valueStart + valueLength,
     );
     // A malformed command is malformed on every replica, so all of them ignore it.
-    if (assembled === null || (levelOfAssembledCommand(assembled) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
+    if (assembled === null || (validateAssembledCommand(assembled) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
     this.read(assembled, 0);
     return this.execute(assembled, limits);
   }
@@ -129,10 +129,10 @@ export class CommandExecutor {
     const { keyStart, valueStart } = this.#command;
     const item = removeIfExpired(store.find(payload, keyStart, valueStart), this.#state);
     const bytesBefore = item?.valueLength ?? 0;
-    const commands = isMetaOp(op) ? this.#meta : this.#classic;
+    const commands = isMetaOp(op) ? this.#metaCommands : this.#classicCommands;
     const code = isMetaOp(op)
-      ? this.#meta.execute(op, item, payload, limits)
-      : this.#classic.execute(op, item, payload, limits);
+      ? this.#metaCommands.execute(op, item, payload, limits)
+      : this.#classicCommands.execute(op, item, payload, limits);
     this.item = commands.item;
     this.text = commands.text;
     this.detail = commands.detail;
@@ -141,19 +141,19 @@ export class CommandExecutor {
     return code;
   }
 
-  /** Reports the change made by the current command to the observer, if there is one; see `changeOf`. */
+  /** Reports the change made by the current command to the observer, if there is one; see `buildChangeEvent`. */
   readonly #notifyObserver = (payload: Buffer, code: ResultCode, bytesBefore: number): void => {
     const { observer } = this.#hooks;
     if (observer === null) return;
-    const change = changeOf(this.#command, payload, code, this.#state, this.#meta.block, bytesBefore);
-    if (change !== null) observer.changed(change);
+    const change = buildChangeEvent(this.#command, payload, code, this.#state, this.#metaCommands.block, bytesBefore);
+    if (change !== null) observer.onChange(change);
   };
 
   /** A new flush replaces any pending one. If its time is not in the future, the store is cleared immediately. */
   #flushAll(): ResultCode {
     const state = this.#state;
-    const delaySeconds = this.#command.arg();
-    const atMs = delaySeconds === 0 ? state.timeMs : expiryOf(delaySeconds, state.timeMs);
+    const delaySeconds = this.#command.argAsNumber();
+    const atMs = delaySeconds === 0 ? state.timeMs : exptimeToExpiryMs(delaySeconds, state.timeMs);
     const isDelayed = atMs > state.timeMs;
     state.flushAtMs = isDelayed ? atMs : Number.POSITIVE_INFINITY;
     state.flushAuthor = isDelayed ? this.author.toByteString() : '';

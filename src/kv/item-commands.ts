@@ -1,4 +1,4 @@
-import { addDelta, NUMBER_BYTES_MAX } from './arithmetic.ts';
+import { addDelta, NUMERIC_VALUE_BYTES_MAX } from './arithmetic.ts';
 import type { NewValue } from './items/new-value.ts';
 import type { Store } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
@@ -32,13 +32,13 @@ export abstract class ItemCommands {
 
   /** Returns the item's value incremented or decremented by the delta, or null if the value is not numeric. */
   protected applyDelta(item: StoredItem, high: number, low: number, direction: 'up' | 'down'): string | null {
-    return item.valueLength > NUMBER_BYTES_MAX ? null : addDelta(item.value, high, low, direction);
+    return item.valueLength > NUMERIC_VALUE_BYTES_MAX ? null : addDelta(item.value, high, low, direction);
   }
 
   /** As in memcached, a shorter number is padded with spaces, and the STALE and WON bits survive if it fits. */
   protected storeNumber(item: StoredItem, number: string, cas: Cas): void {
     const { valueLength, flags, expiresAtMs, tokens } = item;
-    this.store.update(item, this.value.ofText(number.padEnd(valueLength)), flags, expiresAtMs, cas, this.nowMs);
-    this.store.setTokens(item, number.length > valueLength ? 0 : tokens);
+    this.store.update(item, this.value.setToText(number.padEnd(valueLength)), flags, expiresAtMs, cas, this.nowMs);
+    this.store.setRecacheFlags(item, number.length > valueLength ? 0 : tokens);
   }
 }

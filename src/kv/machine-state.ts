@@ -44,7 +44,7 @@ export function nextCas(state: MachineState): number {
 }
 
 /** Runs incremental expiry and compaction before each command. Invalidates all previously returned items. */
-export function maintainStore({ store, timeMs }: MachineState): void {
+export function runExpiryAndCompactionStep({ store, timeMs }: MachineState): void {
   // Removing one expired item per command keeps pace with inserts, so expired items cannot accumulate.
   if (store.earliestExpiryMs <= timeMs) store.removeExpired(timeMs, 1);
   store.compactStep();

@@ -1,11 +1,19 @@
 import { ItemCommands } from './item-commands.ts';
 import type { NewValue } from './items/new-value.ts';
-import { growthOf, isTooLarge } from './items/store.ts';
+import { isTooLarge, storeGrowthBytes } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import { nextCas } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
-import { casOf, META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode, STALE, WON } from './operations/meta.ts';
-import { type Cas, expiryOf, type MetaOp, Op, type ResultCode } from './operations/operations.ts';
+import {
+  casFromHalves,
+  META_BLOCK_BYTES,
+  MetaBlock,
+  MetaFlag,
+  MetaMode,
+  RECACHE_WON_FLAG,
+  STALE_FLAG,
+} from './operations/meta.ts';
+import { type Cas, exptimeToExpiryMs, type MetaOp, Op, type ResultCode } from './operations/operations.ts';
 
 /**
  * Executes memcached's meta commands: `mg`, `ms`, `md` and `ma`. Single capital letters in comments are their flags,
@@ -43,21 +51,21 @@ export class MetaCommands extends ItemCommands {
     const item = found ?? this.#createItem(payload, '');
     const wasCreated = found === undefined;
     const needsRecache = this.#needsRecache(
-      block.has(MetaFlag.recacheFirst) ? item.expiresAtMs : this.#expiryAfter(item, wasCreated),
+      block.has(MetaFlag.recacheFirst) ? item.expiresAtMs : this.#expiryAfterCommand(item, wasCreated),
     );
-    const isTokenAvailable = (item.tokens & WON) === 0;
-    const won = wasCreated || (isTokenAvailable && (needsRecache || (item.tokens & STALE) !== 0));
-    if (won) this.store.setTokens(item, item.tokens | WON);
-    this.#finish(item, wasCreated, '', won);
+    const isTokenAvailable = (item.tokens & RECACHE_WON_FLAG) === 0;
+    const won = wasCreated || (isTokenAvailable && (needsRecache || (item.tokens & STALE_FLAG) !== 0));
+    if (won) this.store.setRecacheFlags(item, item.tokens | RECACHE_WON_FLAG);
+    this.#applyTtlAndSetResult(item, wasCreated, '', won);
     return 'value';
   }
 
   /** Applies the expiration time requested by the T and N flags, and fills in the command's result. */
-  #finish(item: StoredItem, wasCreated: boolean, number: string, won: boolean): void {
-    const expiresAtMs = this.#expiryAfter(item, wasCreated);
-    const betweenMs = this.#expiryBetween(item, wasCreated, expiresAtMs);
+  #applyTtlAndSetResult(item: StoredItem, wasCreated: boolean, number: string, won: boolean): void {
+    const expiresAtMs = this.#expiryAfterCommand(item, wasCreated);
+    const betweenMs = this.#expiryAfterFirstTtlFlag(item, wasCreated, expiresAtMs);
     this.text = number;
-    this.detail = { kind: 'meta', won, beforeMs: item.expiresAtMs, betweenMs };
+    this.detail = { kind: 'meta', won, previousExpiryMs: item.expiresAtMs, intermediateExpiryMs: betweenMs };
     this.#setExpiry(item, expiresAtMs);
     this.item = item;
   }
@@ -70,7 +78,7 @@ export class MetaCommands extends ItemCommands {
     const { recacheSeconds } = this.block;
     if (!this.block.has(MetaFlag.recache) || recacheSeconds === 0) return false;
     if (expiresAtMs === Number.POSITIVE_INFINITY) return false;
-    return this.#secondsUntil(expiresAtMs) < this.#secondsUntil(expiryOf(recacheSeconds, this.nowMs));
+    return this.#secondsUntil(expiresAtMs) < this.#secondsUntil(exptimeToExpiryMs(recacheSeconds, this.nowMs));
   }
 
   #secondsUntil(timeMs: number): number {
@@ -111,14 +119,14 @@ export class MetaCommands extends ItemCommands {
   }
 
   #write(item: StoredItem | undefined, payload: Buffer, isConcat: boolean, isOlder: boolean): void {
-    const value = this.#valueAfter(item, isConcat, payload);
+    const value = this.#buildNewValue(item, isConcat, payload);
     const { flags, exptimeSeconds } = this.command;
     this.state.totalItems++;
     const cas = this.#newCas();
     if (item === undefined) {
       const created = this.#insert(payload, value, flags, cas);
       this.item = created;
-      this.#setExpiry(created, expiryOf(isConcat ? this.block.vivifySeconds : exptimeSeconds, this.nowMs));
+      this.#setExpiry(created, exptimeToExpiryMs(isConcat ? this.block.vivifySeconds : exptimeSeconds, this.nowMs));
       return;
     }
     this.item = item;
@@ -127,17 +135,17 @@ export class MetaCommands extends ItemCommands {
       return;
     }
     // With the I flag, a write with an older CAS value is stored as stale, and keeps the old TTL and WON bit.
-    const tokens = isOlder ? STALE | (item.tokens & WON) : 0;
+    const tokens = isOlder ? STALE_FLAG | (item.tokens & RECACHE_WON_FLAG) : 0;
     this.store.update(item, value, flags, item.expiresAtMs, cas, this.nowMs);
-    this.store.setTokens(item, tokens);
-    if (!isOlder) this.#setExpiry(item, expiryOf(exptimeSeconds, this.nowMs));
+    this.store.setRecacheFlags(item, tokens);
+    if (!isOlder) this.#setExpiry(item, exptimeToExpiryMs(exptimeSeconds, this.nowMs));
   }
 
-  #valueAfter(item: StoredItem | undefined, isConcat: boolean, payload: Buffer): NewValue {
+  #buildNewValue(item: StoredItem | undefined, isConcat: boolean, payload: Buffer): NewValue {
     const start = this.command.valueStart + META_BLOCK_BYTES;
     const end = this.command.valueStart + this.command.valueLength;
-    if (!isConcat || item === undefined) return this.value.ofBytes(payload, start, end);
-    return this.value.ofConcatenation(item, this.block.mode === MetaMode.prepend, payload, start, end);
+    if (!isConcat || item === undefined) return this.value.setToBytes(payload, start, end);
+    return this.value.setToConcatenation(item, this.block.mode === MetaMode.prepend, payload, start, end);
   }
 
   #delete(item: StoredItem | undefined): ResultCode {
@@ -151,11 +159,11 @@ export class MetaCommands extends ItemCommands {
     }
     const cas = this.#newCas();
     if (removeValue) {
-      this.store.update(item, this.value.ofText(''), this.command.flags, Number.POSITIVE_INFINITY, cas, this.nowMs);
+      this.store.update(item, this.value.setToText(''), this.command.flags, Number.POSITIVE_INFINITY, cas, this.nowMs);
     }
     this.store.setCas(item, cas);
-    if (block.has(MetaFlag.invalidate)) this.store.setTokens(item, STALE);
-    if (block.has(MetaFlag.exptime)) this.#setExpiry(item, expiryOf(this.command.exptimeSeconds, this.nowMs));
+    if (block.has(MetaFlag.invalidate)) this.store.setRecacheFlags(item, STALE_FLAG);
+    if (block.has(MetaFlag.exptime)) this.#setExpiry(item, exptimeToExpiryMs(this.command.exptimeSeconds, this.nowMs));
     return 'deleted';
   }
 
@@ -171,23 +179,23 @@ export class MetaCommands extends ItemCommands {
     const rejection = text.length > found.valueLength ? this.#checkLimits(found, text.length, limits) : null;
     if (rejection !== null) return rejection;
     this.storeNumber(found, text, this.#newCas());
-    this.#finish(found, false, text, false);
+    this.#applyTtlAndSetResult(found, false, text, false);
     return 'number';
   }
 
   #createCounter(payload: Buffer, limits: BatchHeader): ResultCode {
     const block = this.block;
     if (!block.has(MetaFlag.vivify)) return 'notFound';
-    const text = String(casOf(block.initialHigh, block.initialLow));
+    const text = String(casFromHalves(block.initialHigh, block.initialLow));
     const rejection = this.#checkLimits(undefined, text.length, limits);
     if (rejection !== null) return rejection;
-    this.#finish(this.#createItem(payload, text), true, text, true);
+    this.#applyTtlAndSetResult(this.#createItem(payload, text), true, text, true);
     return 'number';
   }
 
   #createItem(payload: Buffer, value: string): StoredItem {
     this.state.totalItems++;
-    return this.#insert(payload, this.value.ofText(value), 0, this.#newCas());
+    return this.#insert(payload, this.value.setToText(value), 0, this.#newCas());
   }
 
   /** Inserts a non-expiring item under the command's key. */
@@ -199,37 +207,38 @@ export class MetaCommands extends ItemCommands {
 
   #newCas(): Cas {
     const { newCasHigh, newCasLow } = this.block;
-    return this.block.has(MetaFlag.newCas) ? casOf(newCasHigh, newCasLow) : nextCas(this.state);
+    return this.block.has(MetaFlag.newCas) ? casFromHalves(newCasHigh, newCasLow) : nextCas(this.state);
   }
 
   /**
    * Returns the item's expiration time after the command: from the T flag, or from N if the item was just created. If
    * both apply, the flag that came last in the request wins.
    */
-  #expiryAfter(item: StoredItem, wasCreated: boolean): number {
+  #expiryAfterCommand(item: StoredItem, wasCreated: boolean): number {
     const block = this.block;
     const setsTtl = block.has(MetaFlag.exptime);
-    if (wasCreated && (!setsTtl || block.has(MetaFlag.vivifyLast))) return expiryOf(block.vivifySeconds, this.nowMs);
-    return setsTtl ? expiryOf(this.command.exptimeSeconds, this.nowMs) : item.expiresAtMs;
+    if (wasCreated && (!setsTtl || block.has(MetaFlag.vivifyLast)))
+      return exptimeToExpiryMs(block.vivifySeconds, this.nowMs);
+    return setsTtl ? exptimeToExpiryMs(this.command.exptimeSeconds, this.nowMs) : item.expiresAtMs;
   }
 
   /** Returns the expiration time after only the first of the N and T flags, as reported by a t flag between them. */
-  #expiryBetween(item: StoredItem, wasCreated: boolean, finalExpiryMs: number): number {
+  #expiryAfterFirstTtlFlag(item: StoredItem, wasCreated: boolean, finalExpiryMs: number): number {
     const block = this.block;
     if (!block.has(MetaFlag.exptime) || !block.has(MetaFlag.vivify)) return finalExpiryMs;
-    if (block.has(MetaFlag.vivifyLast)) return expiryOf(this.command.exptimeSeconds, this.nowMs);
-    return wasCreated ? expiryOf(block.vivifySeconds, this.nowMs) : item.expiresAtMs;
+    if (block.has(MetaFlag.vivifyLast)) return exptimeToExpiryMs(this.command.exptimeSeconds, this.nowMs);
+    return wasCreated ? exptimeToExpiryMs(block.vivifySeconds, this.nowMs) : item.expiresAtMs;
   }
 
   /** Sets the item's expiration time, or removes the item immediately if that time has already passed. */
   #setExpiry(item: StoredItem, expiresAtMs: number): void {
-    if (expiresAtMs > this.nowMs) this.store.reschedule(item, expiresAtMs);
+    if (expiresAtMs > this.nowMs) this.store.setExpiry(item, expiresAtMs);
     else this.store.expire(item, expiresAtMs);
   }
 
   #checkLimits(item: StoredItem | undefined, valueLength: number, limits: BatchHeader): ResultCode | null {
     const { keyLength } = this.command;
     if (isTooLarge(keyLength + valueLength, limits)) return 'tooLarge';
-    return this.checkCapacity(growthOf(keyLength, item, valueLength), limits);
+    return this.checkCapacity(storeGrowthBytes(keyLength, item, valueLength), limits);
   }
 }

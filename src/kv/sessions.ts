@@ -1,4 +1,4 @@
-import { COUNT_MAX, readUint64, writeUint64 } from '../base/uint64.ts';
+import { COUNTER_VALUE_MAX, readUint64, writeUint64 } from '../base/uint64.ts';
 import type { CurrentAuthor } from './operations/author.ts';
 import { AUTHOR_BYTES_MAX } from './operations/batch.ts';
 import { AUTHOR_LEVEL, Op, type Result, type ResultCode, type SessionOp } from './operations/operations.ts';
@@ -48,7 +48,7 @@ export interface UnfinishedCommand {
  * and batches after a gap loses nothing.
  */
 export class ProposerSessions {
-  readonly #byProposer = new Map<number, SessionRow>();
+  readonly #sessionsByProposer = new Map<number, SessionRow>();
   /** Reused for the next multi-part command (docs/internals/design/performance.md, "Buffer reuse"). */
   #spareBuffer: Buffer | null = null;
 
@@ -57,8 +57,8 @@ export class ProposerSessions {
    * registration by the same incarnation is ignored, because batches of its session may still be in flight.
    */
   register(proposer: number, incarnation: number, index: number): 'registered' | 'duplicate' {
-    if (this.#byProposer.get(proposer)?.incarnation === incarnation) return 'duplicate';
-    this.#byProposer.set(proposer, { sessionId: index, incarnation, lastSequence: 0, unfinished: undefined });
+    if (this.#sessionsByProposer.get(proposer)?.incarnation === incarnation) return 'duplicate';
+    this.#sessionsByProposer.set(proposer, { sessionId: index, incarnation, lastSequence: 0, unfinished: undefined });
     return 'registered';
   }
 
@@ -68,7 +68,7 @@ export class ProposerSessions {
    * every new session has a different log index as its id.
    */
   admit(proposer: number, sessionId: number, sequence: number): 'applied' | 'duplicate' | 'gap' | 'staleSession' {
-    const progress = this.#byProposer.get(proposer);
+    const progress = this.#sessionsByProposer.get(proposer);
     if (progress === undefined || sessionId !== progress.sessionId) return 'staleSession';
     if (sequence <= progress.lastSequence) return 'duplicate';
     if (sequence > progress.lastSequence + 1) return 'gap';
@@ -89,39 +89,39 @@ export class ProposerSessions {
     start: number,
     end: number,
   ): Buffer | null {
-    const row = this.#byProposer.get(proposer);
+    const row = this.#sessionsByProposer.get(proposer);
     if (row === undefined) return null;
     if (offset === 0) {
-      this.#release(row);
-      row.unfinished = { memory: this.#allocate(totalBytes), totalBytes, length: 0, isShared: false };
+      this.#releasePartBuffer(row);
+      row.unfinished = { memory: this.#allocatePartBuffer(totalBytes), totalBytes, length: 0, isShared: false };
     }
     const { unfinished } = row;
     if (unfinished === undefined || unfinished.totalBytes !== totalBytes || unfinished.length !== offset) return null;
     unfinished.length += source.copy(unfinished.memory, offset, start, end);
     if (unfinished.length < totalBytes) return null;
-    this.#release(row);
+    this.#releasePartBuffer(row);
     return unfinished.memory.subarray(0, totalBytes);
   }
 
-  #release(row: SessionRow): void {
+  #releasePartBuffer(row: SessionRow): void {
     if (row.unfinished?.isShared === false) this.#spareBuffer = row.unfinished.memory;
     row.unfinished = undefined;
   }
 
-  #allocate(bytes: number): Buffer {
+  #allocatePartBuffer(bytes: number): Buffer {
     const spare = this.#spareBuffer;
     this.#spareBuffer = null;
     return spare !== null && spare.length >= bytes ? spare : Buffer.allocUnsafeSlow(bytes);
   }
 
-  hasUnfinished(proposer: number): boolean {
-    return this.#byProposer.get(proposer)?.unfinished !== undefined;
+  hasUnfinishedCommand(proposer: number): boolean {
+    return this.#sessionsByProposer.get(proposer)?.unfinished !== undefined;
   }
 
   /** Returns the partially received commands. Their buffers are marked as shared and never reused. */
   unfinished(): UnfinishedCommand[] {
     const commands: UnfinishedCommand[] = [];
-    for (const [proposer, { unfinished }] of this.#byProposer) {
+    for (const [proposer, { unfinished }] of this.#sessionsByProposer) {
       if (unfinished === undefined) continue;
       unfinished.isShared = true;
       commands.push({
@@ -134,20 +134,20 @@ export class ProposerSessions {
   }
 
   get(proposer: number): SessionProgress | undefined {
-    return this.#byProposer.get(proposer);
+    return this.#sessionsByProposer.get(proposer);
   }
 
   get size(): number {
-    return this.#byProposer.size;
+    return this.#sessionsByProposer.size;
   }
 
   /** Restores a session from a snapshot. */
   load(proposer: number, progress: SessionProgress): void {
-    this.#byProposer.set(proposer, { ...progress, unfinished: undefined });
+    this.#sessionsByProposer.set(proposer, { ...progress, unfinished: undefined });
   }
 
   entries(): IterableIterator<[number, SessionProgress]> {
-    return this.#byProposer.entries();
+    return this.#sessionsByProposer.entries();
   }
 }
 
@@ -218,12 +218,12 @@ export class ClientSessions {
           lastUsedMs: nowMs,
           cachedResults: [],
         });
-        return openedResult(freshId, freshId, 0);
+        return sessionOpenedResult(freshId, freshId, 0);
       case Op.resumeSession: {
         const session = this.#find(id, nowMs);
         if (session === undefined || !mayUse(session, author)) return SESSION_ENDED;
         // With a larger number, later write numbers could exceed the safe integer range.
-        if (next > COUNT_MAX) return OUT_OF_ORDER;
+        if (next > COUNTER_VALUE_MAX) return OUT_OF_ORDER;
         const { last, cachedResults } = session;
         session.owner ||= author.toByteString();
         session.epoch = freshId;
@@ -231,7 +231,7 @@ export class ClientSessions {
         session.last = Math.max(last, next - 1);
         for (let n = Math.max(last, session.last - CACHED_RESULTS_MAX) + 1; n <= session.last; n++)
           cachedResults[n % CACHED_RESULTS_MAX] = undefined;
-        return openedResult(id, freshId, last);
+        return sessionOpenedResult(id, freshId, last);
       }
       case Op.endSession: {
         const session = this.#sessions.get(id);
@@ -302,7 +302,7 @@ function mayUse({ owner }: ClientSession, author: CurrentAuthor): boolean {
   return owner === '' || (author.isNone ? owner === ANONYMOUS : author.equals(owner));
 }
 
-function openedResult(sessionId: number, epoch: number, last: number): Result {
+function sessionOpenedResult(sessionId: number, epoch: number, last: number): Result {
   return { code: 'number', text: `${sessionId}`, detail: { kind: 'session', sessionId, epoch, last } };
 }
 
@@ -328,7 +328,7 @@ const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
   'committed',
   'notCommitted',
 ];
-const SESSION_BYTES = 36;
+const ENCODED_SESSION_BYTES = 36;
 const AUTHOR_LENGTH_BYTES = 2;
 
 /** Encodes an author's byte string for a snapshot at cluster level `level`. Below `AUTHOR_LEVEL`, it takes no space. */
@@ -354,7 +354,7 @@ export function encodeClientSessions(clients: ClientSessions, level: number): Bu
   const parts: Buffer[] = [];
   for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
     const first = Math.max(1, last - CACHED_RESULTS_MAX + 1);
-    const head = Buffer.alloc(SESSION_BYTES);
+    const head = Buffer.alloc(ENCODED_SESSION_BYTES);
     writeUint64(head, id, 0);
     writeUint64(head, epoch, 8);
     writeUint64(head, last, 16);
@@ -377,14 +377,14 @@ export function decodeClientSessions(bytes: Buffer, at: number, level: number): 
   const clients = new ClientSessions();
   let position = at;
   while (position < bytes.length) {
-    if (position + SESSION_BYTES > bytes.length) return null;
+    if (position + ENCODED_SESSION_BYTES > bytes.length) return null;
     const [id = 0, epoch = 0, last = 0] = [0, 8, 16].map((field) => readUint64(bytes, position + field));
     const lastUsedMs = bytes.readDoubleLE(position + 24);
     const count = bytes.readUInt32LE(position + 32);
     const isValid =
       [id, epoch, last].every(Number.isSafeInteger) && id > 0 && epoch >= id && Number.isFinite(lastUsedMs);
     if (!isValid || count !== Math.min(last, CACHED_RESULTS_MAX)) return null;
-    const owner = decodeAuthor(bytes, position + SESSION_BYTES, level);
+    const owner = decodeAuthor(bytes, position + ENCODED_SESSION_BYTES, level);
     if (owner === null) return null;
     position = owner.end;
     const cachedResults: (CachedResult | undefined)[] = [];

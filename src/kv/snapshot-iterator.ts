@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import { cachedViewOf, copyBytes } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
-import { checkLevel, FIRST_LEVEL } from '../base/versions.ts';
+import { assertLevelSupported, FIRST_LEVEL } from '../base/versions.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
@@ -65,22 +65,22 @@ import { encodeAuthor, encodeClientSessions, type UnfinishedCommand } from './se
  *  the bytes received so far, `flags` is the proposer, `casHigh` is the total length, and all other fields are zero.
  * ```
  */
-const FIRST_LEVEL_VERSION = 2;
+const OLDEST_SNAPSHOT_VERSION = 2;
 
 /** The snapshot version follows the cluster level, so a binary that does not support the level rejects the snapshot. */
-function versionOf(level: number): number {
-  return level === FIRST_LEVEL ? FIRST_LEVEL_VERSION : level;
+function snapshotVersionForLevel(level: number): number {
+  return level === FIRST_LEVEL ? OLDEST_SNAPSHOT_VERSION : level;
 }
 
 /**
  * Returns the cluster level that corresponds to a snapshot version.
  * @throws RaftkvError FORMAT_UNSUPPORTED if this binary does not support the version
  */
-export function levelOf(version: number): number {
-  if (version === FIRST_LEVEL_VERSION) return FIRST_LEVEL;
+export function levelForSnapshotVersion(version: number): number {
+  if (version === OLDEST_SNAPSHOT_VERSION) return FIRST_LEVEL;
   if (version <= FIRST_LEVEL)
     throw new RaftkvError('FORMAT_UNSUPPORTED', `no release writes snapshots of version ${version}`);
-  checkLevel(version, 'the snapshot');
+  assertLevelSupported(version, 'the snapshot');
   return version;
 }
 
@@ -89,30 +89,30 @@ export const HEADER_BYTES = 64;
 export const SESSION_BYTES = 32;
 export const ITEM_HEADER_BYTES = 36;
 /** The free space that a chunk needs to start another item: an item header and the longest key. */
-const ITEM_START_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
+const ITEM_HEADER_AND_KEY_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 
 /**
  * The maximum number of records that one call to `next` examines. Dead records and items that were already returned are
  * skipped, so without this limit a call could run for a long time and still produce a nearly empty chunk.
  */
-const STEPS_PER_SLICE_MAX = 4096;
+const RECORDS_PER_CHUNK_MAX = 4096;
 const NO_BYTES = Buffer.alloc(0);
 /** The smallest chunk size that `next` accepts. A smaller chunk could not hold the start of an item. */
-const CHUNK_BYTES_MIN = CHECKSUM_BYTES + ITEM_START_BYTES_MAX;
+const CHUNK_BYTES_MIN = CHECKSUM_BYTES + ITEM_HEADER_AND_KEY_BYTES_MAX;
 
 /** Encodes a point-in-time view of the state, chunk by chunk, while the state machine keeps changing. */
 export class SnapshotIterator {
   /** The number of items in the whole snapshot. */
   readonly items: number;
   readonly #iterator: StoreIterator;
-  readonly #unfinished: UnfinishedCommand[];
+  readonly #unfinishedCommands: UnfinishedCommand[];
   /** The next header chunk to return before the items; null once all have been returned. */
-  #header: Buffer | null;
+  #nextHeaderChunk: Buffer | null;
   #clientSessionsChunk: Buffer | null;
   /** The end of a value that did not fit into the previous chunk. The next chunk starts with it. */
   #valueRemainder: Buffer = NO_BYTES;
   /** The checksum of the previous chunk; null if this snapshot version has no checksums of its own. */
-  #crc: number | null;
+  #previousChunkCrc: number | null;
   /**
    * One buffer is reused for all chunks. Allocating one per chunk would trigger several full garbage collections during
    * a large snapshot, each of which stalls the node.
@@ -124,9 +124,9 @@ export class SnapshotIterator {
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
     this.items = this.#iterator.itemsLeft;
-    this.#unfinished = state.sessions.unfinished();
-    this.#header = headerOf(state, this.#iterator);
-    this.#crc = state.level === FIRST_LEVEL ? 0 : null;
+    this.#unfinishedCommands = state.sessions.unfinished();
+    this.#nextHeaderChunk = encodeHeaderChunk(state, this.#iterator);
+    this.#previousChunkCrc = state.level === FIRST_LEVEL ? 0 : null;
     this.#clientSessionsChunk = state.level === FIRST_LEVEL ? null : secondChunkOf(state);
   }
 
@@ -144,25 +144,25 @@ export class SnapshotIterator {
   next(bytesMax: number): Buffer | null {
     if (bytesMax < CHUNK_BYTES_MIN) throw invariantError(`was asked for a chunk of ${bytesMax} bytes`);
     if (this.#stage === 'closed') throw invariantError('was asked for a chunk after it was closed');
-    const header = this.#header;
+    const header = this.#nextHeaderChunk;
     if (header !== null) {
-      this.#header = this.#clientSessionsChunk;
+      this.#nextHeaderChunk = this.#clientSessionsChunk;
       this.#clientSessionsChunk = null;
-      return this.#seal(header);
+      return this.#addChecksum(header);
     }
-    if (this.#valueRemainder.length === 0 && this.#unfinished.length === 0 && !this.#iterator.isOpen) {
+    if (this.#valueRemainder.length === 0 && this.#unfinishedCommands.length === 0 && !this.#iterator.isOpen) {
       this.#stage = 'ended';
       return null;
     }
     if (this.#chunk.length !== bytesMax) this.#chunk = Buffer.allocUnsafeSlow(bytesMax);
-    return this.#seal(this.#chunk.subarray(0, this.#fill(this.#chunk)));
+    return this.#addChecksum(this.#chunk.subarray(0, this.#fill(this.#chunk)));
   }
 
   /** Aborts the snapshot and frees its preserved items. Has no effect after `next` has returned null. */
   close(): void {
     if (this.#stage === 'ended') return;
     this.#stage = 'closed';
-    this.#header = null;
+    this.#nextHeaderChunk = null;
     this.#valueRemainder = NO_BYTES;
     this.#iterator.close();
   }
@@ -175,8 +175,8 @@ export class SnapshotIterator {
     const view = cachedViewOf(chunk);
     const iterator = this.#iterator;
     let at = this.#writeValue(chunk, this.#valueRemainder, CHECKSUM_BYTES);
-    while (at + ITEM_START_BYTES_MAX <= chunk.length) {
-      const command = this.#unfinished.pop();
+    while (at + ITEM_HEADER_AND_KEY_BYTES_MAX <= chunk.length) {
+      const command = this.#unfinishedCommands.pop();
       if (command === undefined) break;
       chunk.fill(0, at, at + ITEM_HEADER_BYTES);
       view.setUint32(at + 4, command.proposer, true);
@@ -186,7 +186,7 @@ export class SnapshotIterator {
     }
     for (
       let steps = 0;
-      steps < STEPS_PER_SLICE_MAX && iterator.isOpen && at + ITEM_START_BYTES_MAX <= chunk.length;
+      steps < RECORDS_PER_CHUNK_MAX && iterator.isOpen && at + ITEM_HEADER_AND_KEY_BYTES_MAX <= chunk.length;
       steps++
     ) {
       const item = iterator.step();
@@ -198,7 +198,7 @@ export class SnapshotIterator {
   }
 
   #writeKeyAndValue(chunk: Buffer, item: StoredItem, at: number): number {
-    const { segment, keyAt, valueAt, valueLength, largeValue } = item;
+    const { segment, keyOffset: keyAt, valueOffset: valueAt, valueLength, largeValue } = item;
     const fitsInChunk = largeValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
     const end = fitsInChunk ? valueAt + valueLength : valueAt;
     copyBytes(segment.bytes, keyAt, end, chunk, at);
@@ -214,17 +214,18 @@ export class SnapshotIterator {
     return at + written;
   }
 
-  #seal(chunk: Buffer): Buffer {
-    if (this.#crc !== null) this.#crc = crc32(chunk.subarray(CHECKSUM_BYTES), this.#crc);
-    chunk.writeUInt32LE(this.#crc ?? 0, 0);
+  #addChecksum(chunk: Buffer): Buffer {
+    if (this.#previousChunkCrc !== null)
+      this.#previousChunkCrc = crc32(chunk.subarray(CHECKSUM_BYTES), this.#previousChunkCrc);
+    chunk.writeUInt32LE(this.#previousChunkCrc ?? 0, 0);
     return chunk;
   }
 }
 
-function headerOf(state: MachineState, iterator: StoreIterator): Buffer {
+function encodeHeaderChunk(state: MachineState, iterator: StoreIterator): Buffer {
   const { sessions } = state;
   const bytes = Buffer.alloc(HEADER_BYTES + sessions.size * SESSION_BYTES);
-  bytes.writeUInt32LE(versionOf(state.level), 4);
+  bytes.writeUInt32LE(snapshotVersionForLevel(state.level), 4);
   bytes.writeDoubleLE(state.timeMs, 8);
   bytes.writeDoubleLE(state.flushAtMs, 16);
   writeUint64(bytes, state.casCounter, 24);
@@ -249,7 +250,7 @@ function secondChunkOf({ flushAuthor, clientSessions, level }: MachineState): Bu
 }
 
 function writeItemHeader(view: DataView, at: number, item: StoredItem): void {
-  const { segment, at: recordAt } = item;
+  const { segment, recordOffset: recordAt } = item;
   view.setUint32(at, item.keyLength | (item.tokens << 8), true);
   view.setUint32(at + 4, item.flags, true);
   view.setUint32(at + 8, item.valueLength, true);

@@ -2,23 +2,23 @@ import { RaftkvError } from '../base/errors.ts';
 import { readUint64 } from '../base/uint64.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX, NewValue } from './items/new-value.ts';
-import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES, Store } from './items/store.ts';
+import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES_PER_ITEM, Store } from './items/store.ts';
 import type { MachineState } from './machine-state.ts';
 import {
-  CLOCK_PROPOSER,
+  CLOCK_BATCH_PROPOSER_ID,
   COMMAND_BYTES_MAX,
   INCARNATION_LIMIT,
   KEY_BYTES_MAX,
   TIME_MS_MAX,
 } from './operations/batch.ts';
-import { casOf, STALE, WON } from './operations/meta.ts';
+import { casFromHalves, RECACHE_WON_FLAG, STALE_FLAG } from './operations/meta.ts';
 import { LargeValue } from './records/large-value.ts';
 import { ClientSessions, decodeAuthor, decodeClientSessions, ProposerSessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
   ITEM_HEADER_BYTES,
-  levelOf,
+  levelForSnapshotVersion,
   SESSION_BYTES,
   type SnapshotIterator,
 } from './snapshot-iterator.ts';
@@ -57,7 +57,7 @@ export class SnapshotLoader {
    * For an item whose value continues in the next chunk: its header and key, the buffer for its value, and how much of
    * that buffer is filled.
    */
-  #splitItem: Buffer | null = null;
+  #splitItemHeaderAndKey: Buffer | null = null;
   #splitValue = NO_BYTES;
   #splitValueFilledBytes = 0;
 
@@ -91,8 +91,8 @@ export class SnapshotLoader {
     const clients = this.#clientSessions;
     if (header === null || clients === null) throw corruptError('is empty');
     const { items, itemBytes, ...scalars } = header;
-    const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES;
-    if (this.items !== items || loadedBytes !== itemBytes || this.#splitItem !== null) {
+    const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES_PER_ITEM;
+    if (this.items !== items || loadedBytes !== itemBytes || this.#splitItemHeaderAndKey !== null) {
       throw corruptError(`should have ${items} items of ${itemBytes} bytes but has ${this.items} of ${loadedBytes}`);
     }
     return new StateMachine(
@@ -109,7 +109,7 @@ export class SnapshotLoader {
 
   #readHeader(chunk: Buffer): Header {
     if (chunk.length < HEADER_BYTES) throw corruptError('has a truncated header');
-    const level = levelOf(chunk.readUInt32LE(4));
+    const level = levelForSnapshotVersion(chunk.readUInt32LE(4));
     const timeMs = chunk.readDoubleLE(8);
     const flushAtMs = chunk.readDoubleLE(16);
     if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw corruptError('has an invalid time');
@@ -133,7 +133,7 @@ export class SnapshotLoader {
       const incarnation = readUint64(chunk, at + 16);
       const lastSequence = readUint64(chunk, at + 24);
       const isValid =
-        proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATION_LIMIT;
+        proposer !== CLOCK_BATCH_PROPOSER_ID && sessionId > 0 && incarnation > 0 && incarnation < INCARNATION_LIMIT;
       if (!isValid || !Number.isSafeInteger(sessionId) || !Number.isSafeInteger(lastSequence)) {
         throw corruptError('has an invalid session');
       }
@@ -154,7 +154,7 @@ export class SnapshotLoader {
 
   #readItems(chunk: Buffer): void {
     let at = CHECKSUM_BYTES;
-    if (this.#splitItem !== null) at = this.#readSplitValue(chunk, this.#splitItem, at);
+    if (this.#splitItemHeaderAndKey !== null) at = this.#readSplitValue(chunk, this.#splitItemHeaderAndKey, at);
     while (at < chunk.length) {
       if (at + ITEM_HEADER_BYTES > chunk.length) throw corruptError('has a truncated item');
       const valueAt = at + ITEM_HEADER_BYTES + chunk.readUInt8(at);
@@ -162,12 +162,12 @@ export class SnapshotLoader {
       if (valueLength > ITEM_BYTES_CEILING) throw corruptError('has an item with an invalid value length');
       if (valueAt > chunk.length) throw corruptError('has an item whose key is truncated');
       if (valueAt + valueLength > chunk.length) {
-        this.#splitItem = Buffer.from(chunk.subarray(at, valueAt));
+        this.#splitItemHeaderAndKey = Buffer.from(chunk.subarray(at, valueAt));
         this.#splitValue = Buffer.allocUnsafeSlow(valueLength);
         this.#splitValueFilledBytes = 0;
-        at = this.#readSplitValue(chunk, this.#splitItem, valueAt);
+        at = this.#readSplitValue(chunk, this.#splitItemHeaderAndKey, valueAt);
       } else {
-        this.#load(chunk, at, this.#value.ofBytes(chunk, valueAt, valueAt + valueLength));
+        this.#loadItem(chunk, at, this.#value.setToBytes(chunk, valueAt, valueAt + valueLength));
         at = valueAt + valueLength;
       }
     }
@@ -180,31 +180,31 @@ export class SnapshotLoader {
     this.#splitValueFilledBytes += copied;
     if (this.#splitValueFilledBytes < value.length) return at + copied;
     const isLarge = value.length > INLINE_VALUE_BYTES_MAX;
-    this.#load(
+    this.#loadItem(
       item,
       0,
-      isLarge ? this.#value.ofLargeValue(LargeValue.of(value)) : this.#value.ofBytes(value, 0, value.length),
+      isLarge ? this.#value.setToLargeValue(LargeValue.of(value)) : this.#value.setToBytes(value, 0, value.length),
     );
     this.#splitValue = NO_BYTES;
-    this.#splitItem = null;
+    this.#splitItemHeaderAndKey = null;
     return at + copied;
   }
 
   /** Inserts the item whose header and key start at offset `at` of `bytes`. */
-  #load(bytes: Buffer, at: number, value: NewValue): void {
+  #loadItem(bytes: Buffer, at: number, value: NewValue): void {
     const keyAt = at + ITEM_HEADER_BYTES;
     const head = bytes.readUInt32LE(at);
     if (head === 0 && this.#header?.level !== FIRST_LEVEL) {
-      this.#loadUnfinished(bytes.readUInt32LE(at + 4), bytes.readUInt32LE(at + 12), value);
+      this.#loadUnfinishedCommand(bytes.readUInt32LE(at + 4), bytes.readUInt32LE(at + 12), value);
       return;
     }
     const keyLength = head & 0xff;
     const tokens = head >>> 8;
-    const cas = casOf(bytes.readUInt32LE(at + 12), bytes.readUInt32LE(at + 16));
+    const cas = casFromHalves(bytes.readUInt32LE(at + 12), bytes.readUInt32LE(at + 16));
     const expiresAtMs = bytes.readDoubleLE(at + 20);
     const accessedAtSeconds = bytes.readDoubleLE(at + 28);
     // `tokens` includes the 16 reserved bits, so this also rejects an item in which they are not zero.
-    if (tokens > (STALE | WON)) throw corruptError('has an item with unknown tokens');
+    if (tokens > (STALE_FLAG | RECACHE_WON_FLAG)) throw corruptError('has an item with unknown tokens');
     if (keyLength === 0 || keyLength > KEY_BYTES_MAX) throw corruptError('has an item with an invalid key length');
     // Expired items are removed lazily, so a snapshot may contain expiration times in the past.
     if (!(expiresAtMs > 0)) throw corruptError('has an item with an invalid expiration time');
@@ -217,8 +217,8 @@ export class SnapshotLoader {
     item.accessedAtSeconds = accessedAtSeconds;
   }
 
-  #loadUnfinished(proposer: number, totalBytes: number, { bytes, start, end }: NewValue): void {
-    const isExpected = this.#sessions.get(proposer) !== undefined && !this.#sessions.hasUnfinished(proposer);
+  #loadUnfinishedCommand(proposer: number, totalBytes: number, { bytes, start, end }: NewValue): void {
+    const isExpected = this.#sessions.get(proposer) !== undefined && !this.#sessions.hasUnfinishedCommand(proposer);
     if (!isExpected || end - start >= totalBytes || totalBytes > COMMAND_BYTES_MAX)
       throw corruptError('has an invalid unfinished command');
     this.#sessions.addPart(proposer, totalBytes, 0, bytes, start, end);

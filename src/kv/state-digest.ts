@@ -14,12 +14,12 @@ const KIND_SESSION = 2;
 const KIND_COUNTERS = 3;
 const KIND_LEVEL = 4;
 const KIND_CLIENT_SESSION = 5;
-const KIND_UNFINISHED = 6;
+const KIND_UNFINISHED_COMMAND = 6;
 const KIND_SESSION_OWNER = 7;
 const KIND_FLUSH_AUTHOR = 8;
 
 /** The maximum number of items per call to `next`. This many small items take about as long as `BYTES_PER_SLICE`. */
-const STEPS_PER_SLICE = 2048;
+const ITEMS_PER_SLICE = 2048;
 /**
  * The value bytes to digest per call to `next`, which keeps a call well under a millisecond. An inline value is never
  * split, so a call may slightly exceed this.
@@ -31,12 +31,12 @@ export function digestOf(state: MachineState): string {
   const digest = new SetDigest();
   addMetadata(digest, state);
   for (const command of state.sessions.unfinished()) {
-    beginUnfinished(digest, command);
-    digest.bytes(command.bytes, 0, command.bytes.length).end();
+    digestUnfinishedCommandMetadata(digest, command);
+    digest.addBytes(command.bytes, 0, command.bytes.length).endMember();
   }
   for (const [, item] of state.store.entries()) {
-    beginItem(digest, item);
-    digest.bytes(item.bytes, 0, item.valueLength).end();
+    digestItemMetadata(digest, item);
+    digest.addBytes(item.bytes, 0, item.valueLength).endMember();
   }
   return digest.toString();
 }
@@ -45,20 +45,20 @@ export function digestOf(state: MachineState): string {
 export class StateDigest {
   readonly #digest = new SetDigest();
   readonly #iterator: StoreIterator;
-  readonly #unfinished: UnfinishedCommand[];
+  readonly #unfinishedCommands: UnfinishedCommand[];
   /**
    * The large value or unfinished command being digested, and the offset reached in it; null between values. These
    * bytes stay valid even if the item changes.
    */
-  #value: Buffer | null = null;
-  #position = 0;
+  #currentValue: Buffer | null = null;
+  #currentValueOffset = 0;
   #isClosed = false;
   #isDone = false;
 
   /** @throws RaftkvError INVARIANT_BROKEN if a snapshot or another digest is open */
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
-    this.#unfinished = state.sessions.unfinished();
+    this.#unfinishedCommands = state.sessions.unfinished();
     addMetadata(this.#digest, state);
   }
 
@@ -70,14 +70,14 @@ export class StateDigest {
   /** Digests the next slice. Returns the digest as 16 hexadecimal digits once it is complete, and null until then. */
   next(): string | null {
     let bytesLeft = BYTES_PER_SLICE;
-    for (let steps = STEPS_PER_SLICE; steps > 0 && bytesLeft > 0; steps--) {
-      if (this.#value !== null) {
-        bytesLeft -= this.#digestValueChunk(this.#value, bytesLeft);
+    for (let steps = ITEMS_PER_SLICE; steps > 0 && bytesLeft > 0; steps--) {
+      if (this.#currentValue !== null) {
+        bytesLeft -= this.#digestValueChunk(this.#currentValue, bytesLeft);
         continue;
       }
-      const command = this.#unfinished.pop();
+      const command = this.#unfinishedCommands.pop();
       if (command !== undefined) {
-        beginUnfinished(this.#digest, command);
+        digestUnfinishedCommandMetadata(this.#digest, command);
         this.#startValue(command.bytes);
         continue;
       }
@@ -100,66 +100,83 @@ export class StateDigest {
 
   /** Digests an item, leaving a large value for later steps. Returns the number of value bytes digested. */
   #digestItem(item: StoredItem): number {
-    const { segment, valueAt, valueLength, largeValue } = item;
-    beginItem(this.#digest, item);
+    const { segment, valueOffset: valueAt, valueLength, largeValue } = item;
+    digestItemMetadata(this.#digest, item);
     if (largeValue !== null) {
       this.#startValue(largeValue.bytes);
       return 0;
     }
-    this.#digest.bytes(segment.bytes, valueAt, valueAt + valueLength).end();
+    this.#digest.addBytes(segment.bytes, valueAt, valueAt + valueLength).endMember();
     return valueLength;
   }
 
   #startValue(value: Buffer): void {
-    this.#value = value;
-    this.#position = 0;
+    this.#currentValue = value;
+    this.#currentValueOffset = 0;
   }
 
   /** Digests up to `bytesMax` more bytes of the current value. Returns the number of bytes digested. */
   #digestValueChunk(value: Buffer, bytesMax: number): number {
-    const from = this.#position;
-    this.#position = Math.min(value.length, from + bytesMax);
-    this.#digest.bytes(value, from, this.#position);
-    if (this.#position === value.length) {
-      this.#digest.end();
-      this.#value = null;
+    const from = this.#currentValueOffset;
+    this.#currentValueOffset = Math.min(value.length, from + bytesMax);
+    this.#digest.addBytes(value, from, this.#currentValueOffset);
+    if (this.#currentValueOffset === value.length) {
+      this.#digest.endMember();
+      this.#currentValue = null;
     }
-    return this.#position - from;
+    return this.#currentValueOffset - from;
   }
 }
 
 /** Digests an item's key and metadata. The caller must add the value next. */
-function beginItem(digest: SetDigest, item: StoredItem): void {
-  const { segment, keyAt, valueAt, valueLength, flags, expiresAtMs, tokens, cas } = item;
-  digest.begin(KIND_ITEM).sizedBytes(segment.bytes, keyAt, valueAt).number(flags).number(expiresAtMs).number(tokens);
-  if (typeof cas === 'number') digest.number(cas);
-  else digest.text(String(cas));
-  digest.number(valueLength);
+function digestItemMetadata(digest: SetDigest, item: StoredItem): void {
+  const { segment, keyOffset: keyAt, valueOffset: valueAt, valueLength, flags, expiresAtMs, tokens, cas } = item;
+  digest
+    .beginMember(KIND_ITEM)
+    .addLengthPrefixedBytes(segment.bytes, keyAt, valueAt)
+    .addNumber(flags)
+    .addNumber(expiresAtMs)
+    .addNumber(tokens);
+  if (typeof cas === 'number') digest.addNumber(cas);
+  else digest.addText(String(cas));
+  digest.addNumber(valueLength);
 }
 
 /** Digests the metadata of an unfinished multi-part command. The caller must add its received bytes next. */
-function beginUnfinished(digest: SetDigest, { proposer, totalBytes, bytes }: UnfinishedCommand): void {
-  digest.begin(KIND_UNFINISHED).number(proposer).number(totalBytes).number(bytes.length);
+function digestUnfinishedCommandMetadata(digest: SetDigest, { proposer, totalBytes, bytes }: UnfinishedCommand): void {
+  digest.beginMember(KIND_UNFINISHED_COMMAND).addNumber(proposer).addNumber(totalBytes).addNumber(bytes.length);
 }
 
 /** Digests everything except items and unfinished commands. */
 function addMetadata(digest: SetDigest, state: MachineState): void {
   const { sessions, clientSessions: clients, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
-  if (level > FIRST_LEVEL) digest.begin(KIND_LEVEL).number(level).end();
+  if (level > FIRST_LEVEL) digest.beginMember(KIND_LEVEL).addNumber(level).endMember();
   // Authors are separate members, so that a state without any has the same digest as in versions that lack them.
-  if (flushAuthor !== '') digest.begin(KIND_FLUSH_AUTHOR).text(flushAuthor).end();
+  if (flushAuthor !== '') digest.beginMember(KIND_FLUSH_AUTHOR).addText(flushAuthor).endMember();
   for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
-    if (owner !== '') digest.begin(KIND_SESSION_OWNER).number(id).text(owner).end();
-    digest.begin(KIND_CLIENT_SESSION).number(id).number(epoch).number(last).number(lastUsedMs);
+    if (owner !== '') digest.beginMember(KIND_SESSION_OWNER).addNumber(id).addText(owner).endMember();
+    digest.beginMember(KIND_CLIENT_SESSION).addNumber(id).addNumber(epoch).addNumber(last).addNumber(lastUsedMs);
     // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
     const cached = cachedResults[last % CACHED_RESULTS_MAX];
-    digest.text(cached === undefined ? '' : cached.code + cached.text).end();
+    digest.addText(cached === undefined ? '' : cached.code + cached.text).endMember();
   }
   for (const [proposer, { sessionId, incarnation, lastSequence }] of sessions.entries()) {
-    digest.begin(KIND_SESSION).number(proposer).number(sessionId).number(incarnation).number(lastSequence).end();
+    digest
+      .beginMember(KIND_SESSION)
+      .addNumber(proposer)
+      .addNumber(sessionId)
+      .addNumber(incarnation)
+      .addNumber(lastSequence)
+      .endMember();
   }
-  digest.begin(KIND_COUNTERS).number(timeMs).number(flushAtMs).number(casCounter).number(totalItems).end();
+  digest
+    .beginMember(KIND_COUNTERS)
+    .addNumber(timeMs)
+    .addNumber(flushAtMs)
+    .addNumber(casCounter)
+    .addNumber(totalItems)
+    .endMember();
 }
 
 /**
@@ -167,77 +184,80 @@ function addMetadata(digest: SetDigest, state: MachineState): void {
  * between replicas, and is not cryptographic.
  */
 class SetDigest {
-  #sumA = 0;
-  #sumB = 0;
-  #a = 0;
-  #b = 0;
+  #hashSumA = 0;
+  #hashSumB = 0;
+  #memberHashA = 0;
+  #memberHashB = 0;
 
   /**
    * Starts a member of the set. `kind` keeps otherwise equal members of different types from having the same digest.
    */
-  begin(kind: number): this {
-    this.#a = 0x811c9dc5 ^ kind;
-    this.#b = 0x9e3779b9 ^ Math.imul(kind, 0x85ebca6b);
+  beginMember(kind: number): this {
+    this.#memberHashA = 0x811c9dc5 ^ kind;
+    this.#memberHashB = 0x9e3779b9 ^ Math.imul(kind, 0x85ebca6b);
     return this;
   }
 
-  text(text: string): this {
-    return this.sizedBytes(Buffer.from(text, 'latin1'), 0, text.length);
+  addText(latin1Text: string): this {
+    return this.addLengthPrefixedBytes(Buffer.from(latin1Text, 'latin1'), 0, latin1Text.length);
   }
 
   /** Adds a byte range, prefixed with its length. */
-  sizedBytes(source: Buffer, from: number, to: number): this {
+  addLengthPrefixedBytes(source: Buffer, from: number, to: number): this {
     this.#mix(to - from);
-    return this.bytes(source, from, to);
+    return this.addBytes(source, from, to);
   }
 
   /** Adds a byte range without its length, so splitting the bytes across several calls gives the same digest. */
-  bytes(source: Buffer, from: number, to: number): this {
-    let a = this.#a;
-    let b = this.#b;
+  addBytes(source: Buffer, from: number, to: number): this {
+    let a = this.#memberHashA;
+    let b = this.#memberHashB;
     for (let i = from; i < to; i++) {
       const byte = source[i] ?? 0;
       a = Math.imul(a ^ byte, 0x01000193);
       b = Math.imul((b << 5) ^ (b >>> 27) ^ byte, 0xc2b2ae35);
     }
-    this.#a = a;
-    this.#b = b;
+    this.#memberHashA = a;
+    this.#memberHashB = b;
     return this;
   }
 
-  number(value: number): this {
-    doubles[0] = value;
-    this.#mix(words[0] ?? 0);
-    this.#mix(words[1] ?? 0);
+  addNumber(value: number): this {
+    scratchDouble[0] = value;
+    this.#mix(scratchDoubleWords[0] ?? 0);
+    this.#mix(scratchDoubleWords[1] ?? 0);
     return this;
   }
 
-  end(): void {
-    this.#sumA = (this.#sumA + scramble(this.#a ^ Math.imul(this.#b, 0x27d4eb2f))) | 0;
-    this.#sumB = (this.#sumB + scramble(this.#b)) | 0;
+  endMember(): void {
+    this.#hashSumA =
+      (this.#hashSumA + murmur3Finalize(this.#memberHashA ^ Math.imul(this.#memberHashB, 0x27d4eb2f))) | 0;
+    this.#hashSumB = (this.#hashSumB + murmur3Finalize(this.#memberHashB)) | 0;
   }
 
   /** Returns the digest as 16 hexadecimal digits. */
   toString(): string {
-    return hex(this.#sumA) + hex(this.#sumB);
+    return toHex32(this.#hashSumA) + toHex32(this.#hashSumB);
   }
 
   #mix(word: number): void {
-    this.#a = scramble(Math.imul(this.#a ^ word, 0x01000193));
-    this.#b = scramble(Math.imul((this.#b << 5) ^ (this.#b >>> 27) ^ word, 0xc2b2ae35));
+    this.#memberHashA = murmur3Finalize(Math.imul(this.#memberHashA ^ word, 0x01000193));
+    this.#memberHashB = murmur3Finalize(
+      Math.imul((this.#memberHashB << 5) ^ (this.#memberHashB >>> 27) ^ word, 0xc2b2ae35),
+    );
   }
 }
 
-const doubles = new Float64Array(1);
-const words = new Uint32Array(doubles.buffer);
+const scratchDouble = new Float64Array(1);
+const scratchDoubleWords = new Uint32Array(scratchDouble.buffer);
 
 /** The MurmurHash3 finalizer: flipping any input bit flips about half of the output bits. */
-function scramble(word: number): number {
+function murmur3Finalize(word: number): number {
   let mixed = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35);
   return mixed ^ (mixed >>> 16);
 }
 
-function hex(word: number): string {
+function toHex32(word: number): string {
   return (word >>> 0).toString(16).padStart(8, '0');
 }

@@ -8,7 +8,7 @@ import {
   BATCH_HEADER_BYTES,
   type BatchHeader,
   CHECKPOINT_SEQUENCE,
-  CLOCK_PROPOSER,
+  CLOCK_BATCH_PROPOSER_ID,
   REGISTRATION_SEQUENCE,
 } from './operations/batch.ts';
 import { validateBatch } from './operations/batch-validation.ts';
@@ -48,8 +48,8 @@ export class StateMachine {
   #state: MachineState;
   #executor: CommandExecutor;
   /** The partially applied batch, if `apply` or `resume` ran out of time. */
-  #paused: PausedBatch | null = null;
-  #iterator: SnapshotIterator | null = null;
+  #pausedBatch: BatchProgress | null = null;
+  #snapshotIterator: SnapshotIterator | null = null;
   #digest: StateDigest | null = null;
 
   /** @param state the state from a snapshot that ends at `appliedIndex`; empty by default */
@@ -61,7 +61,7 @@ export class StateMachine {
 
   /** Whether the state corresponds exactly to `appliedIndex`, with no batch partially applied. */
   get isAtEntryBoundary(): boolean {
-    return this.#paused === null;
+    return this.#pausedBatch === null;
   }
 
   /** For reading only. Callers must not modify the items. */
@@ -73,7 +73,7 @@ export class StateMachine {
     return this.#state.store.items;
   }
 
-  /** The size of all keys and values, plus `STORE_OVERHEAD_BYTES` per item. */
+  /** The size of all keys and values, plus `STORE_OVERHEAD_BYTES_PER_ITEM` per item. */
   get storeBytes(): number {
     return this.#state.store.bytes;
   }
@@ -175,42 +175,42 @@ export class StateMachine {
     timeSlice: TimeSlice | null,
   ): ApplyOutcome {
     const header = validateBatch(payload, start);
-    this.#state.store.changes.startEntry(index);
-    this.#advanceTo(header.timeMs);
-    this.#state.store.removeExpired(this.#state.timeMs, EXPIRED_PER_ENTRY_MAX);
+    this.#state.store.changes.beginLogEntry(index);
+    this.#advanceTimeTo(header.timeMs);
+    this.#state.store.removeExpired(this.#state.timeMs, EXPIRED_ITEMS_PER_ENTRY_MAX);
     this.#state.store.compactStep();
     const { proposer, sessionId, sequence } = header;
-    if (proposer === CLOCK_PROPOSER) return sequence === CHECKPOINT_SEQUENCE ? 'checkpoint' : 'clock';
+    if (proposer === CLOCK_BATCH_PROPOSER_ID) return sequence === CHECKPOINT_SEQUENCE ? 'checkpoint' : 'clock';
     if (sequence === REGISTRATION_SEQUENCE) return this.#state.sessions.register(proposer, sessionId, index);
     const outcome = this.#state.sessions.admit(proposer, sessionId, sequence);
     if (outcome !== 'applied') return outcome;
     if (header.level > this.#state.level) return 'aboveLevel';
     return this.#applyCommands(
-      { payload, header, index, sink, at: start + BATCH_HEADER_BYTES, position: 0 },
+      { payload, header, index, sink, nextCommandOffset: start + BATCH_HEADER_BYTES, nextCommandIndex: 0 },
       timeSlice,
     );
   }
 
   /** Continues applying a paused batch; see `apply`. */
   resume(timeSlice: TimeSlice): 'applied' | 'paused' {
-    const paused = this.#paused;
+    const paused = this.#pausedBatch;
     if (paused === null) return 'applied';
-    this.#paused = null;
+    this.#pausedBatch = null;
     const outcome = this.#applyCommands(paused, timeSlice);
     if (outcome === 'applied') this.appliedIndex = paused.index;
     return outcome;
   }
 
   /** Applies the remaining commands of a batch, until it is done or the time slice runs out. */
-  #applyCommands(batch: PausedBatch, timeSlice: TimeSlice | null): 'applied' | 'paused' {
+  #applyCommands(batch: BatchProgress, timeSlice: TimeSlice | null): 'applied' | 'paused' {
     const executor = this.#executor;
     const { payload, header, sink } = batch;
-    let { at } = batch;
+    let { nextCommandOffset: at } = batch;
     let stepEnd = timeSlice === null ? Number.POSITIVE_INFINITY : at + timeSlice.stepBytes;
-    for (let { position } = batch; position < header.count; position++) {
+    for (let { nextCommandIndex: position } = batch; position < header.count; position++) {
       if (at >= stepEnd && timeSlice !== null) {
         if (timeSlice.isOver()) {
-          this.#paused = { ...batch, at, position };
+          this.#pausedBatch = { ...batch, nextCommandOffset: at, nextCommandIndex: position };
           return 'paused';
         }
         stepEnd = at + timeSlice.stepBytes;
@@ -230,15 +230,15 @@ export class StateMachine {
   beginSnapshot(): SnapshotIterator {
     this.#assertAtEntryBoundary();
     this.#digest?.close();
-    this.#iterator = new SnapshotIterator(this.#state);
-    return this.#iterator;
+    this.#snapshotIterator = new SnapshotIterator(this.#state);
+    return this.#snapshotIterator;
   }
 
   /**
    * Takes over the state of `source`, which must not be used afterward. Keeps the observer, and closes the open
    * snapshots and digests of both.
    */
-  adopt(source: StateMachine): void {
+  replaceStateWith(source: StateMachine): void {
     this.#closeIterators();
     source.#closeIterators();
     const { changes } = this.#state.store;
@@ -247,7 +247,7 @@ export class StateMachine {
     this.appliedIndex = source.appliedIndex;
     this.#state.store.changes = changes;
     this.#executor = new CommandExecutor(this.#state, this);
-    this.#paused = null;
+    this.#pausedBatch = null;
   }
 
   /**
@@ -258,7 +258,7 @@ export class StateMachine {
   beginDigest(): StateDigest | null {
     this.#assertAtEntryBoundary();
     this.#digest?.close();
-    if (this.#iterator?.isOpen) return null;
+    if (this.#snapshotIterator?.isOpen) return null;
     this.#digest = new StateDigest(this.#state);
     return this.#digest;
   }
@@ -268,7 +268,7 @@ export class StateMachine {
   }
 
   #closeIterators(): void {
-    this.#iterator?.close();
+    this.#snapshotIterator?.close();
     this.#digest?.close();
   }
 
@@ -278,7 +278,7 @@ export class StateMachine {
     return digestOf(this.#state);
   }
 
-  #advanceTo(timeMs: number): void {
+  #advanceTimeTo(timeMs: number): void {
     if (timeMs <= this.#state.timeMs) return;
     this.#state.timeMs = timeMs;
     if (this.#state.flushAtMs > timeMs) return;
@@ -289,18 +289,18 @@ export class StateMachine {
 }
 
 /** The progress through a batch: the next command has index `position` and starts at byte offset `at`. */
-interface PausedBatch {
+interface BatchProgress {
   readonly payload: Buffer;
   readonly header: BatchHeader;
   /** The log index of the batch. */
   readonly index: number;
   readonly sink: ResultSink | null;
-  readonly at: number;
-  readonly position: number;
+  readonly nextCommandOffset: number;
+  readonly nextCommandIndex: number;
 }
 
 /**
  * The maximum number of expired items removed per log entry, in addition to one per command. It affects the replicated
  * state, so it must be the same on all nodes.
  */
-const EXPIRED_PER_ENTRY_MAX = 256;
+const EXPIRED_ITEMS_PER_ENTRY_MAX = 256;

@@ -1,8 +1,14 @@
 import type { ClassicCommands } from './classic-commands.ts';
-import { type MachineState, maintainStore, nextCas, removeIfExpired } from './machine-state.ts';
+import { type MachineState, nextCas, removeIfExpired, runExpiryAndCompactionStep } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
-import { type ClassicOp, Op, type RejectionDetail, type Result, type ResultCode } from './operations/operations.ts';
+import {
+  type ClassicOp,
+  Op,
+  type Result,
+  type ResultCode,
+  type TransactionRejectionDetail,
+} from './operations/operations.ts';
 
 /**
  * Executes transactions: groups of commands that take effect all together or not at all. Holds no replicated state.
@@ -15,7 +21,7 @@ import { type ClassicOp, Op, type RejectionDetail, type Result, type ResultCode 
 export class Transactions {
   readonly #state: MachineState;
   readonly #command: CommandReader;
-  readonly #classic: ClassicCommands;
+  readonly #classicCommands: ClassicCommands;
   readonly #notifyObserver: (payload: Buffer, code: ResultCode, bytesBefore: number) => void;
 
   /**
@@ -30,7 +36,7 @@ export class Transactions {
   ) {
     this.#state = state;
     this.#command = command;
-    this.#classic = classic;
+    this.#classicCommands = classic;
     this.#notifyObserver = notifyObserver;
   }
 
@@ -46,7 +52,7 @@ export class Transactions {
   }
 
   /** Returns the position of the first command that would fail and the reason, or null if all would succeed. */
-  #validate(payload: Buffer, start: number, end: number, limits: BatchHeader): RejectionDetail | null {
+  #validate(payload: Buffer, start: number, end: number, limits: BatchHeader): TransactionRejectionDetail | null {
     const { store, timeMs } = this.#state;
     const writtenKeys = new Set<string>();
     let growthBytes = 0;
@@ -57,8 +63,8 @@ export class Transactions {
       position++;
       const rejection = this.#validateCommand(payload, limits, writtenKeys);
       if (rejection !== null) return { kind: 'refusal', position, reason: rejection };
-      growthBytes += this.#classic.growthBytes;
-      if (this.#classic.growthBytes > 0) lastGrowingPosition = position;
+      growthBytes += this.#classicCommands.preparedGrowthBytes;
+      if (this.#classicCommands.preparedGrowthBytes > 0) lastGrowingPosition = position;
     }
     if (!store.lacksCapacity(growthBytes, limits.storeBytesMax, timeMs)) return null;
     return { kind: 'refusal', position: lastGrowingPosition, reason: 'outOfMemory' };
@@ -71,7 +77,7 @@ export class Transactions {
       const { size } = writtenKeys;
       if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
-    const rejection = this.#classic.prepare(op, this.#find(payload), limits);
+    const rejection = this.#classicCommands.prepare(op, this.#findLiveItem(payload), limits);
     // Deleting a missing item does not fail the transaction.
     return op === Op.delete && rejection === 'notFound' ? null : rejection;
   }
@@ -81,23 +87,23 @@ export class Transactions {
     const { casCounter } = state;
     const results: Result[] = [];
     for (let at = start; at < end; ) {
-      maintainStore(state);
+      runExpiryAndCompactionStep(state);
       at = this.#command.read(payload, at);
       const op = this.#command.op as ClassicOp;
-      const item = this.#find(payload);
+      const item = this.#findLiveItem(payload);
       const bytesBefore = item?.valueLength ?? 0;
       // Reset the counter, so that every command of the transaction generates the same CAS value.
       state.casCounter = casCounter;
-      this.#classic.prepare(op, item, limits);
-      const code = this.#classic.perform(op, item, payload);
-      results.push({ code, text: code === 'number' ? this.#classic.text : '', detail: null });
+      this.#classicCommands.prepare(op, item, limits);
+      const code = this.#classicCommands.perform(op, item, payload);
+      results.push({ code, text: code === 'number' ? this.#classicCommands.text : '', detail: null });
       this.#notifyObserver(payload, code, bytesBefore);
     }
-    this.#classic.item = null;
+    this.#classicCommands.item = null;
     return results;
   }
 
-  #find(payload: Buffer): ReturnType<typeof removeIfExpired> {
+  #findLiveItem(payload: Buffer): ReturnType<typeof removeIfExpired> {
     const { keyStart, valueStart } = this.#command;
     return removeIfExpired(this.#state.store.find(payload, keyStart, valueStart), this.#state);
   }

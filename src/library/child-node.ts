@@ -10,7 +10,7 @@ import { type Pause, pauseProcess } from './pause-process.ts';
 export interface ChildNode {
   /** Why the process exited, or null while it is alive. */
   readonly exitReason: string | null;
-  readonly news: ReportedNodeState;
+  readonly reportedState: ReportedNodeState;
   readonly isPaused: boolean;
   /** Sends the configuration, which the node needs before it can start. Call it once. */
   configure(config: Config): void;
@@ -44,13 +44,13 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
     onChange();
     await resumed;
   };
-  const node = { isPaused: false, exitReason: null as string | null, news: INITIAL_NODE_STATE };
+  const node = { isPaused: false, exitReason: null as string | null, reportedState: INITIAL_NODE_STATE };
   const onExit = (reason: string) => {
-    node.exitReason ??= node.news.fatal?.message ?? reason;
+    node.exitReason ??= node.reportedState.fatal?.message ?? reason;
     void resume();
   };
   child.on('message', (message) => {
-    node.news = applyNodeMessage(node.news, message);
+    node.reportedState = applyNodeMessage(node.reportedState, message);
     onChange();
   });
   // A failed spawn emits no `exit` event. Other errors come from sending to a process that has already exited.

@@ -3,7 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 import type { Config } from '../config/schema.ts';
 import { type ChildNode, readLog, startChildNode } from './child-node.ts';
 
-export interface Children {
+export interface ChildNodes {
   /** Without `config`, the node waits until `configure` is called. */
   start(id: number, config?: Config): void;
   configure(config: Config): void;
@@ -23,7 +23,7 @@ export interface Children {
   killAll(): Promise<void>;
 }
 
-export function createChildren(folder: string): Children {
+export function createChildren(folder: string): ChildNodes {
   const nodes = new Map<number, ChildNode>();
   const waiter = createWaiter();
   const nodeOf = (id: number) => {
@@ -55,15 +55,15 @@ export function createChildren(folder: string): Children {
     },
     async waitUntilServing(id) {
       await waiter.waitFor(`node ${id} to become ready`, () => {
-        const { exitReason, news } = nodeOf(id);
-        if (exitReason === null) return news.isServing || null;
+        const { exitReason, reportedState } = nodeOf(id);
+        if (exitReason === null) return reportedState.isServing || null;
         throw new RaftkvError(
           'NODE_ENDED',
           `node ${id} exited before it was ready: ${exitReason}\n${readLog(folder, id)}`,
         );
       });
     },
-    leader: () => waiter.waitFor('a leader', () => leaderOf(nodes)),
+    leader: () => waiter.waitFor('a leader', () => findLeaderId(nodes)),
     kill,
     pause: async (id) => liveNodeOf(id, 'pause').pause(),
     resume: async (id) => liveNodeOf(id, 'resume').resume(),
@@ -74,15 +74,16 @@ export function createChildren(folder: string): Children {
 }
 
 /** Returns the running node that claims leadership in the highest term, or null. Ignores paused nodes. */
-function leaderOf(nodes: ReadonlyMap<number, ChildNode>): number | null {
+function findLeaderId(nodes: ReadonlyMap<number, ChildNode>): number | null {
   const running = [...nodes].filter(([, { exitReason, isPaused }]) => exitReason === null && !isPaused);
-  const newestTerm = Math.max(...running.map(([, { news }]) => news.term));
-  const [leader] = running.find(([id, { news }]) => news.leader === id && news.term === newestTerm) ?? [];
+  const newestTerm = Math.max(...running.map(([, { reportedState }]) => reportedState.term));
+  const [leader] =
+    running.find(([id, { reportedState }]) => reportedState.leader === id && reportedState.term === newestTerm) ?? [];
   return leader ?? null;
 }
 
 /** Long enough that a slow machine never causes a timeout. */
-const WAIT_MS_MAX = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 /** Waits for conditions, which are reevaluated on every `notify`. */
 function createWaiter() {
@@ -91,7 +92,7 @@ function createWaiter() {
     notify() {
       for (const check of [...checks]) check();
     },
-    /** Resolves with the first non-null result of `poll`. Rejects if it throws, or after `WAIT_MS_MAX`. */
+    /** Resolves with the first non-null result of `poll`. Rejects if it throws, or after `WAIT_TIMEOUT_MS`. */
     waitFor<T>(what: string, poll: () => T | null): Promise<T> {
       return new Promise((resolve, reject) => {
         const finish = (settle: () => void) => {
@@ -107,10 +108,10 @@ function createWaiter() {
             finish(() => reject(error));
           }
         };
-        const message = `timed out after ${WAIT_MS_MAX} ms waiting for ${what}`;
+        const message = `timed out after ${WAIT_TIMEOUT_MS} ms waiting for ${what}`;
         const onTimeout = () =>
           reject(new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running and not paused.'));
-        const timer = setTimeout(finish, WAIT_MS_MAX, onTimeout);
+        const timer = setTimeout(finish, WAIT_TIMEOUT_MS, onTimeout);
         checks.add(check);
         check();
       });

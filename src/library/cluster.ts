@@ -19,7 +19,7 @@ import { connect } from '../client/main.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
 import type { StatusBody } from '../server/admin/admin-port.ts';
 import { readLog } from './child-node.ts';
-import { type Children, createChildren } from './children.ts';
+import { type ChildNodes, createChildren } from './children.ts';
 import { reservePorts } from './ports.ts';
 import type { ClusterOptions, LocalCluster } from './types.ts';
 
@@ -60,9 +60,9 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   try {
     for (const { id } of nodes) children.start(id);
     // Load the schema and validate the settings while the children are starting.
-    const { configOf } = await import('../config/load.ts');
+    const { validateConfigObject } = await import('../config/load.ts');
     const fileConfig = { cluster: 'local', dataDir: folder, walSegmentBytes: WAL_SEGMENT_BYTES, ...settings, nodes };
-    const { config } = configOf(fileConfig);
+    const { config } = validateConfigObject(fileConfig);
     children.configure(config);
     writeFileSync(configFile, JSON.stringify(fileConfig, null, 2));
     await Promise.all(nodes.map(({ id }) => children.waitUntilServing(id)));
@@ -102,7 +102,7 @@ const POLL_INTERVAL_MS = 20;
  * Resolves when the cluster can survive the loss of any minority. A majority can elect a leader before the remaining
  * nodes have joined the bootstrap. Those become voters shortly afterward, and no event reports that, so this polls.
  */
-async function waitForAllVoters(nodes: ClusterConfig['nodes'], children: Children): Promise<void> {
+async function waitForAllVoters(nodes: ClusterConfig['nodes'], children: ChildNodes): Promise<void> {
   for (;;) {
     const leader = await children.leader();
     const status = await readStatus(nodes.find(({ id }) => id === leader)?.adminPort ?? 0);

@@ -1,5 +1,13 @@
 import { systemClock } from '../base/clock.ts';
-import { BOOLEAN, checkOptions, NUMBER, OBJECT, type Rules, required, SIGNAL } from '../client/arguments.ts';
+import {
+  asRequired,
+  BOOLEAN_RULE,
+  checkOptions,
+  NUMBER_RULE,
+  OBJECT_RULE,
+  type OptionRules,
+  SIGNAL_RULE,
+} from '../client/arguments.ts';
 import type { ClusterOptions, LocalCluster, LocalNode, NodeOptions } from './types.ts';
 
 export type { Logger } from '../base/logger.ts';
@@ -11,17 +19,17 @@ export * from '../client/main.ts';
 export type { ClusterConfig } from '../config/cluster-config.ts';
 export type { ClusterOptions, LocalCluster, LocalNode, NodeOptions };
 
-const NODE: Rules<NodeOptions> = {
-  id: required(NUMBER),
-  config: required({
-    is: 'a path or a configuration',
-    holds: (value) => typeof value === 'string' || OBJECT.holds(value),
+const NODE_OPTION_RULES: OptionRules<NodeOptions> = {
+  id: asRequired(NUMBER_RULE),
+  config: asRequired({
+    expectation: 'a path or a configuration',
+    accepts: (value) => typeof value === 'string' || OBJECT_RULE.accepts(value),
   }),
-  join: BOOLEAN,
-  logger: OBJECT,
-  signal: SIGNAL,
+  join: BOOLEAN_RULE,
+  logger: OBJECT_RULE,
+  signal: SIGNAL_RULE,
 };
-const CLUSTER: Rules<ClusterOptions> = { nodes: NUMBER, settings: OBJECT };
+const CLUSTER_OPTION_RULES: OptionRules<ClusterOptions> = { nodes: NUMBER_RULE, settings: OBJECT_RULE };
 
 /**
  * Starts a node in this process. Resolves when its ports are open; `serving` then tells when it serves. It handles no
@@ -29,7 +37,7 @@ const CLUSTER: Rules<ClusterOptions> = { nodes: NUMBER, settings: OBJECT };
  * @throws RaftkvError that says why the node cannot start
  */
 export async function startNode(options: NodeOptions): Promise<LocalNode> {
-  checkOptions(options, NODE, 'CONFIG_INVALID');
+  checkOptions(options, NODE_OPTION_RULES, 'CONFIG_INVALID');
   const [{ embedNode }, { runNode }] = await Promise.all([import('./node.ts'), import('../node/run-node.ts')]);
   return embedNode(options, runNode, systemClock);
 }
@@ -40,7 +48,7 @@ export async function startNode(options: NodeOptions): Promise<LocalNode> {
  * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE, NODE_ENDED; FILE_MISSING in a bundle without the package
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<LocalCluster> {
-  checkOptions(options, CLUSTER, 'CONFIG_INVALID');
+  checkOptions(options, CLUSTER_OPTION_RULES, 'CONFIG_INVALID');
   const { startLocalCluster } = await import('./cluster.ts');
   return startLocalCluster(options);
 }

@@ -8,13 +8,13 @@ import { RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import { silentLogger } from '../base/logger.ts';
 import { rejectWindows } from '../base/platform.ts';
-import { configOf, loadConfig, nodeDirectory } from '../config/load.ts';
+import { loadConfig, nodeDirectory, validateConfigObject } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
 import type { LocalNode, NodeOptions } from './types.ts';
 
 /** How long a failed node may take to close its files. A hung disk must not keep the failure from being reported. */
-const ABANDON_MS_MAX = 5_000;
+const ABANDON_TIMEOUT_MS = 5_000;
 
 export async function embedNode(options: NodeOptions, runNode: RunNode, clock: Clock): Promise<LocalNode> {
   rejectWindows(process.platform);
@@ -36,7 +36,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
     if (failure === null) ended.resolve();
     else ended.reject(failure);
   };
-  const abandon = (running: RunningNode) => finish(() => waitAtMost(ABANDON_MS_MAX, running.abandon(), clock));
+  const abandon = (running: RunningNode) => finish(() => waitAtMost(ABANDON_TIMEOUT_MS, running.abandon(), clock));
   const close = () => {
     if (node !== null) closing ??= finish(node.stop);
     return closing ?? Promise.resolve();
@@ -89,7 +89,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
 }
 
 function readConfig(config: NodeOptions['config']) {
-  return typeof config === 'string' ? loadConfig({ file: config, environment: {} }) : configOf(config);
+  return typeof config === 'string' ? loadConfig({ file: config, environment: {} }) : validateConfigObject(config);
 }
 
 function toError(thrown: unknown, directory: string): Error {

@@ -8,9 +8,9 @@
 import { createServer, type Server } from 'node:net';
 import { RaftkvError } from '../base/errors.ts';
 
-const BLOCK_PORTS = 25;
+const PORTS_PER_BLOCK = 25;
 const FIRST_PORT = 20_000;
-const BLOCKS = 480;
+const PORT_BLOCK_COUNT = 480;
 const HOST = '127.0.0.1';
 
 export interface PortBlock {
@@ -20,31 +20,34 @@ export interface PortBlock {
 
 /** @throws RaftkvError PORT_UNAVAILABLE if all blocks are in use */
 export async function reservePorts(count: number): Promise<PortBlock> {
-  if (count >= BLOCK_PORTS) throw new RangeError(`a block has ${BLOCK_PORTS - 1} ports, not ${count}`);
+  if (count >= PORTS_PER_BLOCK) throw new RangeError(`a block has ${PORTS_PER_BLOCK - 1} ports, not ${count}`);
   // Spread concurrent processes over different blocks.
-  const start = (process.pid * 7) % BLOCKS;
-  for (let i = 0; i < BLOCKS; i++) {
-    const base = FIRST_PORT + ((start + i) % BLOCKS) * BLOCK_PORTS;
-    const guard = await listen(base);
+  const start = (process.pid * 7) % PORT_BLOCK_COUNT;
+  for (let i = 0; i < PORT_BLOCK_COUNT; i++) {
+    const base = FIRST_PORT + ((start + i) % PORT_BLOCK_COUNT) * PORTS_PER_BLOCK;
+    const guard = await tryListen(base);
     if (guard === null) continue;
     const ports = Array.from({ length: count }, (_, at) => base + 1 + at);
-    if (await allFree(ports)) return { ports, release: () => void guard.close() };
+    if (await areAllPortsFree(ports)) return { ports, release: () => void guard.close() };
     guard.close();
   }
-  const last = FIRST_PORT + BLOCKS * BLOCK_PORTS - 1;
-  throw new RaftkvError('PORT_UNAVAILABLE', `no block of ${BLOCK_PORTS} ports from ${FIRST_PORT} to ${last} is free`);
+  const last = FIRST_PORT + PORT_BLOCK_COUNT * PORTS_PER_BLOCK - 1;
+  throw new RaftkvError(
+    'PORT_UNAVAILABLE',
+    `no block of ${PORTS_PER_BLOCK} ports from ${FIRST_PORT} to ${last} is free`,
+  );
 }
 
-async function allFree(ports: readonly number[]): Promise<boolean> {
+async function areAllPortsFree(ports: readonly number[]): Promise<boolean> {
   for (const port of ports) {
-    const server = await listen(port);
+    const server = await tryListen(port);
     if (server === null) return false;
     await new Promise((resolve) => server.close(resolve));
   }
   return true;
 }
 
-function listen(port: number): Promise<Server | null> {
+function tryListen(port: number): Promise<Server | null> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
     server.once('error', () => resolve(null));

@@ -92,7 +92,7 @@ export interface OpcodeTraits {
   readonly showsKey: boolean;
 }
 
-const traits = (command: BinaryCommand, extrasBytes: number, more: Partial<OpcodeTraits> = {}): OpcodeTraits => ({
+const defineTraits = (command: BinaryCommand, extrasBytes: number, more: Partial<OpcodeTraits> = {}): OpcodeTraits => ({
   command,
   extrasBytes,
   hasKey: true,
@@ -103,39 +103,40 @@ const traits = (command: BinaryCommand, extrasBytes: number, more: Partial<Opcod
 });
 
 /** The traits of every opcode that is not in the table, including the SASL ones after the login. */
-export const UNKNOWN = traits(Command.reply, 0, { hasKey: false });
+export const UNKNOWN_OPCODE_TRAITS = defineTraits(Command.reply, 0, { hasKey: false });
 
 /** By the name of the opcode, without the letters K and Q at its end. */
-const TRAITS: Readonly<Record<string, OpcodeTraits>> = {
-  get: traits(Command.get, 0),
-  set: traits(Command.set, 8, { hasValue: true }),
-  add: traits(Command.add, 8, { hasValue: true }),
-  replace: traits(Command.replace, 8, { hasValue: true }),
-  append: traits(Command.append, 0, { hasValue: true }),
-  prepend: traits(Command.prepend, 0, { hasValue: true }),
-  delete: traits(Command.delete, 0),
-  increment: traits(Command.incr, 20),
-  decrement: traits(Command.decr, 20),
-  touch: traits(Command.gat, 4),
-  getAndTouch: traits(Command.gat, 4),
-  flush: traits(Command.flushAll, 4, { hasKey: false }),
-  noop: traits(Command.reply, 0, { hasKey: false }),
-  version: traits(Command.reply, 0, { hasKey: false }),
-  verbosity: traits(Command.reply, 4, { hasKey: false }),
-  stat: traits(Command.stats, 0),
-  quit: traits(Command.lastReply, 0, { hasKey: false }),
+const TRAITS_BY_NAME: Readonly<Record<string, OpcodeTraits>> = {
+  get: defineTraits(Command.get, 0),
+  set: defineTraits(Command.set, 8, { hasValue: true }),
+  add: defineTraits(Command.add, 8, { hasValue: true }),
+  replace: defineTraits(Command.replace, 8, { hasValue: true }),
+  append: defineTraits(Command.append, 0, { hasValue: true }),
+  prepend: defineTraits(Command.prepend, 0, { hasValue: true }),
+  delete: defineTraits(Command.delete, 0),
+  increment: defineTraits(Command.incr, 20),
+  decrement: defineTraits(Command.decr, 20),
+  touch: defineTraits(Command.gat, 4),
+  getAndTouch: defineTraits(Command.gat, 4),
+  flush: defineTraits(Command.flushAll, 4, { hasKey: false }),
+  noop: defineTraits(Command.reply, 0, { hasKey: false }),
+  version: defineTraits(Command.reply, 0, { hasKey: false }),
+  verbosity: defineTraits(Command.reply, 4, { hasKey: false }),
+  stat: defineTraits(Command.stats, 0),
+  quit: defineTraits(Command.lastReply, 0, { hasKey: false }),
 };
 
-const BY_OPCODE: OpcodeTraits[] = Array.from({ length: 256 }, () => UNKNOWN);
+const TRAITS_BY_OPCODE: OpcodeTraits[] = Array.from({ length: 256 }, () => UNKNOWN_OPCODE_TRAITS);
 for (const [name, opcode] of Object.entries(Opcode)) {
-  const loud = TRAITS[name.replace(/K?Q?$/, '')];
-  if (loud !== undefined) BY_OPCODE[opcode] = { ...loud, isQuiet: name.endsWith('Q'), showsKey: /KQ?$/.test(name) };
+  const loud = TRAITS_BY_NAME[name.replace(/K?Q?$/, '')];
+  if (loud !== undefined)
+    TRAITS_BY_OPCODE[opcode] = { ...loud, isQuiet: name.endsWith('Q'), showsKey: /KQ?$/.test(name) };
 }
 // A quiet quit gets no response.
-BY_OPCODE[Opcode.quitQ] = traits(Command.quit, 0, { hasKey: false, isQuiet: true });
+TRAITS_BY_OPCODE[Opcode.quitQ] = defineTraits(Command.quit, 0, { hasKey: false, isQuiet: true });
 
 export function opcodeTraits(opcode: number): OpcodeTraits {
-  return BY_OPCODE[opcode] ?? UNKNOWN;
+  return TRAITS_BY_OPCODE[opcode] ?? UNKNOWN_OPCODE_TRAITS;
 }
 
 const Status = {
@@ -159,17 +160,17 @@ function response(status: number, text = ''): Buffer {
   return Buffer.from(String.fromCharCode(status >> 8, status & 0xff) + text, 'latin1');
 }
 
-export const DONE = response(Status.ok);
+export const OK_RESPONSE = response(Status.ok);
 export const VERSION_TEXT = response(Status.ok, PROTOCOL_VERSION);
-export const NO_KEY = response(Status.notFound, 'Not found');
+export const KEY_NOT_FOUND = response(Status.notFound, 'Not found');
 export const KEY_EXISTS = response(Status.exists, 'Data exists for key.');
 export const TOO_LARGE = response(Status.tooLarge, 'Too large.');
-export const INVALID = response(Status.invalid, 'Invalid arguments');
+export const INVALID_ARGUMENTS = response(Status.invalid, 'Invalid arguments');
 export const ITEM_NOT_STORED = response(Status.notStored, 'Not stored.');
-export const NO_NUMBER = response(Status.nonNumeric, 'Non-numeric server-side value for incr or decr');
+export const NON_NUMERIC_VALUE = response(Status.nonNumeric, 'Non-numeric server-side value for incr or decr');
 export const UNKNOWN_COMMAND = response(Status.unknownCommand, 'Unknown command');
 export const NO_MEMORY = response(Status.outOfMemory, 'Out of memory');
-export const MECHANISMS = response(Status.ok, 'PLAIN');
+export const SASL_MECHANISMS_RESPONSE = response(Status.ok, 'PLAIN');
 export const AUTHENTICATED = response(Status.ok, 'Authenticated');
 export const AUTHENTICATION_ERROR = response(Status.authenticationError, 'Auth failure.');
 export const AUTHENTICATION_CONTINUES = response(Status.authenticationContinues);
@@ -198,11 +199,11 @@ function writeHeader(
   valueBytes: number,
   cas: number | bigint,
 ): void {
-  output.uint32((RESPONSE_MAGIC << 24) | (opcode << 16) | keyBytes);
-  output.uint32((extrasBytes << 24) | status);
-  output.uint32(extrasBytes + keyBytes + valueBytes);
-  output.uint32(opaque);
-  output.uint64(cas);
+  output.writeUint32((RESPONSE_MAGIC << 24) | (opcode << 16) | keyBytes);
+  output.writeUint32((extrasBytes << 24) | status);
+  output.writeUint32(extrasBytes + keyBytes + valueBytes);
+  output.writeUint32(opaque);
+  output.writeUint64(cas);
 }
 
 /** Writes one of the constant responses; nothing for an empty buffer. */
@@ -213,15 +214,15 @@ export function writeResponse(output: Output, request: PacketId, response: Buffe
 }
 
 /** Writes the response to a write that succeeded. */
-export function writeWritten(output: Output, request: PacketId, cas: number | bigint): void {
+export function writeMutationSuccess(output: Output, request: PacketId, cas: number | bigint): void {
   writeHeader(output, request, Status.ok, 0, 0, 0, cas);
 }
 
 /** @param digits a decimal number below 2^64 */
-export function writeNumber(output: Output, request: PacketId, digits: string, cas: number | bigint): void {
+export function writeCounterResponse(output: Output, request: PacketId, digits: string, cas: number | bigint): void {
   writeHeader(output, request, Status.ok, 0, 0, 8, cas);
   const number = Number(digits);
-  output.uint64(Number.isSafeInteger(number) ? number : BigInt(digits));
+  output.writeUint64(Number.isSafeInteger(number) ? number : BigInt(digits));
 }
 
 /** Writes an item, with its key and its value if they are asked for. */
@@ -235,13 +236,13 @@ export function writeItem(
 ): void {
   const valueBytes = showsValue ? item.valueLength : 0;
   writeHeader(output, request, Status.ok, 4, showsKey ? key.length : 0, valueBytes, item.cas);
-  output.uint32(item.flags);
+  output.writeUint32(item.flags);
   if (showsKey) output.latin1(key);
   if (showsValue) output.value(key, item);
 }
 
 /** Writes a miss whose body is the key instead of a message. */
-export function writeMissOf(output: Output, request: PacketId, key: string): void {
+export function writeMissWithKey(output: Output, request: PacketId, key: string): void {
   writeHeader(output, request, Status.notFound, 0, key.length, 0, 0);
   output.latin1(key);
 }
@@ -254,5 +255,5 @@ export function writeStatPackets(output: Output, request: PacketId, stats: reado
     output.latin1(name);
     output.latin1(text);
   }
-  writeResponse(output, request, DONE);
+  writeResponse(output, request, OK_RESPONSE);
 }

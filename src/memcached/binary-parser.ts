@@ -2,16 +2,16 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
 import { Request } from '../requests/request.ts';
 import {
-  DONE,
-  INVALID,
+  INVALID_ARGUMENTS,
+  OK_RESPONSE,
   Opcode,
   type OpcodeTraits,
   opcodeTraits,
   PACKET_HEADER_BYTES,
   REQUEST_MAGIC,
   TOO_LARGE,
-  UNKNOWN,
   UNKNOWN_COMMAND,
+  UNKNOWN_OPCODE_TRAITS,
   VERSION_TEXT,
 } from './binary-packets.ts';
 import { statsCommandOf } from './stats-subject.ts';
@@ -21,7 +21,7 @@ import { VALUE_LENGTH_MAX } from './text-request.ts';
 const NO_INITIAL_VALUE = 0xffff_ffff;
 
 /** Whether a connection with this first byte uses the binary protocol. It never switches afterward. */
-export function beginsBinary(firstByte: number | undefined): boolean {
+export function isBinaryMagicByte(firstByte: number | undefined): boolean {
   return firstByte === REQUEST_MAGIC;
 }
 
@@ -55,34 +55,35 @@ export class BinaryParser extends Request {
     this.scannedBytes = 0;
     this.swallowBytes = -1;
     if (buffer[start] !== REQUEST_MAGIC) return this.complete(Command.hangUp, end - start);
-    if (end - start < PACKET_HEADER_BYTES) return this.#incomplete(PACKET_HEADER_BYTES);
+    if (end - start < PACKET_HEADER_BYTES) return this.#reportIncomplete(PACKET_HEADER_BYTES);
     this.readHeader(buffer, start);
     const { bodyBytes, keyBytes, extrasBytes } = this;
     const valueBytes = bodyBytes - keyBytes - extrasBytes;
-    if (valueBytes < 0) return this.#refuseLast(UNKNOWN_COMMAND, end - start);
-    if (bodyBytes > VALUE_LENGTH_MAX) return this.#refuseLast(INVALID, end - start);
+    if (valueBytes < 0) return this.#rejectAndClose(UNKNOWN_COMMAND, end - start);
+    if (bodyBytes > VALUE_LENGTH_MAX) return this.#rejectAndClose(INVALID_ARGUMENTS, end - start);
     const traits = opcodeTraits(this.opcode);
-    if (traits === UNKNOWN) return this.#refuse(UNKNOWN_COMMAND, bodyBytes, PACKET_HEADER_BYTES);
-    if (!this.#hasLengthsOf(traits, valueBytes)) return this.#refuseLast(INVALID, end - start);
+    if (traits === UNKNOWN_OPCODE_TRAITS)
+      return this.#rejectAndSkipBody(UNKNOWN_COMMAND, bodyBytes, PACKET_HEADER_BYTES);
+    if (!this.#hasValidLengths(traits, valueBytes)) return this.#rejectAndClose(INVALID_ARGUMENTS, end - start);
     this.keyStart = start + PACKET_HEADER_BYTES + extrasBytes;
     this.keyEnd = this.keyStart + keyBytes;
     if (traits.hasValue && this.itemBytes(valueBytes) > this.limits.itemBytesMax) {
-      return this.#refuseValue(traits.command, valueBytes, start, end);
+      return this.#rejectOversizedValue(traits.command, valueBytes, start, end);
     }
     const bytes = PACKET_HEADER_BYTES + bodyBytes;
-    if (end - start < bytes) return this.#incomplete(bytes);
+    if (end - start < bytes) return this.#reportIncomplete(bytes);
     this.valueStart = this.keyEnd;
     this.valueEnd = start + bytes;
-    return this.#read(traits, buffer, start + PACKET_HEADER_BYTES, bytes);
+    return this.#readRequestFields(traits, buffer, start + PACKET_HEADER_BYTES, bytes);
   }
 
-  #incomplete(needBytes: number): number {
+  #reportIncomplete(needBytes: number): number {
     this.needBytes = needBytes;
     return 0;
   }
 
   /** Rejects a request, and has its body skipped. */
-  #refuse(reply: Buffer, bodyBytes: number, consumed: number): number {
+  #rejectAndSkipBody(reply: Buffer, bodyBytes: number, consumed: number): number {
     this.reply = reply;
     this.swallowBytes = bodyBytes === 0 ? -1 : bodyBytes;
     this.swallowEndBytes = 0;
@@ -93,16 +94,16 @@ export class BinaryParser extends Request {
    * Rejects a request and closes the connection, as memcached does: after invalid lengths, the next packet cannot be
    * found.
    */
-  #refuseLast(reply: Buffer, consumed: number): number {
+  #rejectAndClose(reply: Buffer, consumed: number): number {
     this.reply = reply;
     return this.complete(Command.lastReply, consumed);
   }
 
   /** As in memcached, an oversized `set` deletes the old item, unless it has a CAS value. */
-  #refuseValue(command: Command, valueBytes: number, start: number, end: number): number {
+  #rejectOversizedValue(command: Command, valueBytes: number, start: number, end: number): number {
     const bytes = this.keyEnd - start;
-    if (end - start < bytes) return this.#incomplete(bytes);
-    this.#refuse(TOO_LARGE, valueBytes, bytes);
+    if (end - start < bytes) return this.#reportIncomplete(bytes);
+    this.#rejectAndSkipBody(TOO_LARGE, valueBytes, bytes);
     return command === Command.set && !this.#hasCas() ? this.complete(Command.setTooLarge, bytes) : bytes;
   }
 
@@ -110,7 +111,7 @@ export class BinaryParser extends Request {
     return this.#casHigh !== 0 || this.#casLow !== 0;
   }
 
-  #hasLengthsOf({ command, extrasBytes, hasKey, hasValue }: OpcodeTraits, valueBytes: number): boolean {
+  #hasValidLengths({ command, extrasBytes, hasKey, hasValue }: OpcodeTraits, valueBytes: number): boolean {
     if (this.keyBytes > KEY_BYTES_MAX || (valueBytes > 0 && !hasValue)) return false;
     const mayLackExtras = command === Command.flushAll && this.extrasBytes === 0;
     if (this.extrasBytes !== extrasBytes && !mayLackExtras) return false;
@@ -118,7 +119,7 @@ export class BinaryParser extends Request {
   }
 
   /** Reads the fields of a complete request, whose extras begin at `extras`. */
-  #read({ command }: OpcodeTraits, buffer: Buffer, extras: number, consumed: number): number {
+  #readRequestFields({ command }: OpcodeTraits, buffer: Buffer, extras: number, consumed: number): number {
     switch (command) {
       case Command.set:
       case Command.add:
@@ -133,11 +134,11 @@ export class BinaryParser extends Request {
         this.flags = 0;
         this.exptimeSeconds = 0;
         if (!this.#hasCas()) return this.complete(command, consumed);
-        this.#beginMeta('MC', command === Command.append ? 'A' : 'P');
+        this.#translateToMeta('MC', command === Command.append ? 'A' : 'P');
         return this.complete(Command.metaSet, consumed);
       case Command.delete:
         if (!this.#hasCas()) return this.complete(command, consumed);
-        this.#beginMeta('C', '');
+        this.#translateToMeta('C', '');
         return this.complete(Command.metaDelete, consumed);
       case Command.incr:
       case Command.decr:
@@ -157,7 +158,7 @@ export class BinaryParser extends Request {
       case Command.reply:
       case Command.lastReply:
       case Command.quit:
-        this.reply = this.opcode === Opcode.version ? VERSION_TEXT : DONE;
+        this.reply = this.opcode === Opcode.version ? VERSION_TEXT : OK_RESPONSE;
         return this.complete(command, consumed);
     }
   }
@@ -175,20 +176,20 @@ export class BinaryParser extends Request {
     const creates = exptimeSeconds !== NO_INITIAL_VALUE;
     if (!creates && !this.#hasCas()) return this.complete(command, consumed);
     const mode = command === Command.incr ? 'I' : 'D';
-    if (creates) this.#beginMeta(this.#hasCas() ? 'MDNJC' : 'MDNJ', mode);
-    else this.#beginMeta('MDC', mode);
+    if (creates) this.#translateToMeta(this.#hasCas() ? 'MDNJC' : 'MDNJ', mode);
+    else this.#translateToMeta('MDC', mode);
     const { meta } = this;
     meta.delta.high = this.argHigh;
     meta.delta.low = this.argLow;
-    meta.initial.high = buffer.readUInt32BE(extras + 8);
-    meta.initial.low = buffer.readUInt32BE(extras + 12);
+    meta.initialValue.high = buffer.readUInt32BE(extras + 8);
+    meta.initialValue.low = buffer.readUInt32BE(extras + 12);
     meta.vivifySeconds = creates ? exptimeSeconds : 0;
     return this.complete(Command.metaArithmetic, consumed);
   }
 
-  #beginMeta(letters: string, mode: string): void {
+  #translateToMeta(letters: string, mode: string): void {
     const { meta } = this;
-    meta.begin(letters);
+    meta.resetToLetters(letters);
     meta.mode = mode;
     meta.cas.high = this.#casHigh;
     meta.cas.low = this.#casLow;

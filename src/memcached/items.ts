@@ -1,17 +1,17 @@
 import type { Output, ReplyItem } from '../requests/output.ts';
-import { ITEM_OVERHEAD_BYTES, NOTHING } from '../requests/request.ts';
+import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES } from '../requests/request.ts';
 import { END, META_END, OK } from './replies.ts';
 
-const VALUE = Buffer.from('VALUE ', 'latin1');
+const VALUE_LINE_PREFIX = Buffer.from('VALUE ', 'latin1');
 const LINE_END = Buffer.from('\r\n', 'latin1');
 
 /** Writes `VALUE <key> <flags> <bytes>[ <cas unique>]\r\n<data>\r\n`. The strings have one character per byte. */
 export function writeValue(output: Output, key: string, item: ReplyItem, withCas: boolean): void {
-  output.bytes(VALUE);
+  output.bytes(VALUE_LINE_PREFIX);
   output.latin1(key);
-  output.spaceAndNumber(item.flags);
-  output.spaceAndNumber(item.valueLength);
-  if (withCas) output.spaceAndNumber(item.cas);
+  output.writeSpaceAndNumber(item.flags);
+  output.writeSpaceAndNumber(item.valueLength);
+  if (withCas) output.writeSpaceAndNumber(item.cas);
   output.bytes(LINE_END);
   output.value(key, item);
   output.bytes(LINE_END);
@@ -27,41 +27,41 @@ export function writeStats(output: Output, stats: readonly Stat[]): void {
 }
 
 /** The characters of a key that a listing encodes: all but the unreserved characters of URIs (RFC 3986, 2.3). */
-const ENCODED = /[^A-Za-z0-9\-._~]/g;
+const PERCENT_ENCODED_CHARACTERS = /[^A-Za-z0-9\-._~]/g;
 /** Everything but the visible characters of ASCII. */
-const UNPRINTABLE = /[^!-~]/;
+const UNPRINTABLE_PATTERN = /[^!-~]/;
 
 /** The format of a dump of all items: its first line, the line for each item, and its last line. */
-export interface Listing {
+export interface DumpFormat {
   readonly begin: Buffer;
   readonly end: Buffer;
   writeItem(output: Output, key: string, item: ReplyItem): void;
 }
 
 /** `lru_crawler metadump` */
-export const KEY_LISTING: Listing = { begin: OK, end: END, writeItem: writeKeyLine };
+export const KEY_DUMP_FORMAT: DumpFormat = { begin: OK, end: END, writeItem: writeKeyLine };
 /** `lru_crawler mgdump` */
-export const META_GET_LISTING: Listing = { begin: OK, end: META_END, writeItem: writeMetaGetLine };
+export const META_GET_DUMP_FORMAT: DumpFormat = { begin: OK, end: META_END, writeItem: writeMetaGetLine };
 /** `stats cachedump` */
-export const SIZE_LISTING: Listing = { begin: NOTHING, end: END, writeItem: writeSizeLine };
+export const SIZE_DUMP_FORMAT: DumpFormat = { begin: EMPTY_REPLY, end: END, writeItem: writeSizeLine };
 
 /** As in memcached, the line ends in a space and a bare `\n`. */
 function writeKeyLine(output: Output, key: string, item: ReplyItem): void {
   const name = encodeKey(key);
   const { expiresAtMs, accessedAtSeconds, cas, flags } = item;
   const times = `exp=${expirySeconds(expiresAtMs, -1)} la=${Math.abs(accessedAtSeconds)}`;
-  const rest = `fetch=${fetched(item)} cls=1 size=${sizeOf(key, item)} flags=${flags}`;
+  const rest = `fetch=${formatWasFetched(item)} cls=1 size=${itemSizeBytes(key, item)} flags=${flags}`;
   output.latin1(`key=${name} ${times} cas=${cas} ${rest} \n`);
 }
 
 /** A key that a text line cannot contain is encoded, so that the line is a valid request. */
 function writeMetaGetLine(output: Output, key: string): void {
-  output.latin1(`mg ${UNPRINTABLE.test(key) ? `${encodedKey(key)} b` : key}\r\n`);
+  output.latin1(`mg ${UNPRINTABLE_PATTERN.test(key) ? `${encodedKey(key)} b` : key}\r\n`);
 }
 
 /** As in memcached, keys that a text line cannot contain are left out. */
 function writeSizeLine(output: Output, key: string, { valueLength, expiresAtMs }: ReplyItem): void {
-  if (UNPRINTABLE.test(key)) return;
+  if (UNPRINTABLE_PATTERN.test(key)) return;
   output.latin1(`ITEM ${key} [${valueLength} b; ${expirySeconds(expiresAtMs, 0)} s]\r\n`);
 }
 
@@ -72,21 +72,24 @@ function expirySeconds(expiresAtMs: number, never: number): number {
 
 /** Returns a key of latin1 characters as memcached shows it in listings: all but the unreserved ones as %XX. */
 export function encodeKey(key: string): string {
-  return key.replace(ENCODED, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`);
+  return key.replace(
+    PERCENT_ENCODED_CHARACTERS,
+    (character) => `%${character.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`,
+  );
 }
 
 /** Writes the reply to `me`: the same facts about one item as in a listing, with times relative to now. */
 export function writeDebugLine(output: Output, key: string, shownKey: string, item: ReplyItem, nowMs: number): void {
   const { expiresAtMs, accessedAtSeconds, cas } = item;
-  const left = expiresAtMs === Number.POSITIVE_INFINITY ? -1 : secondsLeft(expiresAtMs, nowMs);
+  const left = expiresAtMs === Number.POSITIVE_INFINITY ? -1 : ttlSecondsLeft(expiresAtMs, nowMs);
   const idle = secondsSinceAccess(accessedAtSeconds, nowMs);
   output.latin1(
-    `ME ${shownKey} exp=${left} la=${idle} cas=${cas} fetch=${fetched(item)} cls=1 size=${sizeOf(key, item)}\r\n`,
+    `ME ${shownKey} exp=${left} la=${idle} cas=${cas} fetch=${formatWasFetched(item)} cls=1 size=${itemSizeBytes(key, item)}\r\n`,
   );
 }
 
 /** Returns whole seconds, rounded up. */
-export function secondsLeft(expiresAtMs: number, nowMs: number): number {
+export function ttlSecondsLeft(expiresAtMs: number, nowMs: number): number {
   return Math.max(0, Math.ceil((expiresAtMs - nowMs) / 1000));
 }
 
@@ -94,11 +97,11 @@ function secondsSinceAccess(accessedAtSeconds: number, nowMs: number): number {
   return Math.max(0, Math.floor(nowMs / 1000) - Math.abs(accessedAtSeconds));
 }
 
-function fetched({ accessedAtSeconds }: ReplyItem): string {
+function formatWasFetched({ accessedAtSeconds }: ReplyItem): string {
   return accessedAtSeconds > 0 ? 'yes' : 'no';
 }
 
-function sizeOf(key: string, { valueLength }: ReplyItem): number {
+function itemSizeBytes(key: string, { valueLength }: ReplyItem): number {
   return key.length + valueLength + ITEM_OVERHEAD_BYTES;
 }
 
@@ -119,7 +122,7 @@ export interface MetaResult {
 
 /** @param flags the flags as they were in the request */
 function hasFlag(flags: string, letter: string): boolean {
-  for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) if (flags[at] === letter) return true;
+  for (let at = 0; at < flags.length; at = flagEndOffset(flags, at) + 1) if (flags[at] === letter) return true;
   return false;
 }
 
@@ -137,19 +140,19 @@ export function writeMetaHit(
 ): void {
   const withValue = !result.isKnown && hasFlag(flags, 'v');
   output.latin1(withValue ? 'VA' : 'HD');
-  if (withValue) output.spaceAndNumber(item.valueLength);
+  if (withValue) output.writeSpaceAndNumber(item.valueLength);
   let setters = 0;
   const both = hasFlag(flags, 'T') && hasFlag(flags, 'N');
-  for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) {
+  for (let at = 0; at < flags.length; at = flagEndOffset(flags, at) + 1) {
     const letter = flags[at] ?? '';
     if (letter === 'T' || letter === 'N') setters++;
     if (letter === 't') writeTimeToLive(output, expiryAfter(setters, both, item, result), nowMs);
-    else if (letter === 'h') output.flagAndNumber('h', item.accessedAtSeconds > 0 ? 1 : 0);
-    else if (letter === 'l') output.flagAndNumber('l', secondsSinceAccess(item.accessedAtSeconds, nowMs));
-    else if (letter === 'f') output.flagAndNumber('f', item.flags);
-    else if (letter === 's') output.flagAndNumber('s', item.valueLength);
-    else if (letter === 'c') output.flagAndNumber('c', item.cas);
-    else writeEcho(output, letter, flags, at, key);
+    else if (letter === 'h') output.writeFlagAndNumber('h', item.accessedAtSeconds > 0 ? 1 : 0);
+    else if (letter === 'l') output.writeFlagAndNumber('l', secondsSinceAccess(item.accessedAtSeconds, nowMs));
+    else if (letter === 'f') output.writeFlagAndNumber('f', item.flags);
+    else if (letter === 's') output.writeFlagAndNumber('s', item.valueLength);
+    else if (letter === 'c') output.writeFlagAndNumber('c', item.cas);
+    else writeEchoedFlag(output, letter, flags, at, key);
   }
   if (result.isWon) output.latin1(' Z');
   if (result.isStale) output.latin1(' X');
@@ -173,11 +176,11 @@ export function writeMetaStatus(
   valueBytes = 0,
 ): void {
   output.latin1(status);
-  for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) {
+  for (let at = 0; at < flags.length; at = flagEndOffset(flags, at) + 1) {
     const letter = flags[at] ?? '';
-    if (letter === 'c' && cas !== null) output.flagAndNumber('c', cas);
-    else if (letter === 's' && cas !== null) output.flagAndNumber('s', valueBytes);
-    else writeEcho(output, letter, flags, at, key);
+    if (letter === 'c' && cas !== null) output.writeFlagAndNumber('c', cas);
+    else if (letter === 's' && cas !== null) output.writeFlagAndNumber('s', valueBytes);
+    else writeEchoedFlag(output, letter, flags, at, key);
   }
   output.bytes(LINE_END);
 }
@@ -187,10 +190,10 @@ export function encodedKey(key: string): string {
   return Buffer.from(key, 'latin1').toString('base64');
 }
 
-function writeEcho(output: Output, letter: string, flags: string, at: number, key: string): void {
+function writeEchoedFlag(output: Output, letter: string, flags: string, at: number, key: string): void {
   if (letter === 'O') {
     output.latin1(' ');
-    output.latin1(flags.slice(at, endOf(flags, at)));
+    output.latin1(flags.slice(at, flagEndOffset(flags, at)));
   } else if (letter === 'k') {
     const encoded = hasFlag(flags, 'b');
     output.latin1(' k');
@@ -212,11 +215,11 @@ function expiryAfter(setters: number, both: boolean, { expiresAtMs }: ReplyItem,
 /** Writes the flag t: whole seconds, or -1 for an item that does not expire. */
 export function writeTimeToLive(output: Output, expiresAtMs: number, nowMs: number): void {
   if (expiresAtMs === Number.POSITIVE_INFINITY) output.latin1(' t-1');
-  else output.flagAndNumber('t', secondsLeft(expiresAtMs, nowMs));
+  else output.writeFlagAndNumber('t', ttlSecondsLeft(expiresAtMs, nowMs));
 }
 
 /** Returns where the flag that begins at `at` ends. Several spaces may follow it. */
-function endOf(flags: string, at: number): number {
+function flagEndOffset(flags: string, at: number): number {
   const space = flags.indexOf(' ', at);
   return space === -1 ? flags.length : space;
 }

@@ -9,10 +9,10 @@ import type { TextRequest } from './text-request.ts';
 /** The commands `list` and `follow`, which memcached does not have, and the lines of their replies. */
 
 /** As in `mg`, k and c may be asked for, but they are always shown. */
-const LETTERS = 'vfstebkco';
-const EVERYTHING = '*';
-const NO_KEY = Buffer.alloc(0);
-const ZERO = Buffer.alloc(1);
+const LISTING_FLAG_LETTERS = 'vfstebkco';
+const ALL_KEYS_WILDCARD = '*';
+const EMPTY_KEY = Buffer.alloc(0);
+const NUL_BYTE = Buffer.alloc(1);
 
 /**
  * Reads `<command> <prefix> <flags>*`. One flag has an argument: `argument`. Returns what `RequestParser.parse` does.
@@ -36,43 +36,43 @@ export function readListing(
       return request.replyWith(DUPLICATE_FLAG, consumed);
     }
     if (letter === argument) value = flag.slice(1);
-    else if (flag.length === 1 && LETTERS.includes(letter)) shown += letter;
+    else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
   const isExact = shown.includes('o');
   const isEncoded = shown.includes('b');
-  const key = prefix === EVERYTHING && !isExact ? NO_KEY : keyOf(prefix, isEncoded);
-  const after = argument === 'A' && value !== null ? keyOf(value, isEncoded) : NO_KEY;
+  const key = prefix === ALL_KEYS_WILDCARD && !isExact ? EMPTY_KEY : parseKeyArgument(prefix, isEncoded);
+  const after = argument === 'A' && value !== null ? parseKeyArgument(value, isEncoded) : EMPTY_KEY;
   if (key === null || after === null) return request.replyWith(BAD_KEY_ENCODING, consumed);
   if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.replyWith(BAD_LINE, consumed);
   // The smallest key that sorts after `after`.
-  const from = after.length === 0 ? after : Buffer.concat([after, ZERO]);
+  const from = after.length === 0 ? after : Buffer.concat([after, NUL_BYTE]);
   request.listingFlags = shown;
   request.listing = { key, isExact, from, position: argument === 'P' ? value : null };
   return request.complete(command, consumed);
 }
 
-function keyOf(text: string, isEncoded: boolean): Buffer | null {
+function parseKeyArgument(text: string, isEncoded: boolean): Buffer | null {
   return isEncoded ? decodeKey(text) : Buffer.from(text, 'latin1');
 }
 
 /** Characters that would end a key in a line, or that a terminal does not show. */
-const NOT_IN_LINE = /[\0- \x7f]/;
+const KEY_NEEDS_BASE64_PATTERN = /[\0- \x7f]/;
 
-interface NamedItem extends ReplyItem {
+interface ItemWithKey extends ReplyItem {
   readonly key: string;
 }
 
 /** Writes the line of an item, without its end. The value has to follow if `shown` has a v. */
-export function writeListedItem(output: Output, shown: string, item: NamedItem, nowMs: number): void {
+export function writeListedItem(output: Output, shown: string, item: ItemWithKey, nowMs: number): void {
   output.latin1(shown.includes('v') ? 'VA' : 'HD');
-  if (shown.includes('v')) output.spaceAndNumber(item.valueLength);
+  if (shown.includes('v')) output.writeSpaceAndNumber(item.valueLength);
   const isEncoded = writeKey(output, shown, item.key);
-  output.flagAndNumber('c', item.cas);
+  output.writeFlagAndNumber('c', item.cas);
   if (isEncoded) output.latin1(' b');
   for (const letter of shown) {
-    if (letter === 'f') output.flagAndNumber('f', item.flags);
-    else if (letter === 's') output.flagAndNumber('s', item.valueLength);
+    if (letter === 'f') output.writeFlagAndNumber('f', item.flags);
+    else if (letter === 's') output.writeFlagAndNumber('s', item.valueLength);
     else if (letter === 't') writeTimeToLive(output, item.expiresAtMs, nowMs);
     else if (letter === 'e') output.latin1(Number.isFinite(item.expiresAtMs) ? ` e${item.expiresAtMs}` : ' e-1');
   }
@@ -86,7 +86,7 @@ export function writeDeletedItem(output: Output, shown: string, key: string): vo
 
 /** Writes ` k<key>`. Returns whether it had to be encoded. */
 function writeKey(output: Output, shown: string, key: string): boolean {
-  const isEncoded = shown.includes('b') || NOT_IN_LINE.test(key);
+  const isEncoded = shown.includes('b') || KEY_NEEDS_BASE64_PATTERN.test(key);
   output.latin1(' k');
   output.latin1(isEncoded ? encodedKey(key) : key);
   return isEncoded;

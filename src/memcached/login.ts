@@ -1,16 +1,16 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
-import type { AnonymousIntent, Request } from '../requests/request.ts';
-import { NOTHING } from '../requests/request.ts';
+import type { AnonymousRequestKind, Request } from '../requests/request.ts';
+import { EMPTY_REPLY } from '../requests/request.ts';
 import {
   AUTHENTICATED,
   AUTHENTICATION_CONTINUES,
   AUTHENTICATION_ERROR,
-  INVALID,
-  MECHANISMS,
+  INVALID_ARGUMENTS,
   Opcode,
   PACKET_HEADER_BYTES,
   REQUEST_MAGIC,
+  SASL_MECHANISMS_RESPONSE,
   VERSION_TEXT,
 } from './binary-packets.ts';
 import type { BinaryParser } from './binary-parser.ts';
@@ -22,7 +22,7 @@ import { readUint32, skipPlus, startsWith } from './tokens.ts';
 export const USER_BYTES_MAX = 256;
 export const PASSWORD_BYTES_MAX = 256;
 /** The length of the longest token. A longer one is refused at once, so it needs no memory. */
-const TOKEN_BYTES_MAX = USER_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
+const LOGIN_TOKEN_BYTES_MAX = USER_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
 
 /** The users who may log in. Names and passwords have one character per byte. */
 export interface UserDirectory<User> {
@@ -40,10 +40,10 @@ abstract class LoginParser<Parser extends Request, User> {
   outcome: LoginOutcome = 'refused';
   /** Who has logged in, if the outcome is `admitted`. */
   user: User | null = null;
-  reply: Buffer = NOTHING;
+  reply: Buffer = EMPTY_REPLY;
   /** The replies to an attempt. */
-  protected abstract readonly accepted: Buffer;
-  protected abstract readonly failed: Buffer;
+  protected abstract readonly successReply: Buffer;
+  protected abstract readonly failureReply: Buffer;
   protected readonly parser: Parser;
   protected readonly users: UserDirectory<User>;
 
@@ -58,15 +58,19 @@ abstract class LoginParser<Parser extends Request, User> {
   }
 
   /** Classifies the complete request that the protocol's parser holds. */
-  abstract intentOf(buffer: Buffer): AnonymousIntent;
+  abstract intentOf(buffer: Buffer): AnonymousRequestKind;
 
   /** Parses the request that begins at `start`. Returns its length, or 0 if it is incomplete. */
   abstract parse(buffer: Buffer, start: number, end: number): number;
 
-  protected attempt(user: string, password: string, consumed: number): number {
+  protected attemptLogin(user: string, password: string, consumed: number): number {
     this.user = this.users.authenticate(user, password);
     const isAdmitted = this.user !== null;
-    return this.replyWith(isAdmitted ? 'admitted' : 'refused', isAdmitted ? this.accepted : this.failed, consumed);
+    return this.replyWith(
+      isAdmitted ? 'admitted' : 'refused',
+      isAdmitted ? this.successReply : this.failureReply,
+      consumed,
+    );
   }
 
   protected replyWith(outcome: LoginOutcome, reply: Buffer, consumed: number): number {
@@ -81,15 +85,15 @@ abstract class LoginParser<Parser extends Request, User> {
  * password is everything after the first space. All other requests are rejected.
  */
 export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
-  readonly accepted = STORED;
-  readonly failed = AUTHENTICATION_FAILURE;
+  readonly successReply = STORED;
+  readonly failureReply = AUTHENTICATION_FAILURE;
 
   /**
    * A connection's first `set` is a login if its value starts with a user name and a space. A client can also announce
    * its login with `mn login`, which is rejected like any request before a login. A mistyped user name then fails,
    * instead of being stored along with the password.
    */
-  intentOf(buffer: Buffer): AnonymousIntent {
+  intentOf(buffer: Buffer): AnonymousRequestKind {
     const { command, number, tokens, valueStart, valueEnd } = this.parser;
     if (command === Command.noop || command === Command.notice) {
       return tokens.is(tokens.count - 1, buffer, 'login') ? 'login' : 'request';
@@ -107,27 +111,27 @@ export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
     const parser = this.parser;
     const { tokens } = parser;
     const next = tokens.split(buffer, start, end);
-    if (next === -1) return end - start > LINE_BYTES_MAX ? this.replyWith('hangUp', NOTHING, end - start) : 0;
+    if (next === -1) return end - start > LINE_BYTES_MAX ? this.replyWith('hangUp', EMPTY_REPLY, end - start) : 0;
     const last = tokens.count - 1;
     if (last >= 0 && startsWith(buffer, tokens.start(last), tokens.end(last), 'HTTP/')) {
-      return this.replyWith('hangUp', NOTHING, next - start);
+      return this.replyWith('hangUp', EMPTY_REPLY, next - start);
     }
     const isSet = tokens.count >= 5 && tokens.is(0, buffer, 'set');
     const bytes = isSet ? readUint32(buffer, skipPlus(buffer, tokens.start(4)), tokens.end(4)) : -1;
     if (bytes < 0) return this.replyWith('refused', UNAUTHENTICATED, next - start);
-    if (bytes > TOKEN_BYTES_MAX) return this.replyWith('hangUp', BAD_TOKEN_FORMAT, end - start);
-    const consumed = parser.readBlock(Command.set, bytes, buffer, start, next, end);
+    if (bytes > LOGIN_TOKEN_BYTES_MAX) return this.replyWith('hangUp', BAD_TOKEN_FORMAT, end - start);
+    const consumed = parser.readDataBlock(Command.set, bytes, buffer, start, next, end);
     if (consumed === 0) return 0;
     if (parser.command === Command.reply) return this.replyWith('refused', BAD_TERMINATION, consumed);
     const token = buffer.toString('latin1', parser.valueStart, parser.valueEnd);
     const space = token.indexOf(' ');
     if (space === -1) return this.replyWith('refused', BAD_TOKEN_FORMAT, consumed);
-    return this.attempt(token.slice(0, space), token.slice(space + 1), consumed);
+    return this.attemptLogin(token.slice(0, space), token.slice(space + 1), consumed);
   }
 }
 
 /** The only mechanism: RFC 4616. */
-const MECHANISM = 'PLAIN';
+const SASL_MECHANISM = 'PLAIN';
 /** memcached's limit on the name of a mechanism. */
 const MECHANISM_BYTES_MAX = 32;
 /** The length of the longest body: a key, and the message of PLAIN, which names the user twice. */
@@ -138,10 +142,10 @@ const SASL_BODY_BYTES_MAX = KEY_BYTES_MAX + 2 * USER_BYTES_MAX + PASSWORD_BYTES_
  * echoes the opcode and opaque that `parser` has read.
  */
 export class SaslParser<User> extends LoginParser<BinaryParser, User> {
-  readonly accepted = AUTHENTICATED;
-  readonly failed = AUTHENTICATION_ERROR;
+  readonly successReply = AUTHENTICATED;
+  readonly failureReply = AUTHENTICATION_ERROR;
 
-  intentOf(): AnonymousIntent {
+  intentOf(): AnonymousRequestKind {
     const { command, opcode } = this.parser;
     const isSasl = opcode === Opcode.saslList || opcode === Opcode.saslAuth || opcode === Opcode.saslStep;
     return isSasl && command === Command.reply ? 'login' : 'request';
@@ -149,7 +153,7 @@ export class SaslParser<User> extends LoginParser<BinaryParser, User> {
 
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;
-    if (buffer[start] !== REQUEST_MAGIC) return this.replyWith('hangUp', NOTHING, end - start);
+    if (buffer[start] !== REQUEST_MAGIC) return this.replyWith('hangUp', EMPTY_REPLY, end - start);
     if (end - start < PACKET_HEADER_BYTES) return 0;
     parser.readHeader(buffer, start);
     const { opcode, keyBytes, extrasBytes, bodyBytes } = parser;
@@ -157,10 +161,11 @@ export class SaslParser<User> extends LoginParser<BinaryParser, User> {
     const isQuestion = opcode === Opcode.saslList || opcode === Opcode.version;
     if (!isLogin && !isQuestion) return this.replyWith('hangUp', AUTHENTICATION_ERROR, end - start);
     const isValid = isLogin ? keyBytes > 0 && keyBytes <= bodyBytes && extrasBytes === 0 : bodyBytes === 0;
-    if (!isValid || bodyBytes > SASL_BODY_BYTES_MAX) return this.replyWith('hangUp', INVALID, end - start);
+    if (!isValid || bodyBytes > SASL_BODY_BYTES_MAX) return this.replyWith('hangUp', INVALID_ARGUMENTS, end - start);
     const consumed = PACKET_HEADER_BYTES + bodyBytes;
     if (end - start < consumed) return 0;
-    if (isQuestion) return this.replyWith('refused', opcode === Opcode.version ? VERSION_TEXT : MECHANISMS, consumed);
+    if (isQuestion)
+      return this.replyWith('refused', opcode === Opcode.version ? VERSION_TEXT : SASL_MECHANISMS_RESPONSE, consumed);
     const messageStart = start + PACKET_HEADER_BYTES + keyBytes;
     const mechanism = buffer.toString('latin1', start + PACKET_HEADER_BYTES, messageStart);
     return this.#logIn(mechanism, buffer.toString('latin1', messageStart, start + consumed), consumed);
@@ -168,11 +173,13 @@ export class SaslParser<User> extends LoginParser<BinaryParser, User> {
 
   /** @param message `<authorization identity>\0<user>\0<password>`; the identity is empty or the same user */
   #logIn(mechanism: string, message: string, consumed: number): number {
-    if (mechanism.length > MECHANISM_BYTES_MAX) return this.replyWith('refused', INVALID, consumed);
-    if (mechanism !== MECHANISM) return this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
+    if (mechanism.length > MECHANISM_BYTES_MAX) return this.replyWith('refused', INVALID_ARGUMENTS, consumed);
+    if (mechanism !== SASL_MECHANISM) return this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
     if (message === '') return this.replyWith('refused', AUTHENTICATION_CONTINUES, consumed);
     const [identity, user = '', password, ...rest] = message.split('\0');
     const isValid = password !== undefined && rest.length === 0 && (identity === '' || identity === user);
-    return isValid ? this.attempt(user, password, consumed) : this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
+    return isValid
+      ? this.attemptLogin(user, password, consumed)
+      : this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
   }
 }

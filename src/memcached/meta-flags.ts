@@ -1,6 +1,6 @@
 import type { MetaFlags, Uint64 } from '../requests/meta-flags.ts';
 import {
-  BAD_INITIAL,
+  BAD_INITIAL_VALUE,
   BAD_LINE,
   BAD_META_DELTA,
   BAD_TOKEN,
@@ -12,26 +12,26 @@ import {
 import { readSeconds, readUint32, type Tokens, Uint64Field } from './tokens.ts';
 
 /** memcached's limit on the fields of a line, including the command, the key and the line end. */
-const FIELDS_MAX = 20;
+const LINE_FIELDS_MAX = 20;
 /** memcached's limit on the opaque token, including its `O`. */
 const OPAQUE_BYTES_MAX = 32;
 const LOWER_A = 0x61;
 const UPPER_O = 0x4f;
 /** memcached reports a flag byte above this one as a duplicate flag. */
-const ASCII_MAX = 126;
+const FLAG_CHAR_CODE_MAX = 126;
 /** Has no repeated group, which would overflow the stack on several MiB of input. */
-const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
+const BASE64_PATTERN = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** 1 at the codes of the letters that memcached knows. */
-const KNOWN = new Uint8Array(ASCII_MAX + 1);
-for (const letter of 'bkstcfvhluqxNTRLPOFCEMJDI') KNOWN[letter.charCodeAt(0)] = 1;
+const IS_KNOWN_FLAG_BY_CODE = new Uint8Array(FLAG_CHAR_CODE_MAX + 1);
+for (const letter of 'bkstcfvhluqxNTRLPOFCEMJDI') IS_KNOWN_FLAG_BY_CODE[letter.charCodeAt(0)] = 1;
 
 /**
  * Reads the flags, which begin at field `from`. Returns the error reply, or null if all are valid. As in memcached,
  * the first wrong letter is reported, or else the last wrong argument, or else an opaque token that is too long.
  */
 export function readMetaFlags(meta: MetaFlags, tokens: Tokens, buffer: Buffer, from: number): Buffer | null {
-  if (tokens.count + 1 > FIELDS_MAX) return TOO_MANY_FLAGS;
+  if (tokens.count + 1 > LINE_FIELDS_MAX) return TOO_MANY_FLAGS;
   if (tokens.count > from) meta.reset(tokens.start(from), tokens.end(tokens.count - 1));
   else meta.reset(0, 0);
   let error: Buffer | null = null;
@@ -39,8 +39,8 @@ export function readMetaFlags(meta: MetaFlags, tokens: Tokens, buffer: Buffer, f
   for (let i = from; i < tokens.count; i++) {
     const start = tokens.start(i);
     const code = buffer[start] ?? 0;
-    if (code > ASCII_MAX) return DUPLICATE_FLAG;
-    if (KNOWN[code] !== 1) return INVALID_FLAG;
+    if (code > FLAG_CHAR_CODE_MAX) return DUPLICATE_FLAG;
+    if (IS_KNOWN_FLAG_BY_CODE[code] !== 1) return INVALID_FLAG;
     if (meta.hasCode(code)) return DUPLICATE_FLAG;
     meta.add(code);
     if (code >= LOWER_A) continue;
@@ -57,7 +57,7 @@ export function readMetaFlags(meta: MetaFlags, tokens: Tokens, buffer: Buffer, f
 function readArgument(meta: MetaFlags, code: number, buffer: Buffer, start: number, end: number): Buffer | null {
   switch (String.fromCharCode(code)) {
     case 'T':
-      if (meta.has('R')) meta.recacheFirst = true;
+      if (meta.has('R')) meta.isRecacheBeforeTtl = true;
       meta.exptimeSeconds = readSeconds(buffer, start, end);
       return Number.isNaN(meta.exptimeSeconds) ? BAD_TOKEN : null;
     case 'N':
@@ -75,7 +75,7 @@ function readArgument(meta: MetaFlags, code: number, buffer: Buffer, start: numb
     case 'E':
       return readUint64(meta.newCas, buffer, start, end) ? null : BAD_TOKEN;
     case 'J':
-      return readUint64(meta.initial, buffer, start, end) ? null : BAD_INITIAL;
+      return readUint64(meta.initialValue, buffer, start, end) ? null : BAD_INITIAL_VALUE;
     case 'D':
       return readUint64(meta.delta, buffer, start, end) ? null : BAD_META_DELTA;
     case 'M':
@@ -86,16 +86,16 @@ function readArgument(meta: MetaFlags, code: number, buffer: Buffer, start: numb
   }
 }
 
-const field = new Uint64Field();
+const scratchUint64 = new Uint64Field();
 
 function readUint64(target: Uint64, buffer: Buffer, start: number, end: number): boolean {
-  if (!field.read(buffer, start, end)) return false;
-  target.high = field.high;
-  target.low = field.low;
+  if (!scratchUint64.read(buffer, start, end)) return false;
+  target.high = scratchUint64.high;
+  target.low = scratchUint64.low;
   return true;
 }
 
 /** Decodes a key or a value in base64. Returns null if the text is not valid base64. */
 export function decodeKey(text: string): Buffer | null {
-  return text.length % 4 === 0 && BASE64.test(text) ? Buffer.from(text, 'base64') : null;
+  return text.length % 4 === 0 && BASE64_PATTERN.test(text) ? Buffer.from(text, 'base64') : null;
 }

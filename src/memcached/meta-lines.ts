@@ -30,14 +30,14 @@ export function readMetaSet(request: TextRequest, buffer: Buffer, start: number,
   if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return request.replyWith(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 3);
   const modeCounts = error === null || error === OPAQUE_TOO_LONG;
-  if (modeCounts && !'SEAPR'.includes(request.meta.mode)) return request.refuseBlock(BAD_SET_MODE, bytes, consumed);
-  if (error !== null) return request.refuseBlock(error, bytes, consumed);
+  if (modeCounts && !'SEAPR'.includes(request.meta.mode)) return request.rejectDataBlock(BAD_SET_MODE, bytes, consumed);
+  if (error !== null) return request.rejectDataBlock(error, bytes, consumed);
   if (request.itemBytes(bytes) <= request.limits.itemBytesMax) {
-    return request.readBlock(Command.metaSet, bytes, buffer, start, next, end);
+    return request.readDataBlock(Command.metaSet, bytes, buffer, start, next, end);
   }
   const replaces = (request.meta.mode === '' || request.meta.mode === 'S') && !request.meta.has('C');
-  if (!replaces) return request.refuseBlock(OBJECT_TOO_LARGE, bytes, consumed);
-  return request.swallow(Command.metaSetTooLarge, bytes, consumed);
+  if (!replaces) return request.rejectDataBlock(OBJECT_TOO_LARGE, bytes, consumed);
+  return request.completeAndSkipBlock(Command.metaSetTooLarge, bytes, consumed);
 }
 
 export function readMetaDelete(request: TextRequest, buffer: Buffer, consumed: number): number {

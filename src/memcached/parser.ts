@@ -1,20 +1,20 @@
-import { Command, specOf } from '../requests/commands.ts';
+import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request, SessionRequest } from '../requests/request.ts';
 import { readListing } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
   BAD_CACHE_DUMP,
-  BAD_CLASS,
   BAD_DELETE,
   BAD_DELTA,
   BAD_EXPTIME,
   BAD_LINE,
+  BAD_SLAB_CLASS,
+  CANNOT_BE_NUMBERED,
   END,
   ERROR,
   ILLEGAL_SLAB,
   META_NOOP,
   NO_SPARE_PAGES,
-  NOT_NUMBERED,
   OBJECT_TOO_LARGE,
   OK,
   SHUTDOWN_REFUSED,
@@ -53,50 +53,53 @@ const WATCH_STREAMS: readonly string[] = [
   'deletions',
 ];
 /** The only slab class, which has all items. */
-const ONLY_CLASS = '1';
+const ONLY_SLAB_CLASS_ID = '1';
 /** memcached's limit on the number of slab classes. */
 const SLAB_CLASSES = 64;
 /** The highest level of `slabs automove`. */
-const AUTOMOVE_MAX = 2;
+const SLAB_AUTOMOVE_LEVEL_MAX = 2;
 
-const ONE = 0x31;
-const NINE = 0x39;
+const ASCII_ONE = 0x31;
+const ASCII_NINE = 0x39;
 
 /** The parser of the text protocol. */
 export class RequestParser extends TextRequest {
   parse(buffer: Buffer, start: number, end: number, scanned: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
-    if (scanned > 0 && !hasNewline(buffer, start + scanned, end)) return this.#lineIncomplete(buffer, start, end);
+    if (scanned > 0 && !hasNewline(buffer, start + scanned, end)) return this.#handleIncompleteLine(buffer, start, end);
     const next = this.tokens.split(buffer, start, end);
-    if (next === -1) return this.#lineIncomplete(buffer, start, end);
-    if (next - 1 - start > LINE_BYTES_MAX && this.#isTooLong(buffer, start, next - 1)) return this.#hangUp(end - start);
+    if (next === -1) return this.#handleIncompleteLine(buffer, start, end);
+    if (next - 1 - start > LINE_BYTES_MAX && this.#isTooLong(buffer, start, next - 1))
+      return this.#closeConnection(end - start);
     this.noreply = false;
     this.swallowBytes = -1;
     this.decodedKey = null;
     this.number = 0;
     const first = buffer[this.tokens.start(0)] ?? 0;
-    const isNumbered = first >= ONE && first <= NINE && this.tokens.count > 1;
-    return isNumbered ? this.#numbered(buffer, start, next, end) : this.#command(buffer, start, next, end);
+    const isNumbered = first >= ASCII_ONE && first <= ASCII_NINE && this.tokens.count > 1;
+    return isNumbered
+      ? this.#parseNumberedWrite(buffer, start, next, end)
+      : this.#parseCommand(buffer, start, next, end);
   }
 
   /** Parses a write that is prefixed with its sequence number in a session. */
-  #numbered(buffer: Buffer, start: number, next: number, end: number): number {
+  #parseNumberedWrite(buffer: Buffer, start: number, next: number, end: number): number {
     const number = readCount(buffer, this.tokens.start(0), this.tokens.end(0));
-    if (number < 0) return this.#unknown(buffer, next - start);
+    if (number < 0) return this.#rejectUnknownCommand(buffer, next - start);
     this.tokens.dropFirst();
-    const consumed = this.#command(buffer, start, next, end);
+    const consumed = this.#parseCommand(buffer, start, next, end);
     const { command } = this;
     const ignoresNumber = command === Command.reply || command === Command.noop || command === Command.notice;
     if (consumed === 0 || ignoresNumber) return consumed;
     this.number = number;
     if (canBeNumbered(this)) return consumed;
     this.noreply = false;
-    return this.replyWith(NOT_NUMBERED, consumed);
+    return this.replyWith(CANNOT_BE_NUMBERED, consumed);
   }
 
-  #lineIncomplete(buffer: Buffer, start: number, end: number): number {
-    if (end - start > LINE_BYTES_MAX && this.#isTooLong(buffer, start, end)) return this.#hangUp(end - start);
+  #handleIncompleteLine(buffer: Buffer, start: number, end: number): number {
+    if (end - start > LINE_BYTES_MAX && this.#isTooLong(buffer, start, end)) return this.#closeConnection(end - start);
     this.scannedBytes = end - start;
     return 0;
   }
@@ -107,14 +110,14 @@ export class RequestParser extends TextRequest {
     return !multiGet || end - start > this.limits.multiGetLineBytesMax;
   }
 
-  #hangUp(consumed: number): number {
+  #closeConnection(consumed: number): number {
     this.command = Command.hangUp;
     this.swallowBytes = -1;
     return consumed;
   }
 
   /** @param next the position after the line */
-  #command(buffer: Buffer, start: number, next: number, end: number): number {
+  #parseCommand(buffer: Buffer, start: number, next: number, end: number): number {
     const tokens = this.tokens;
     const consumed = next - start;
     switch (tokens.count === 0 ? 0 : tokens.length(0)) {
@@ -131,88 +134,90 @@ export class RequestParser extends TextRequest {
         }
         break;
       case 3:
-        if (tokens.is(0, buffer, 'get')) return this.#get(Command.get, buffer, consumed);
-        if (tokens.is(0, buffer, 'set')) return this.#storage(Command.set, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'add')) return this.#storage(Command.add, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'cas')) return this.#storage(Command.cas, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'gat')) return this.#getAndTouch(Command.gat, buffer, consumed);
+        if (tokens.is(0, buffer, 'get')) return this.#parseGet(Command.get, buffer, consumed);
+        if (tokens.is(0, buffer, 'set')) return this.#parseStorageCommand(Command.set, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'add')) return this.#parseStorageCommand(Command.add, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'cas')) return this.#parseStorageCommand(Command.cas, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'gat')) return this.#parseGetAndTouch(Command.gat, buffer, consumed);
         break;
       case 4:
-        if (tokens.is(0, buffer, 'gets')) return this.#get(Command.gets, buffer, consumed);
-        if (tokens.is(0, buffer, 'incr')) return this.#arithmetic(Command.incr, buffer, consumed);
-        if (tokens.is(0, buffer, 'decr')) return this.#arithmetic(Command.decr, buffer, consumed);
+        if (tokens.is(0, buffer, 'gets')) return this.#parseGet(Command.gets, buffer, consumed);
+        if (tokens.is(0, buffer, 'incr')) return this.#parseArithmetic(Command.incr, buffer, consumed);
+        if (tokens.is(0, buffer, 'decr')) return this.#parseArithmetic(Command.decr, buffer, consumed);
         if (tokens.is(0, buffer, 'list')) return readListing(this, Command.list, 'A', buffer, consumed);
-        if (tokens.is(0, buffer, 'gats')) return this.#getAndTouch(Command.gats, buffer, consumed);
+        if (tokens.is(0, buffer, 'gats')) return this.#parseGetAndTouch(Command.gats, buffer, consumed);
         if (tokens.is(0, buffer, 'quit')) return this.complete(Command.quit, consumed);
         break;
       case 5:
-        if (tokens.is(0, buffer, 'touch')) return this.#touch(buffer, consumed);
-        if (tokens.is(0, buffer, 'stats')) return this.#stats(buffer, consumed);
-        if (tokens.is(0, buffer, 'watch')) return this.#watch(buffer, consumed);
-        if (tokens.is(0, buffer, 'begin')) return this.#word(Command.begin, consumed);
-        if (tokens.is(0, buffer, 'check')) return this.#check(buffer, consumed);
-        if (tokens.is(0, buffer, 'abort')) return this.#word(Command.abort, consumed);
-        if (tokens.is(0, buffer, 'slabs')) return this.#slabs(buffer, consumed);
+        if (tokens.is(0, buffer, 'touch')) return this.#parseTouch(buffer, consumed);
+        if (tokens.is(0, buffer, 'stats')) return this.#parseStats(buffer, consumed);
+        if (tokens.is(0, buffer, 'watch')) return this.#parseWatch(buffer, consumed);
+        if (tokens.is(0, buffer, 'begin')) return this.#parseWithoutArguments(Command.begin, consumed);
+        if (tokens.is(0, buffer, 'check')) return this.#parseCheck(buffer, consumed);
+        if (tokens.is(0, buffer, 'abort')) return this.#parseWithoutArguments(Command.abort, consumed);
+        if (tokens.is(0, buffer, 'slabs')) return this.#parseSlabs(buffer, consumed);
         break;
       case 6:
-        if (tokens.is(0, buffer, 'delete')) return this.#delete(buffer, consumed);
-        if (tokens.is(0, buffer, 'commit')) return this.#word(Command.commit, consumed);
+        if (tokens.is(0, buffer, 'delete')) return this.#parseDelete(buffer, consumed);
+        if (tokens.is(0, buffer, 'commit')) return this.#parseWithoutArguments(Command.commit, consumed);
         if (tokens.is(0, buffer, 'follow')) return readListing(this, Command.follow, 'P', buffer, consumed);
-        if (tokens.is(0, buffer, 'append')) return this.#storage(Command.append, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'append')) return this.#parseStorageCommand(Command.append, buffer, start, next, end);
         break;
       case 7:
-        if (tokens.is(0, buffer, 'replace')) return this.#storage(Command.replace, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'prepend')) return this.#storage(Command.prepend, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'replace'))
+          return this.#parseStorageCommand(Command.replace, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'prepend'))
+          return this.#parseStorageCommand(Command.prepend, buffer, start, next, end);
         if (tokens.is(0, buffer, 'version')) return this.replyWith(VERSION, consumed);
-        if (tokens.is(0, buffer, 'session')) return this.#session(buffer, consumed);
+        if (tokens.is(0, buffer, 'session')) return this.#parseSession(buffer, consumed);
         break;
       case 8:
         if (tokens.is(0, buffer, 'shutdown')) return this.replyWith(SHUTDOWN_REFUSED, consumed);
         break;
       case 9:
-        if (tokens.is(0, buffer, 'flush_all')) return this.#flushAll(buffer, consumed);
-        if (tokens.is(0, buffer, 'verbosity')) return this.#verbosity(buffer, consumed);
+        if (tokens.is(0, buffer, 'flush_all')) return this.#parseFlushAll(buffer, consumed);
+        if (tokens.is(0, buffer, 'verbosity')) return this.#parseVerbosity(buffer, consumed);
         break;
       case 11:
-        if (tokens.is(0, buffer, 'lru_crawler')) return this.#crawler(buffer, consumed);
+        if (tokens.is(0, buffer, 'lru_crawler')) return this.#parseLruCrawler(buffer, consumed);
         break;
     }
-    return this.#unknown(buffer, consumed);
+    return this.#rejectUnknownCommand(buffer, consumed);
   }
 
-  #unknown(buffer: Buffer, consumed: number): number {
+  #rejectUnknownCommand(buffer: Buffer, consumed: number): number {
     const last = this.tokens.count - 1;
     if (last === -1) return this.replyWith(BAD_LINE, consumed);
     const http = startsWith(buffer, this.tokens.start(last), this.tokens.end(last), 'HTTP/');
-    return http ? this.#hangUp(consumed) : this.replyWith(ERROR, consumed);
+    return http ? this.#closeConnection(consumed) : this.replyWith(ERROR, consumed);
   }
 
-  #get(command: Command, buffer: Buffer, consumed: number): number {
+  #parseGet(command: Command, buffer: Buffer, consumed: number): number {
     if (this.tokens.count < 2 || !this.readKeys(buffer, 1)) return this.replyWith(BAD_LINE, consumed);
     return this.complete(command, consumed);
   }
 
-  #getAndTouch(command: Command, buffer: Buffer, consumed: number): number {
+  #parseGetAndTouch(command: Command, buffer: Buffer, consumed: number): number {
     if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
     if (!this.readExptime(buffer, 1)) return this.replyWith(BAD_EXPTIME, consumed);
     if (!this.readKeys(buffer, 2)) return this.replyWith(BAD_LINE, consumed);
     return this.complete(command, consumed);
   }
 
-  #storage(command: Command, buffer: Buffer, start: number, next: number, end: number): number {
+  #parseStorageCommand(command: Command, buffer: Buffer, start: number, next: number, end: number): number {
     const tokens = this.tokens;
     if (tokens.count < 5) return this.replyWith(BAD_LINE, next - start);
     this.readNoreply(buffer);
     const bytes = readUint32(buffer, tokens.start(4), tokens.end(4));
     if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.replyWith(BAD_LINE, next - start);
     const variant = this.#readStorageFields(command, buffer);
-    if (variant === null) return this.refuseBlock(BAD_LINE, bytes, next - start);
+    if (variant === null) return this.rejectDataBlock(BAD_LINE, bytes, next - start);
     if (this.itemBytes(bytes) > this.limits.itemBytesMax) {
       const dropsOldValue = variant === Command.set;
-      if (!dropsOldValue) return this.refuseBlock(OBJECT_TOO_LARGE, bytes, next - start);
-      return this.swallow(Command.setTooLarge, bytes, next - start);
+      if (!dropsOldValue) return this.rejectDataBlock(OBJECT_TOO_LARGE, bytes, next - start);
+      return this.completeAndSkipBlock(Command.setTooLarge, bytes, next - start);
     }
-    return this.readBlock(variant, bytes, buffer, start, next, end);
+    return this.readDataBlock(variant, bytes, buffer, start, next, end);
   }
 
   /** Returns the command, or the variant of it that the line selects; null if a field is invalid. */
@@ -221,7 +226,7 @@ export class RequestParser extends TextRequest {
     if (!this.readKey()) return null;
     this.flags = readUint32(buffer, skipPlus(buffer, tokens.start(2)), tokens.end(2));
     this.exptimeSeconds = readSeconds(buffer, skipPlus(buffer, tokens.start(3)), tokens.end(3));
-    const variant = command === Command.set || command === Command.cas ? this.#readKeep(command, buffer) : command;
+    const variant = command === Command.set || command === Command.cas ? this.#readKeepTtl(command, buffer) : command;
     if (this.flags < 0 || Number.isNaN(this.exptimeSeconds)) return null;
     if (command === Command.cas && !(tokens.count > 5 && this.readArg(buffer, 5))) return null;
     return variant;
@@ -231,7 +236,7 @@ export class RequestParser extends TextRequest {
    * The position of each keyword decides what older nodes do: they ignore an option after the last field, and they
    * reject `keep` as an exptime and skip the value.
    */
-  #readKeep(command: typeof Command.set | typeof Command.cas, buffer: Buffer): Command {
+  #readKeepTtl(command: typeof Command.set | typeof Command.cas, buffer: Buffer): Command {
     const tokens = this.tokens;
     const isSet = command === Command.set;
     if (Number.isNaN(this.exptimeSeconds) && tokens.is(3, buffer, 'keep')) {
@@ -246,7 +251,7 @@ export class RequestParser extends TextRequest {
   }
 
   /** `delete key [time] [noreply]`. Old clients send a time, which has no effect. */
-  #delete(buffer: Buffer, consumed: number): number {
+  #parseDelete(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     if (tokens.count < 2) return this.replyWith(BAD_LINE, consumed);
     if (tokens.count > 2) {
@@ -259,7 +264,7 @@ export class RequestParser extends TextRequest {
     return this.complete(Command.delete, consumed);
   }
 
-  #arithmetic(command: Command, buffer: Buffer, consumed: number): number {
+  #parseArithmetic(command: Command, buffer: Buffer, consumed: number): number {
     if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
     if (!this.readKey()) return this.replyWith(BAD_LINE, consumed);
@@ -267,7 +272,7 @@ export class RequestParser extends TextRequest {
     return this.complete(command, consumed);
   }
 
-  #touch(buffer: Buffer, consumed: number): number {
+  #parseTouch(buffer: Buffer, consumed: number): number {
     if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
     if (!this.readKey()) return this.replyWith(BAD_LINE, consumed);
@@ -276,18 +281,18 @@ export class RequestParser extends TextRequest {
   }
 
   /** A command without arguments. */
-  #word(command: Command, consumed: number): number {
+  #parseWithoutArguments(command: Command, consumed: number): number {
     return this.tokens.count === 1 ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** `check <key> <unique>` */
-  #check(buffer: Buffer, consumed: number): number {
+  #parseCheck(buffer: Buffer, consumed: number): number {
     const isValid = this.tokens.count === 3 && this.readKey() && this.readArg(buffer, 2);
     return isValid ? this.complete(Command.check, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** As in memcached, a delay of 0 or less means now. */
-  #flushAll(buffer: Buffer, consumed: number): number {
+  #parseFlushAll(buffer: Buffer, consumed: number): number {
     const tokens = this.tokens;
     this.readNoreply(buffer);
     this.argHigh = 0;
@@ -300,38 +305,38 @@ export class RequestParser extends TextRequest {
     return this.complete(Command.flushAll, consumed);
   }
 
-  #verbosity(buffer: Buffer, consumed: number): number {
+  #parseVerbosity(buffer: Buffer, consumed: number): number {
     if (this.tokens.count < 2) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
     const level = readUint32(buffer, this.tokens.start(1), this.tokens.end(1));
     return this.replyWith(level < 0 ? BAD_LINE : OK, consumed);
   }
 
-  #stats(buffer: Buffer, consumed: number): number {
-    if (this.tokens.count > 1 && this.tokens.is(1, buffer, 'cachedump')) return this.#cacheDump(buffer, consumed);
-    this.#withRest(Command.stats, buffer, consumed);
+  #parseStats(buffer: Buffer, consumed: number): number {
+    if (this.tokens.count > 1 && this.tokens.is(1, buffer, 'cachedump')) return this.#parseCacheDump(buffer, consumed);
+    this.#completeWithRestOfLine(Command.stats, buffer, consumed);
     return this.complete(statsCommandOf(this.subject), consumed);
   }
 
-  #session(buffer: Buffer, consumed: number): number {
-    this.#withRest(Command.session, buffer, consumed);
+  #parseSession(buffer: Buffer, consumed: number): number {
+    this.#completeWithRestOfLine(Command.session, buffer, consumed);
     this.session = readSessionRequest(this.subject);
     return consumed;
   }
 
   /** As in memcached, the streams may be repeated, and `fetchers` is the default. */
-  #watch(buffer: Buffer, consumed: number): number {
+  #parseWatch(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     for (let i = 1; i < tokens.count; i++) {
       if (!WATCH_STREAMS.includes(buffer.toString('latin1', tokens.start(i), tokens.end(i)))) {
         return this.replyWith(ERROR, consumed);
       }
     }
-    return this.#withRest(Command.watch, buffer, consumed);
+    return this.#completeWithRestOfLine(Command.watch, buffer, consumed);
   }
 
   /** Only the dumps do anything. Expired items are removed without a crawler, so the other actions are no-ops. */
-  #crawler(buffer: Buffer, consumed: number): number {
+  #parseLruCrawler(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     const action = tokens.count < 2 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(1));
     if (tokens.count === 2) return this.replyWith(action === 'enable' || action === 'disable' ? OK : ERROR, consumed);
@@ -340,28 +345,29 @@ export class RequestParser extends TextRequest {
       return this.replyWith(readUint32(buffer, tokens.start(2), tokens.end(2)) < 0 ? BAD_LINE : OK, consumed);
     }
     if (action !== 'metadump' && action !== 'mgdump' && action !== 'crawl') return this.replyWith(ERROR, consumed);
-    const isClass = tokens.is(2, buffer, 'all') || tokens.is(2, buffer, 'hash') || tokens.is(2, buffer, ONLY_CLASS);
-    if (!isClass) return this.replyWith(BAD_CLASS, consumed);
+    const isClass =
+      tokens.is(2, buffer, 'all') || tokens.is(2, buffer, 'hash') || tokens.is(2, buffer, ONLY_SLAB_CLASS_ID);
+    if (!isClass) return this.replyWith(BAD_SLAB_CLASS, consumed);
     if (action === 'crawl') return this.replyWith(OK, consumed);
     this.subject = '';
     return this.complete(action === 'metadump' ? Command.listKeys : Command.listMetaGets, consumed);
   }
 
   /** `stats cachedump <class> <limit>` */
-  #cacheDump(buffer: Buffer, consumed: number): number {
+  #parseCacheDump(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     if (tokens.count < 4) return this.replyWith(BAD_CACHE_DUMP, consumed);
     const slabClass = readUint32(buffer, tokens.start(2), tokens.end(2));
     const limit = readUint32(buffer, tokens.start(3), tokens.end(3));
     if (slabClass < 0 || limit < 0) return this.replyWith(BAD_LINE, consumed);
     if (slabClass >= SLAB_CLASSES) return this.replyWith(ILLEGAL_SLAB, consumed);
-    if (!tokens.is(2, buffer, ONLY_CLASS)) return this.replyWith(END, consumed);
+    if (!tokens.is(2, buffer, ONLY_SLAB_CLASS_ID)) return this.replyWith(END, consumed);
     this.subject = String(limit);
     return this.complete(Command.listSizes, consumed);
   }
 
   /** Validates the line but changes nothing, because the only slab class has no pages to move. */
-  #slabs(buffer: Buffer, consumed: number): number {
+  #parseSlabs(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     const automoves = tokens.is(1, buffer, 'automove');
     if (tokens.count < (automoves ? 3 : 4) || !(automoves || tokens.is(1, buffer, 'reassign'))) {
@@ -369,13 +375,13 @@ export class RequestParser extends TextRequest {
     }
     const first = readUint32(buffer, tokens.start(2), tokens.end(2));
     if (first < 0) return this.replyWith(BAD_LINE, consumed);
-    if (automoves) return this.replyWith(first <= AUTOMOVE_MAX ? OK : ERROR, consumed);
+    if (automoves) return this.replyWith(first <= SLAB_AUTOMOVE_LEVEL_MAX ? OK : ERROR, consumed);
     const second = readUint32(buffer, tokens.start(3), tokens.end(3));
     return this.replyWith(second < 0 ? BAD_LINE : NO_SPARE_PAGES, consumed);
   }
 
   /** Completes a request whose subject is the rest of its line. */
-  #withRest(command: Command, buffer: Buffer, consumed: number): number {
+  #completeWithRestOfLine(command: Command, buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     this.subject = tokens.count === 1 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(tokens.count - 1));
     return this.complete(command, consumed);
@@ -393,7 +399,7 @@ function readSessionRequest(words: string): SessionRequest {
 
 /** A numbered write must have a reply, and one that can be rebuilt from the remembered result after a retry. */
 function canBeNumbered({ command, noreply, meta }: Request): boolean {
-  const spec = specOf(command);
+  const spec = commandSpecOf(command);
   if (!spec.canBeNumbered) return false;
   return spec.isMeta ? !['q', 'c', 'f', 's', 't', 'h', 'l'].some((flag) => meta.has(flag)) : !noreply;
 }

@@ -1,15 +1,15 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
-import { ANY_LINE_END, NOTHING, Request } from '../requests/request.ts';
+import { EMPTY_REPLY, Request, SKIP_CRLF_OR_LF } from '../requests/request.ts';
 import { BAD_DATA_CHUNK } from './replies.ts';
-import { fieldsFit, readSeconds, Tokens, Uint64Field } from './tokens.ts';
+import { areAllFieldsWithinLimit, readSeconds, Tokens, Uint64Field } from './tokens.ts';
 
 /**
  * The largest value length that memcached accepts in a command line: with its line end it fits a signed 32-bit number.
  */
 export const VALUE_LENGTH_MAX = 2_147_483_645;
 const NEWLINE = 0x0a;
-const RETURN = 0x0d;
+const CARRIAGE_RETURN = 0x0d;
 
 /**
  * A request of the text protocol, with the parsing steps that several commands share. A step that completes the request
@@ -19,7 +19,7 @@ export abstract class TextRequest extends Request {
   readonly tokens = new Tokens();
   /** For `list` and `follow`: the letters of the flags that select what each line shows. */
   listingFlags = '';
-  readonly #arg = new Uint64Field();
+  readonly #scratchUint64 = new Uint64Field();
 
   /** Reads the keys that begin at field `first`. False if one of them is too long. */
   readKeys(buffer: Buffer, first: number): boolean {
@@ -28,7 +28,7 @@ export abstract class TextRequest extends Request {
     this.keyEnd = tokens.end(first);
     this.keysEnd = tokens.lastEnd;
     this.hasMoreKeys = tokens.count > first + 1;
-    return fieldsFit(buffer, this.keyStart - 1, tokens.lastEnd, KEY_BYTES_MAX);
+    return areAllFieldsWithinLimit(buffer, this.keyStart - 1, tokens.lastEnd, KEY_BYTES_MAX);
   }
 
   readKey(): boolean {
@@ -43,9 +43,9 @@ export abstract class TextRequest extends Request {
   }
 
   readArg(buffer: Buffer, index: number): boolean {
-    const valid = this.#arg.read(buffer, this.tokens.start(index), this.tokens.end(index));
-    this.argHigh = this.#arg.high;
-    this.argLow = this.#arg.low;
+    const valid = this.#scratchUint64.read(buffer, this.tokens.start(index), this.tokens.end(index));
+    this.argHigh = this.#scratchUint64.high;
+    this.argLow = this.#scratchUint64.low;
     return valid;
   }
 
@@ -61,8 +61,8 @@ export abstract class TextRequest extends Request {
    * @param end where the received bytes end
    * @returns the length of the request, or 0 if it is incomplete
    */
-  readBlock(command: Command, bytes: number, buffer: Buffer, start: number, next: number, end: number): number {
-    const bare = !this.tokens.endsInReturn;
+  readDataBlock(command: Command, bytes: number, buffer: Buffer, start: number, next: number, end: number): number {
+    const bare = !this.tokens.endsInCrlf;
     const valueEnd = next + bytes;
     const shortEnd = bare && buffer[valueEnd] === NEWLINE && valueEnd < end;
     const blockEnd = valueEnd + (shortEnd ? 1 : 2);
@@ -70,7 +70,7 @@ export abstract class TextRequest extends Request {
       this.needBytes = (bare && valueEnd >= end ? valueEnd + 1 : blockEnd) - start;
       return 0;
     }
-    if (!shortEnd && (buffer[valueEnd] !== RETURN || buffer[valueEnd + 1] !== NEWLINE)) {
+    if (!shortEnd && (buffer[valueEnd] !== CARRIAGE_RETURN || buffer[valueEnd + 1] !== NEWLINE)) {
       return this.replyWith(BAD_DATA_CHUNK, blockEnd - start);
     }
     this.valueStart = next;
@@ -79,15 +79,15 @@ export abstract class TextRequest extends Request {
   }
 
   /** Ends a request whose data block of `bytes` must be skipped. */
-  swallow(command: Command, bytes: number, consumed: number): number {
+  completeAndSkipBlock(command: Command, bytes: number, consumed: number): number {
     this.swallowBytes = bytes;
-    this.swallowEndBytes = this.tokens.endsInReturn ? 2 : ANY_LINE_END;
+    this.swallowEndBytes = this.tokens.endsInCrlf ? 2 : SKIP_CRLF_OR_LF;
     return this.complete(command, consumed);
   }
 
   /** Ends a request with an error reply; its data block of `bytes` must be skipped. */
-  refuseBlock(reply: Buffer, bytes: number, consumed: number): number {
-    this.reply = this.noreply ? NOTHING : reply;
-    return this.swallow(Command.reply, bytes, consumed);
+  rejectDataBlock(reply: Buffer, bytes: number, consumed: number): number {
+    this.reply = this.noreply ? EMPTY_REPLY : reply;
+    return this.completeAndSkipBlock(Command.reply, bytes, consumed);
   }
 }

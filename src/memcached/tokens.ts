@@ -1,6 +1,6 @@
 const SPACE = 0x20;
 const NEWLINE = 0x0a;
-const RETURN = 0x0d;
+const CARRIAGE_RETURN = 0x0d;
 
 /**
  * The most fields that a line of `LINE_BYTES_MAX` can have. Only multi-gets are longer. They use a `KeyList`, because a
@@ -13,18 +13,18 @@ export class Tokens {
   /** The number of fields that have a range. */
   count = 0;
   /** True if the line ended in `\r\n`, false if it ended in a bare `\n`. */
-  endsInReturn = false;
+  endsInCrlf = false;
   /** Where the last field ends, which may have no range. */
   lastEnd = 0;
-  #starts: number[] = [];
-  #ends: number[] = [];
+  #startOffsets: number[] = [];
+  #endOffsets: number[] = [];
 
   start(index: number): number {
-    return this.#starts[index] ?? 0;
+    return this.#startOffsets[index] ?? 0;
   }
 
   end(index: number): number {
-    return this.#ends[index] ?? 0;
+    return this.#endOffsets[index] ?? 0;
   }
 
   length(index: number): number {
@@ -40,31 +40,32 @@ export class Tokens {
     let position = start;
     while (count < FIELDS_KEPT_MAX) {
       while (position < end && buffer[position] === SPACE) position++;
-      if (position === end) return this.#incomplete(count);
+      if (position === end) return this.#reportIncomplete(count);
       if (buffer[position] === NEWLINE) break;
       const fieldStart = position;
       do position++;
       while (position < end && buffer[position] !== SPACE && buffer[position] !== NEWLINE);
-      if (position === end) return this.#incomplete(count);
-      this.#starts[count] = fieldStart;
-      this.#ends[count] = position;
+      if (position === end) return this.#reportIncomplete(count);
+      this.#startOffsets[count] = fieldStart;
+      this.#endOffsets[count] = position;
       count++;
     }
     const isLong = count === FIELDS_KEPT_MAX;
     if (isLong) {
       const restBytes = buffer.subarray(position, end).indexOf(NEWLINE);
-      if (restBytes === -1) return this.#incomplete(count);
+      if (restBytes === -1) return this.#reportIncomplete(count);
       position += restBytes;
     }
-    this.endsInReturn = position > start && buffer[position - 1] === RETURN;
-    if (this.endsInReturn && this.#ends[count - 1] === position) {
+    this.endsInCrlf = position > start && buffer[position - 1] === CARRIAGE_RETURN;
+    if (this.endsInCrlf && this.#endOffsets[count - 1] === position) {
       // A \r directly before the \n belongs to the line's end, never to its last field.
-      this.#ends[count - 1] = position - 1;
-      if (this.#starts[count - 1] === position - 1) count--;
+      this.#endOffsets[count - 1] = position - 1;
+      if (this.#startOffsets[count - 1] === position - 1) count--;
     }
     this.count = count;
     this.lastEnd = this.end(count - 1);
-    if (isLong) this.lastEnd = withoutSpaces(buffer, this.lastEnd, this.endsInReturn ? position - 1 : position);
+    if (isLong)
+      this.lastEnd = endOffsetBeforeTrailingSpaces(buffer, this.lastEnd, this.endsInCrlf ? position - 1 : position);
     return position + 1;
   }
 
@@ -72,8 +73,8 @@ export class Tokens {
   dropFirst(): void {
     this.count--;
     for (let i = 0; i < this.count; i++) {
-      this.#starts[i] = this.start(i + 1);
-      this.#ends[i] = this.end(i + 1);
+      this.#startOffsets[i] = this.start(i + 1);
+      this.#endOffsets[i] = this.end(i + 1);
     }
   }
 
@@ -82,7 +83,7 @@ export class Tokens {
     return startsWith(buffer, this.start(index), this.end(index), text);
   }
 
-  #incomplete(count: number): number {
+  #reportIncomplete(count: number): number {
     this.count = count;
     return -1;
   }
@@ -92,7 +93,7 @@ export class Tokens {
  * Whether every field after the space at `start` has at most `bytesMax` bytes. Searches for one space per window of
  * that size, because measuring each of several hundred thousand short fields would take milliseconds.
  */
-export function fieldsFit(buffer: Buffer, start: number, end: number, bytesMax: number): boolean {
+export function areAllFieldsWithinLimit(buffer: Buffer, start: number, end: number, bytesMax: number): boolean {
   let space = start;
   while (end - space - 1 > bytesMax) {
     const next = buffer.lastIndexOf(SPACE, space + bytesMax + 1);
@@ -118,7 +119,7 @@ export function skipSpaces(buffer: Buffer, start: number, end: number): number {
 }
 
 /** Returns `end` without trailing spaces, but at least `start`. */
-function withoutSpaces(buffer: Buffer, start: number, end: number): number {
+function endOffsetBeforeTrailingSpaces(buffer: Buffer, start: number, end: number): number {
   let position = end;
   while (position > start && buffer[position - 1] === SPACE) position--;
   return position;
@@ -129,12 +130,12 @@ export function hasNewline(buffer: Buffer, start: number, end: number): boolean 
   return buffer.subarray(start, end).includes(NEWLINE);
 }
 
-const ZERO = 0x30;
+const ASCII_ZERO = 0x30;
 const PLUS = 0x2b;
 const MINUS = 0x2d;
 const TWO_TO_32 = 0x1_0000_0000;
 /** Every number with at most this many digits is exact as a double. */
-const SAFE_DIGITS = 15;
+const SAFE_DOUBLE_DIGITS_MAX = 15;
 
 /**
  * Returns where the digits of a number begin that may have a `+`. memcached accepts one only in the flags and the
@@ -149,7 +150,7 @@ export function readUint32(buffer: Buffer, start: number, end: number): number {
   if (start === end) return -1;
   let value = 0;
   for (let i = start; i < end; i++) {
-    const digit = (buffer[i] ?? 0) - ZERO;
+    const digit = (buffer[i] ?? 0) - ASCII_ZERO;
     if (digit < 0 || digit > 9) return -1;
     value = value * 10 + digit;
     if (value >= TWO_TO_32) return -1;
@@ -165,10 +166,10 @@ export class Uint64Field {
   /** Reads decimal digits. Returns false if they are not a number below 2^64; the halves are then undefined. */
   read(buffer: Buffer, start: number, end: number): boolean {
     if (start === end) return false;
-    if (end - start > SAFE_DIGITS) return this.#readLong(buffer, start, end);
+    if (end - start > SAFE_DOUBLE_DIGITS_MAX) return this.#readManyDigits(buffer, start, end);
     let value = 0;
     for (let i = start; i < end; i++) {
-      const digit = (buffer[i] ?? 0) - ZERO;
+      const digit = (buffer[i] ?? 0) - ASCII_ZERO;
       if (digit < 0 || digit > 9) return false;
       value = value * 10 + digit;
     }
@@ -177,11 +178,11 @@ export class Uint64Field {
     return true;
   }
 
-  #readLong(buffer: Buffer, start: number, end: number): boolean {
+  #readManyDigits(buffer: Buffer, start: number, end: number): boolean {
     let high = 0;
     let low = 0;
     for (let i = start; i < end; i++) {
-      const digit = (buffer[i] ?? 0) - ZERO;
+      const digit = (buffer[i] ?? 0) - ASCII_ZERO;
       if (digit < 0 || digit > 9) return false;
       low = low * 10 + digit;
       high = high * 10 + Math.floor(low / TWO_TO_32);
@@ -194,19 +195,19 @@ export class Uint64Field {
   }
 }
 
-const scratch = new Uint64Field();
+const scratchUint64 = new Uint64Field();
 
 /** Reads decimal digits. Returns -1 unless they are a number below 2^53. */
 export function readCount(buffer: Buffer, start: number, end: number): number {
-  if (!scratch.read(buffer, start, end)) return -1;
-  const value = scratch.high * TWO_TO_32 + scratch.low;
+  if (!scratchUint64.read(buffer, start, end)) return -1;
+  const value = scratchUint64.high * TWO_TO_32 + scratchUint64.low;
   return value <= Number.MAX_SAFE_INTEGER ? value : -1;
 }
 
 /**
  * Clients with unsigned 32-bit times send -1 as 2^32 - 1, so the last 30 days before 2^32 (in 2106) count as negative.
  */
-const NEGATIVE_FROM = TWO_TO_32 - 30 * 24 * 3600;
+const NEGATIVE_EXPTIME_THRESHOLD = TWO_TO_32 - 30 * 24 * 3600;
 
 /**
  * Reads a number of seconds: an optional `-` and decimal digits. Returns NaN if the bytes are not a signed 64-bit
@@ -215,8 +216,8 @@ const NEGATIVE_FROM = TWO_TO_32 - 30 * 24 * 3600;
 export function readSeconds(buffer: Buffer, start: number, end: number): number {
   const negative = buffer[start] === MINUS;
   const first = negative ? start + 1 : start;
-  if (!scratch.read(buffer, first, end) || scratch.high >= 0x8000_0000) return Number.NaN;
-  const value = Math.min(scratch.high * TWO_TO_32 + scratch.low, Number.MAX_SAFE_INTEGER);
-  if (value >= NEGATIVE_FROM && value < TWO_TO_32) return value - TWO_TO_32;
+  if (!scratchUint64.read(buffer, first, end) || scratchUint64.high >= 0x8000_0000) return Number.NaN;
+  const value = Math.min(scratchUint64.high * TWO_TO_32 + scratchUint64.low, Number.MAX_SAFE_INTEGER);
+  if (value >= NEGATIVE_EXPTIME_THRESHOLD && value < TWO_TO_32) return value - TWO_TO_32;
   return negative ? -value : value;
 }

@@ -2,9 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
 import { RaftkvError } from '../base/errors.ts';
-import { DESCRIPTORS_REMEDY } from '../base/file-errors.ts';
+import { OPEN_FILE_LIMIT_REMEDY } from '../base/file-errors.ts';
 import { type Platform, thisPlatform } from '../base/platform.ts';
-import { HANDSHAKES_UNFINISHED_MAX } from '../base/tls.ts';
+import { PENDING_HANDSHAKES_MAX } from '../base/tls.ts';
 import type { Config } from '../config/schema.ts';
 
 /**
@@ -55,7 +55,7 @@ const OPEN_FILES_MIN = 64;
 export function requireOpenFiles(openFilesMax: number): void {
   if (openFilesMax >= OPEN_FILES_MIN) return;
   const message = `this process may open ${openFilesMax} files, but a node needs at least ${OPEN_FILES_MIN}`;
-  throw new RaftkvError('TOO_MANY_OPEN_FILES', message, DESCRIPTORS_REMEDY);
+  throw new RaftkvError('TOO_MANY_OPEN_FILES', message, OPEN_FILE_LIMIT_REMEDY);
 }
 
 /**
@@ -73,7 +73,7 @@ export function clientConnectionsMax(config: Config, openFilesMax: number): numb
 function reservedDescriptors({ tls, nodes }: Config): number {
   const encryptsClients = tls !== undefined && tls.clients !== 'plain';
   const ports = nodes.some(({ httpPort }) => httpPort !== undefined) ? 2 : 1;
-  return RESERVED_DESCRIPTORS + (encryptsClients ? ports * HANDSHAKES_UNFINISHED_MAX : 0);
+  return RESERVED_DESCRIPTORS + (encryptsClients ? ports * PENDING_HANDSHAKES_MAX : 0);
 }
 
 /**

@@ -5,8 +5,8 @@ import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
 import { describeVersion, packageFile, readVersion } from '../base/package.ts';
 import type { TlsIdentity } from '../base/tls.ts';
-import { findNode, memberOf, nodeDirectory } from '../config/load.ts';
-import { exposureWarnings } from '../config/problems.ts';
+import { findNode, nodeDirectory, toMemberRecord } from '../config/load.ts';
+import { filePermissionWarnings } from '../config/problems.ts';
 import { type Config, listenHost, type NodeConfig } from '../config/schema.ts';
 import { setHashSecret } from '../kv/records/key-hash.ts';
 import { completeReplacement } from '../offline/directory.ts';
@@ -19,7 +19,7 @@ import {
   notReadyWhileLeaving,
   type ReadinessWatch,
   recoveryReadiness,
-  STOPPING,
+  STOPPING_READINESS,
   watchReadiness,
 } from '../server/admin/readiness.ts';
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
@@ -27,11 +27,11 @@ import { reachesMajority } from '../server/diagnostics/delay-history.ts';
 import { SlowRequests } from '../server/diagnostics/slow-requests.ts';
 import { StallDetector } from '../server/diagnostics/stall-detector.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
-import { createReader, type MeasuredComponents } from '../server/feed/reading.ts';
+import { createMetricsReader, type MeasuredComponents } from '../server/feed/reading.ts';
 import { attachTracers } from '../server/feed/tracers.ts';
 import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
-import { guardedDisk, lockDataDir } from '../storage/lock/lock.ts';
+import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
 import { clientConnectionsMax, processCpuMs, readOpenFilesMax } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
@@ -44,7 +44,7 @@ import type { NodeContext, RunNode, RunningNode } from './types.ts';
  */
 
 /** The state that the startup steps share. */
-interface Assembly {
+interface NodeAssembly {
   readonly config: Config;
   readonly node: NodeConfig;
   readonly context: NodeContext;
@@ -57,7 +57,7 @@ interface Assembly {
   /** The version of raftkv. */
   readonly version: string;
   /** The components that the admin port reports on. Each is null until it has started. */
-  readonly parts: MeasuredComponents & { replica: OpenedReplica | null; clients: ClientPort | null };
+  readonly components: MeasuredComponents & { replica: OpenedReplica | null; clients: ClientPort | null };
   /** Null until the client port is open. */
   diagnostics: Diagnostics | null;
   readiness: ReadinessWatch;
@@ -73,7 +73,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
   const node = findNode(config, nodeId);
   if (node === undefined) throw new RaftkvError('CONFIG_INVALID', `the cluster has no node ${nodeId}`);
   const secrets = await loadSecrets(config, node.id, { logger: context.logger, clock: systemClock });
-  const assembly: Assembly = {
+  const assembly: NodeAssembly = {
     config,
     node,
     context,
@@ -82,7 +82,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     stalls: new StallDetector({ clock: systemClock, logger: context.logger, cpuMs: processCpuMs }),
     directory: nodeDirectory(config, node.id),
     version: readVersion(),
-    parts: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
+    components: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
     diagnostics: null,
     readiness: recoveryReadiness(() => 0),
     isLeaving: false,
@@ -90,19 +90,19 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     closers: [],
   };
   try {
-    return await assemble(assembly);
+    return await assembleNode(assembly);
   } catch (error) {
-    await close(assembly);
+    await closeComponents(assembly);
     throw error;
   }
 };
 
-async function close({ closers }: Assembly): Promise<void> {
+async function closeComponents({ closers }: NodeAssembly): Promise<void> {
   for (const closeComponent of closers.reverse()) await closeComponent();
 }
 
-async function assemble(assembly: Assembly): Promise<RunningNode> {
-  const { context, secrets, parts, closers } = assembly;
+async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
+  const { context, secrets, components: parts, closers } = assembly;
   const { admin, feed } = await openOperatorPorts(assembly);
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
@@ -121,27 +121,27 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
   return {
     reload: () => void secretsWatcher.reload(),
     async stop() {
-      assembly.readiness = STOPPING;
+      assembly.readiness = STOPPING_READINESS;
       // Transferring leadership first keeps the clients of other nodes from waiting for this node to drain.
       await replica.transferLeadership();
-      await close(assembly);
+      await closeComponents(assembly);
     },
     abandon() {
-      assembly.readiness = STOPPING;
+      assembly.readiness = STOPPING_READINESS;
       clients.destroy();
-      return close(assembly);
+      return closeComponents(assembly);
     },
   };
 }
 
 /** Opens the admin and probe ports. They come first, so that an operator can see why a startup is slow. */
-async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort; feed: ClusterFeed }> {
-  const { config, node, context, secrets, directory, version, parts, closers } = assembly;
+async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: AdminPort; feed: ClusterFeed }> {
+  const { config, node, context, secrets, directory, version, components: parts, closers } = assembly;
   const readiness = notReadyWhileLeaving(
     () => assembly.readiness,
     () => assembly.isLeaving,
   );
-  const read = createReader(parts, {
+  const read = createMetricsReader(parts, {
     clock: systemClock,
     version,
     build: describeVersion(),
@@ -169,7 +169,7 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     getDiagnostics: () => assembly.diagnostics,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
-    getReplica: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),
+    getReplica: () => (assembly.readiness === STOPPING_READINESS ? null : (parts.replica?.replica ?? null)),
     signal: context.interrupted,
   };
   const admin = await openAdminPort({
@@ -190,13 +190,13 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
 
 /** Locks the data directory, and starts the replica and its peer connections. */
 async function openStorageAndReplica(
-  assembly: Assembly,
+  assembly: NodeAssembly,
 ): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
-  const { config, node, directory, parts, closers } = assembly;
+  const { config, node, directory, components: parts, closers } = assembly;
   const { join: isJoining, hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
-  for (const warning of exposureWarnings('dataDir', directory)) logger.warn({}, warning);
+  for (const warning of filePermissionWarnings('dataDir', directory)) logger.warn({}, warning);
   const onFatal = (error: unknown) => onEvent({ kind: 'fatal', error });
   await checkFormatsSupported(disk, directory);
   const lock = await lockDataDir(directory, { clock: systemClock, logger, onLost: onFatal, signal: interrupted });
@@ -217,12 +217,12 @@ async function openStorageAndReplica(
     directory,
     initial: {
       kind: isJoining ? 'join' : 'bootstrap',
-      nodes: config.nodes.map(memberOf),
+      nodes: config.nodes.map(toMemberRecord),
       hasFreshAddresses,
     },
     timing: { heartbeatIntervalMs, electionTimeoutMs, requestTimeoutMs },
     limits: { ...limits, walSegmentBytes, snapshotLogBytes, checkpointIntervalMs },
-    disk: guardedDisk(disk, isLocked, directory, (bytes) => {
+    disk: lockGuardedDisk(disk, isLocked, directory, (bytes) => {
       readBytes += bytes;
     }),
     clock: systemClock,
@@ -249,8 +249,8 @@ async function openStorageAndReplica(
   return { opened, transport };
 }
 
-async function openClientPorts(assembly: Assembly, { replica, metrics }: OpenedReplica) {
-  const { config, node, context, secrets, stalls, version, parts, closers } = assembly;
+async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: OpenedReplica) {
+  const { config, node, context, secrets, stalls, version, components: parts, closers } = assembly;
   const slowRequests = new SlowRequests({
     clock: systemClock,
     stalls,
@@ -304,7 +304,7 @@ function clientLimits(config: Config): Partial<ClientLimits> {
   };
 }
 
-function createPeerTransport(assembly: Assembly, incarnation: number, clusterId: string): TcpTransport {
+function createPeerTransport(assembly: NodeAssembly, incarnation: number, clusterId: string): TcpTransport {
   const { config, node, secrets, context } = assembly;
   return new TcpTransport({
     selfId: node.id,

@@ -2,7 +2,7 @@ import { stat } from 'node:fs/promises';
 import { type Clock, repeat } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger } from '../base/logger.ts';
-import type { PortTls, TlsIdentity } from '../base/tls.ts';
+import type { PortTlsOptions, TlsIdentity } from '../base/tls.ts';
 import { readAuthFile } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
@@ -17,8 +17,8 @@ export interface Secrets {
   /** Each is null if that port does not use TLS. */
   readonly tls: {
     readonly peers: TlsIdentity | null;
-    readonly clients: PortTls | null;
-    readonly admin: PortTls | null;
+    readonly clients: PortTlsOptions | null;
+    readonly admin: PortTlsOptions | null;
   };
   /**
    * Starts reloading files when they change, and passes each new certificate to `replaceIdentity`. An invalid file is
@@ -118,12 +118,12 @@ interface FileLoader<T> {
 
 async function loadFiles<T>(files: readonly string[], logger: Logger, read: () => T): Promise<FileLoader<T>> {
   // Taken before the files are read, so that a change in between is noticed.
-  let loadedVersion = await versionOf(files);
+  let loadedVersion = await fileChangeFingerprint(files);
   let previousVersion = loadedVersion;
   return {
     content: read(),
     async refresh(isForced) {
-      const version = await versionOf(files);
+      const version = await fileChangeFingerprint(files);
       const isDue = isForced || (version === previousVersion && version !== loadedVersion);
       previousVersion = version;
       if (!isDue) return null;
@@ -144,7 +144,7 @@ async function loadFiles<T>(files: readonly string[], logger: Logger, read: () =
  * Returns a string that changes whenever one of the files does, even if a symbolic link or a directory was replaced.
  * The files are examined one at a time, because each call to a hung file system blocks a thread that the log needs.
  */
-async function versionOf(files: readonly string[]): Promise<string> {
+async function fileChangeFingerprint(files: readonly string[]): Promise<string> {
   const versions: string[] = [];
   for (const file of files) {
     const stats = await stat(file).catch(() => null);
@@ -177,7 +177,7 @@ async function loadIdentity(
 
 function tlsByPort(tls: TlsConfig | undefined, identity: TlsIdentity | null): Secrets['tls'] {
   if (tls === undefined || identity === null) return { peers: null, clients: null, admin: null };
-  const port = (security: TlsConfig['clients'], mutual: 'required' | 'requested'): PortTls | null =>
+  const port = (security: TlsConfig['clients'], mutual: 'required' | 'requested'): PortTlsOptions | null =>
     security === 'plain' ? null : { identity, clientCertificates: security === 'mutual' ? mutual : 'none' };
   return {
     peers: tls.peers === 'plain' ? null : identity,

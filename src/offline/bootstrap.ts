@@ -2,14 +2,14 @@ import { join } from 'node:path';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
-import { COUNT_MAX } from '../base/uint64.ts';
+import { COUNTER_VALUE_MAX } from '../base/uint64.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import {
-  configurationOf,
+  createVoterConfiguration,
   DIRECTORY_UNKNOWN,
   encodeConfiguration,
   simpleChange,
-  withDetail,
+  withMemberDetail,
 } from '../raft/state/configuration.ts';
 import { NO_DIGEST } from '../raft/state/entry.ts';
 import { type ClusterId, type Configuration, NO_NODE, type NodeId } from '../raft/state/types.ts';
@@ -21,7 +21,7 @@ import { openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts
 import { snapshotName } from '../storage/snapshots/files.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
 import { openWal } from '../storage/wal/wal.ts';
-import { chooseCasStart } from './cas-counter.ts';
+import { chooseInitialCasCounter } from './cas-counter.ts';
 
 /**
  * Builds the data directory of the first node of a new cluster, from a restored backup or recovered data
@@ -53,7 +53,7 @@ export interface BootstrapTarget {
 }
 
 /** How much state is serialized at a time. This only bounds memory, as no requests are being served. */
-const SLICE_BYTES = 256 * 1024;
+const SNAPSHOT_CHUNK_BYTES = 256 * 1024;
 
 export interface BootstrapResult {
   readonly clusterId: ClusterId;
@@ -61,7 +61,7 @@ export interface BootstrapResult {
   readonly warning: string;
 }
 
-const COUNTER_AHEAD_WARNING =
+const CAS_AHEAD_OF_CLOCK_WARNING =
   "Warning: the data's CAS values are ahead of this machine's clock. Either this clock is slow, or the clock of an " +
   'earlier restore was fast. New CAS values and fencing tokens exceed those of the cluster that the data came from, ' +
   'but may repeat those of another restore.\n';
@@ -74,19 +74,19 @@ export async function bootstrapCluster(initial: InitialState, node: BootstrapTar
   const { index, currentTerm, state } = initial;
   const { nodeId, members, random, clock } = node;
   checkCounterHeadroom({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
-  const { casCounter, isAheadOfClock } = chooseCasStart(state.casCounter, clock.wallMs());
+  const { casCounter, isAheadOfClock } = chooseInitialCasCounter(state.casCounter, clock.wallMs());
   state.resetForNewCluster(casCounter);
   const directoryId = newDirectoryId(random);
   const configuration = initialConfiguration(nodeId, directoryId, members, random);
   await buildDataDirectory(node, initial, configuration, directoryId);
-  return { clusterId: configuration.clusterId, warning: isAheadOfClock ? COUNTER_AHEAD_WARNING : '' };
+  return { clusterId: configuration.clusterId, warning: isAheadOfClock ? CAS_AHEAD_OF_CLOCK_WARNING : '' };
 }
 
 function checkCounterHeadroom(counters: Readonly<Record<string, number>>): void {
   for (const [name, value] of Object.entries(counters)) {
     // Counters grow with every write and are exact only up to twice COUNT_MAX. A maliciously crafted file could
     // otherwise make the very first write overflow.
-    if (value <= COUNT_MAX) continue;
+    if (value <= COUNTER_VALUE_MAX) continue;
     throw new RaftkvError(
       'BACKUP_INVALID',
       `the ${name} is ${value}, which no cluster reaches in normal operation: the data is forged or corrupt`,
@@ -108,10 +108,10 @@ function initialConfiguration(
   const others = members.filter(({ id }) => id !== nodeId);
   const address = members.find(({ id }) => id === nodeId)?.address ?? null;
   const self = { id: nodeId, address, directoryId, joins: false, replaces: NO_NODE };
-  const singleVoter = configurationOf([nodeId], [self], newClusterId(random));
+  const singleVoter = createVoterConfiguration([nodeId], [self], newClusterId(random));
   return others.reduce(
     (configuration, { id, address: memberAddress }) =>
-      withDetail(simpleChange(configuration, [{ op: 'learner', id }]), {
+      withMemberDetail(simpleChange(configuration, [{ op: 'learner', id }]), {
         id,
         address: memberAddress,
         directoryId: DIRECTORY_UNKNOWN,
@@ -145,7 +145,8 @@ export async function buildDataDirectory(
   const head = { index, term, logDigest, clusterName, configuration: encodeConfiguration(configuration, 0) };
   await writeSnapshotFile(disk, join(snapshots, snapshotName(index, term)), head, async (write) => {
     const iterator = state.beginSnapshot();
-    for (let chunk = iterator.next(SLICE_BYTES); chunk !== null; chunk = iterator.next(SLICE_BYTES)) await write(chunk);
+    for (let chunk = iterator.next(SNAPSHOT_CHUNK_BYTES); chunk !== null; chunk = iterator.next(SNAPSHOT_CHUNK_BYTES))
+      await write(chunk);
   });
   await createLog(node, initial);
   const { clusterId, voters } = configuration;

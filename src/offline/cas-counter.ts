@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { COUNT_MAX } from '../base/uint64.ts';
+import { COUNTER_VALUE_MAX } from '../base/uint64.ts';
 
 /**
  * Chooses where the CAS counter starts after a restore or a recovery. CAS values double as fencing tokens, so the
@@ -14,11 +14,11 @@ import { COUNT_MAX } from '../base/uint64.ts';
 /** How fast the ceiling rises. A million writes per second is far beyond what a cluster sustains. */
 const CAS_VALUES_PER_MS_MAX = 1024;
 /** More CAS values than a cluster issues between two backups. Version 0.2.0 adds this much with every restore. */
-const CAS_VALUES_LOST_MAX = 2 ** 40;
+const CAS_VALUES_BETWEEN_BACKUPS_MAX = 2 ** 40;
 /** Keeps the ceiling above a counter that has been through up to 256 successive restores by version 0.2.0. */
-const CEILING_OFFSET = 256 * CAS_VALUES_LOST_MAX;
+const CAS_CEILING_OFFSET = 256 * CAS_VALUES_BETWEEN_BACKUPS_MAX;
 
-export interface CasStart {
+export interface InitialCasCounter {
   readonly casCounter: number;
   /**
    * The restored counter is above the ceiling, so this clock is slow or the clock of an earlier restore was fast.
@@ -28,9 +28,9 @@ export interface CasStart {
 }
 
 /** @throws RaftkvError CLOCK_WRONG if the clock is so far ahead that the counter would leave no space for writes */
-export function chooseCasStart(restoredCounter: number, wallMs: number): CasStart {
-  const ceiling = CEILING_OFFSET + Math.floor(wallMs) * CAS_VALUES_PER_MS_MAX;
-  if (ceiling > COUNT_MAX) {
+export function chooseInitialCasCounter(restoredCounter: number, wallMs: number): InitialCasCounter {
+  const ceiling = CAS_CEILING_OFFSET + Math.floor(wallMs) * CAS_VALUES_PER_MS_MAX;
+  if (ceiling > COUNTER_VALUE_MAX) {
     throw new RaftkvError(
       'CLOCK_WRONG',
       `the clock of this machine reads ${new Date(wallMs).toISOString()}, which is too far ahead to derive CAS values from; nothing was written`,
@@ -38,5 +38,5 @@ export function chooseCasStart(restoredCounter: number, wallMs: number): CasStar
     );
   }
   const isAheadOfClock = restoredCounter > ceiling;
-  return { casCounter: isAheadOfClock ? restoredCounter + CAS_VALUES_LOST_MAX : ceiling, isAheadOfClock };
+  return { casCounter: isAheadOfClock ? restoredCounter + CAS_VALUES_BETWEEN_BACKUPS_MAX : ceiling, isAheadOfClock };
 }

@@ -17,11 +17,11 @@ import type { Logger } from '../base/logger.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { type Disk, type DiskFile, fileDisk } from '../storage/disk/disk.ts';
 import { runStepsSync } from '../storage/lock/held-lock.ts';
-import { type DataDirLock, guardedDisk, LOCK_DIRECTORY, lockDataDir } from '../storage/lock/lock.ts';
+import { type DataDirLock, LOCK_DIRECTORY, lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { currentRecord } from '../storage/lock/protocol.ts';
 import { assessHolder, describeHolder } from '../storage/lock/record.ts';
 import { lockFiles, systemInfo } from '../storage/lock/system.ts';
-import { META_NAME, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
+import { META_FILE_NAME, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { checkFormatsSupported } from './formats.ts';
 
 /**
@@ -53,7 +53,7 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
 }
 
 /** Describes the process that holds a directory's lock, or returns null unless it is certainly alive. Read-only. */
-export function holderOf(directory: string): string | null {
+export function describeLiveLockHolder(directory: string): string | null {
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   if (!existsSync(lockDirectory)) return null;
   const record = runStepsSync(currentRecord(), lockFiles(lockDirectory));
@@ -90,7 +90,7 @@ export async function withLockedDirectory<T>(directory: string, work: (disk: Dis
   }
   const lock = await lockForTool(directory);
   try {
-    return await work(guardedDisk(fileDisk, () => lock.check(), directory));
+    return await work(lockGuardedDisk(fileDisk, () => lock.check(), directory));
   } finally {
     chownToOwnerOf(directory, directory);
     await lock.release();
@@ -140,12 +140,14 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
 }
 
 /** Entries that a directory may contain and still count as empty: the lock, and ext4's `lost+found`. */
-const IGNORED_NAMES = [LOCK_DIRECTORY, 'lost+found'];
+const NAMES_ALLOWED_IN_EMPTY_DIRECTORY = [LOCK_DIRECTORY, 'lost+found'];
 
 /** @throws RaftkvError DATA_DIR_NOT_EMPTY if the directory contains any data */
 export function checkEmpty(directory: string): void {
   if (!existsSync(directory)) return;
-  const names = readdirSync(directory).filter((name) => !IGNORED_NAMES.includes(name) && name !== UNFINISHED_DIRECTORY);
+  const names = readdirSync(directory).filter(
+    (name) => !NAMES_ALLOWED_IN_EMPTY_DIRECTORY.includes(name) && name !== STAGING_DIRECTORY,
+  );
   if (names.length === 0) return;
   throw new RaftkvError(
     'DATA_DIR_NOT_EMPTY',
@@ -166,12 +168,12 @@ export function checkEmpty(directory: string): void {
  *        ▼
  *   node-N/              the new data, with the old data in before-recovery-<time>/
  */
-const UNFINISHED_DIRECTORY = 'unfinished';
+const STAGING_DIRECTORY = 'unfinished';
 const REPLACEMENT_DIRECTORY = 'replacement';
 /** The subdirectory of `REPLACEMENT_DIRECTORY` that collects the old files as they are swapped out. */
 const REPLACED_DIRECTORY = 'replaced';
 
-export interface Replaced<T> {
+export interface ReplacementResult<T> {
   readonly result: T;
   /** The directory that now holds the old data, or null if there was none. */
   readonly aside: string | null;
@@ -185,13 +187,13 @@ export async function replaceData<T>(
   disk: Disk,
   directory: string,
   build: (buildDirectory: string) => Promise<T>,
-): Promise<Replaced<T>> {
+): Promise<ReplacementResult<T>> {
   checkNoMountPoints(directory);
-  const buildDirectory = join(directory, UNFINISHED_DIRECTORY);
+  const buildDirectory = join(directory, STAGING_DIRECTORY);
   await removeDirectory(buildDirectory);
   try {
     const result = await build(buildDirectory);
-    await move(disk, buildDirectory, join(directory, REPLACEMENT_DIRECTORY));
+    await moveDurably(disk, buildDirectory, join(directory, REPLACEMENT_DIRECTORY));
     return { result, aside: await completeReplacement(disk, directory) };
   } catch (error) {
     await removeDirectory(buildDirectory);
@@ -205,23 +207,23 @@ export async function replaceData<T>(
  */
 export async function completeReplacement(disk: Disk, directory: string): Promise<string | null> {
   const names = await disk.list(directory);
-  if (names.includes(UNFINISHED_DIRECTORY)) await removeDirectory(join(directory, UNFINISHED_DIRECTORY));
+  if (names.includes(STAGING_DIRECTORY)) await removeDirectory(join(directory, STAGING_DIRECTORY));
   if (!names.includes(REPLACEMENT_DIRECTORY)) return null;
   const replacement = join(directory, REPLACEMENT_DIRECTORY);
   const replaced = join(replacement, REPLACED_DIRECTORY);
-  for (const name of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY, META_NAME]) {
+  for (const name of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY, META_FILE_NAME]) {
     // A missing entry was already moved before the interruption.
     if (!(await disk.list(replacement)).includes(name)) continue;
     if ((await disk.list(directory)).includes(name)) {
       await disk.makeDirectory(replaced);
-      await move(disk, join(directory, name), join(replaced, name));
+      await moveDurably(disk, join(directory, name), join(replaced, name));
     }
-    await move(disk, join(replacement, name), join(directory, name));
+    await moveDurably(disk, join(replacement, name), join(directory, name));
   }
   const time = new Date(systemClock.wallMs()).toISOString().replaceAll(':', '-');
   const aside = join(directory, `before-recovery-${time}`);
   const hadData = (await disk.list(replacement)).includes(REPLACED_DIRECTORY);
-  if (hadData) await move(disk, replaced, aside);
+  if (hadData) await moveDurably(disk, replaced, aside);
   await removeDirectory(replacement);
   return hadData ? aside : null;
 }
@@ -241,7 +243,7 @@ function checkNoMountPoints(directory: string): void {
 }
 
 /** Durably moves a file or directory. */
-async function move(disk: Disk, from: string, to: string): Promise<void> {
+async function moveDurably(disk: Disk, from: string, to: string): Promise<void> {
   await disk.rename(from, to);
   await disk.syncDirectory(dirname(to));
   await disk.syncDirectory(dirname(from));
@@ -271,13 +273,13 @@ export function createReadOnlyDisk(onRead: (bytes: number) => void): Disk {
   };
 }
 
-const ignoredWrites: Pick<DiskFile, 'write' | 'sync'> = {
+const noOpWriteMethods: Pick<DiskFile, 'write' | 'sync'> = {
   write: (_bytes, _position, done) => void setImmediate(done, null),
   async sync() {},
 };
 
 const EMPTY_FILE: DiskFile = {
-  ...ignoredWrites,
+  ...noOpWriteMethods,
   read: async () => 0,
   size: async () => 0,
   async close() {},
@@ -285,7 +287,7 @@ const EMPTY_FILE: DiskFile = {
 
 function readOnlyFile(handle: promises.FileHandle, onRead: (bytes: number) => void): DiskFile {
   return {
-    ...ignoredWrites,
+    ...noOpWriteMethods,
     async read(buffer, offset, length, position) {
       let total = 0;
       while (total < length) {

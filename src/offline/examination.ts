@@ -8,7 +8,7 @@ import { digestBefore, digestOf, ENTRY_HEADER_BYTES, NO_DIGEST, readEntry } from
 import type { Entry, HardState } from '../raft/state/types.ts';
 import { decodeHardState } from '../replica/log/hard-state.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
-import { META_NAME, type MetaContent, readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
+import { META_FILE_NAME, type MetaContent, readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { closeSegment, segmentName, segmentNumbers, wrongClusterError } from '../storage/segments/files.ts';
 import { readSegmentHeader, SECTOR_BYTES } from '../storage/segments/format.ts';
 import { isSnapshotName } from '../storage/snapshots/files.ts';
@@ -50,7 +50,7 @@ export interface ExamineOptions {
   readonly disk: Disk;
   readonly directory: string;
   /** Reads only each snapshot's header and trailer, which is enough to read the log. */
-  readonly headsOnly?: boolean;
+  readonly skipsSnapshotChunks?: boolean;
   /** Called for each log entry in index order. The entry's bytes are valid only during the call. */
   readonly onEntry?: (entry: Entry) => void;
 }
@@ -62,7 +62,7 @@ export interface ExamineOptions {
 export async function examineNode({
   disk,
   directory,
-  headsOnly = false,
+  skipsSnapshotChunks: headsOnly = false,
   onEntry,
 }: ExamineOptions): Promise<Examination> {
   const findings: Finding[] = [];
@@ -80,10 +80,10 @@ export async function examineNode({
   };
   const names = await disk.list(directory);
   const found = await findClusterName(disk, directory);
-  if (found === null && !names.includes(META_NAME)) throw notDataDirectoryError(directory, names);
+  if (found === null && !names.includes(META_FILE_NAME)) throw notDataDirectoryError(directory, names);
   // Without a cluster name, the directory has only a corrupt meta file, which is reported below.
   const clusterName = found ?? '';
-  const meta = await runCheck(join(directory, META_NAME), () => readRequiredMeta(disk, directory));
+  const meta = await runCheck(join(directory, META_FILE_NAME), () => readRequiredMeta(disk, directory));
 
   const snapshots: StoredSnapshot[] = [];
   for (const path of await snapshotPaths(disk, directory)) {
@@ -169,7 +169,7 @@ function inconsistentLogError(problem: string): RaftkvError {
 /** @throws RaftkvError META_DAMAGED if `meta` is corrupt or missing; FORMAT_UNSUPPORTED */
 export async function readRequiredMeta(disk: Disk, directory: string): Promise<MetaContent> {
   const meta = await readMeta(disk, directory);
-  if (meta === null) throw new RaftkvError('META_DAMAGED', `${join(directory, META_NAME)} is missing`);
+  if (meta === null) throw new RaftkvError('META_DAMAGED', `${join(directory, META_FILE_NAME)} is missing`);
   return meta;
 }
 
@@ -224,7 +224,7 @@ export interface OfflineLog {
 }
 
 /** The most entry bytes held in memory at a time. */
-const ENTRIES_BYTES_MAX = 4 * 1024 * 1024;
+const READ_BATCH_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
  * Reads a stopped node's log, or returns null if there is none. This takes two passes, because only the end of the
@@ -257,7 +257,7 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
   for (const segment of [log.active, ...log.spares]) await closeSegment(segment);
   const { locations, report } = log;
   for (let index = locations.firstIndex; index <= locations.lastIndex; ) {
-    const entries = await readEntries(disk, directory, locations, index, locations.lastIndex, ENTRIES_BYTES_MAX);
+    const entries = await readEntries(disk, directory, locations, index, locations.lastIndex, READ_BATCH_BYTES_MAX);
     for (const bytes of entries) options.onEntry(readEntry(bytes, 0));
     index += entries.length;
   }

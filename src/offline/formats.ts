@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
-import { findVersionError, newerRemedy } from '../base/versions.ts';
+import { findVersionError, newerVersionRemedy } from '../base/versions.ts';
 import { SnapshotLoader } from '../kv/snapshot.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { readMeta, WAL_DIRECTORY } from '../storage/meta.ts';
@@ -18,19 +18,19 @@ import { snapshotPaths } from './examination.ts';
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
 export async function checkFormatsSupported(disk: Disk, directory: string): Promise<void> {
-  const meta = await ignoreOtherErrors(() => readMeta(disk, directory));
+  const meta = await ignoreNonFormatErrors(() => readMeta(disk, directory));
   const writer = meta?.writer ?? '';
   const wal = join(directory, WAL_DIRECTORY);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const path = join(wal, segmentName(number));
-    await ignoreOtherErrors(async () => {
+    await ignoreNonFormatErrors(async () => {
       const header = readSegmentHeader(await readFile(disk, path, SECTOR_BYTES));
       const versionError = header && findVersionError(path, 'log format', header.version, LOG_VERSIONS, writer);
       if (versionError !== null) throw versionError;
     });
   }
   for (const path of await snapshotPaths(disk, directory)) {
-    const chunk = await ignoreOtherErrors(() => readFirstChunk(disk, path));
+    const chunk = await ignoreNonFormatErrors(() => readFirstChunk(disk, path));
     if (chunk !== null) checkStateFormat(chunk, path, writer);
   }
 }
@@ -41,12 +41,12 @@ function checkStateFormat(chunk: Buffer, path: string, writer: string): void {
     new SnapshotLoader().push(chunk);
   } catch (error) {
     if (isUnknownFormat(error))
-      throw new RaftkvError(error.code, `${path}: ${error.message}`, newerRemedy(writer), error);
+      throw new RaftkvError(error.code, `${path}: ${error.message}`, newerVersionRemedy(writer), error);
   }
 }
 
 /** Runs `work`, rethrowing FORMAT_UNSUPPORTED and returning null on any other error. */
-async function ignoreOtherErrors<T>(work: () => Promise<T>): Promise<T | null> {
+async function ignoreNonFormatErrors<T>(work: () => Promise<T>): Promise<T | null> {
   try {
     return await work();
   } catch (error) {

@@ -5,10 +5,10 @@ import { buildNarration } from './lesson/narration.ts';
 import {
   enterFreePlay,
   fromUrlHash,
+  type LessonPosition,
   lessonOf,
   nextScene,
   nextSceneEndIndex,
-  type Position,
   replay,
   stepBack,
   stepForward,
@@ -21,7 +21,7 @@ import { createElement, prefersReducedMotion, requireElement, setText } from './
 
 /**
  * Entry point of the lessons page: ten interactive Raft lessons that run the real Raft core in the browser, with no
- * server or network. The page is rendered entirely from the reader's `Position`:
+ * server or network. The page is rendered entirely from the reader's `LessonPosition`:
  *
  *   position ─▶ commands ─▶ replay on a simulated cluster ─┬─▶ narration   a question and its answer
  *                           (src/scenario)                 ├─▶ board       nodes, logs and messages
@@ -31,22 +31,22 @@ import { createElement, prefersReducedMotion, requireElement, setText } from './
  */
 
 /** Delay between the commands of a scene. Shortened for long scenes, so that none takes longer than `SCENE_MS_MAX`. */
-const STEP_MS = 700;
+const COMMAND_DELAY_MS = 700;
 const SCENE_MS_MAX = 4_000;
 const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
 
 const renderBoard = createBoard(requireElement('board'));
-const answer = requireElement('answer');
+const answerElement = requireElement('answer');
 const deletionSelect = requireElement('choice') as HTMLSelectElement;
 const command = requireElement('command') as HTMLInputElement;
-const commands = requireElement('commands') as HTMLDetailsElement;
+const commandListElement = requireElement('commands') as HTMLDetailsElement;
 let position = fromUrlHash(location.hash);
-let timer = 0;
+let playbackTimer = 0;
 /** Whether a scene is currently auto-playing. */
 let isPlaying = false;
 
-function navigateTo(to: Position, keepPlaying = false): void {
-  clearTimeout(timer);
+function navigateTo(to: LessonPosition, keepPlaying = false): void {
+  clearTimeout(playbackTimer);
   isPlaying = keepPlaying;
   const isNewLesson = to.lesson !== position.lesson;
   position = to;
@@ -76,9 +76,9 @@ function render(): void {
   }
   const narration = buildNarration(position);
   setText(requireElement('question'), narration.question);
-  setText(answer, narration.answer);
-  answer.classList.toggle('covered', narration.isAnswerHidden);
-  answer.ariaHidden = String(narration.isAnswerHidden);
+  setText(answerElement, narration.answer);
+  answerElement.classList.toggle('covered', narration.isAnswerHidden);
+  answerElement.ariaHidden = String(narration.isAnswerHidden);
   setText(
     requireElement('read'),
     isLessonEnd() && position.deletedLesson === 0 ? `Related code in src/raft: ${lesson?.read}` : '',
@@ -142,7 +142,7 @@ function runUserCommand(line: string): void {
 }
 
 /** Plays the next scene one command at a time. If a scene is already playing, skips to its end. */
-function advance(): void {
+function playNextScene(): void {
   if (position.userCommands !== null) return;
   if (isLessonEnd() && position.deletedLesson === 0) {
     navigateTo(withLineDeleted(position));
@@ -153,11 +153,11 @@ function advance(): void {
     navigateTo(stepForward(position));
     return;
   }
-  const stepDelayMs = Math.min(STEP_MS, SCENE_MS_MAX / (end - position.commandsPlayed));
+  const stepDelayMs = Math.min(COMMAND_DELAY_MS, SCENE_MS_MAX / (end - position.commandsPlayed));
   const step = () => {
     const done = position.commandsPlayed + 1;
     navigateTo({ ...position, commandsPlayed: done, isAtQuestion: done < end }, done < end);
-    if (isPlaying) timer = window.setTimeout(step, stepDelayMs);
+    if (isPlaying) playbackTimer = window.setTimeout(step, stepDelayMs);
   };
   step();
 }
@@ -171,12 +171,12 @@ deletionSelect.append(
     createElement('option', { value }, text),
   ),
 );
-commands.append(renderCommandList());
+commandListElement.append(renderCommandList());
 requireElement('next').addEventListener('click', () =>
-  position.userCommands === null ? advance() : runUserCommand('stabilize'),
+  position.userCommands === null ? playNextScene() : runUserCommand('stabilize'),
 );
-answer.addEventListener('click', () => {
-  if (position.isAtQuestion) advance();
+answerElement.addEventListener('click', () => {
+  if (position.isAtQuestion) playNextScene();
 });
 requireElement('back').addEventListener('click', () => navigateTo(stepBack(position)));
 requireElement('free').addEventListener('click', () =>
@@ -197,7 +197,7 @@ requireElement('form').addEventListener('submit', (event) => {
     return;
   }
   // For an unknown command, such as "help", show the list of commands below the input.
-  commands.open = true;
+  commandListElement.open = true;
   requireElement('form').scrollIntoView();
 });
 // The "skip to the question" link also changes the hash, but must not change the position.
@@ -206,7 +206,7 @@ addEventListener('keydown', ({ key, target, altKey, ctrlKey, metaKey }) => {
   // Form controls use the arrow keys themselves.
   if (target instanceof Element && target.matches('input, select')) return;
   if (altKey || ctrlKey || metaKey) return;
-  if (key === 'ArrowRight') advance();
+  if (key === 'ArrowRight') playNextScene();
   if (key === 'ArrowLeft') navigateTo(stepBack(position));
 });
 render();

@@ -37,11 +37,11 @@ let isFramePending = false;
  * Renders on the next animation frame. A hidden tab gets no frames, so it does no rendering until it is visible again.
  */
 function scheduleRender(): void {
-  if (!isFramePending) requestAnimationFrame(show);
+  if (!isFramePending) requestAnimationFrame(renderPage);
   isFramePending = true;
 }
 
-function show(): void {
+function renderPage(): void {
   isFramePending = false;
   if (isDisconnected) showDisconnected(lastView);
   else if (lastView !== null) for (const renderSection of renderers) renderSection(lastView);

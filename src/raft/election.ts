@@ -1,8 +1,8 @@
 import { canCampaign, isIneligible, senderStatusOf } from './eligibility.ts';
-import { appendOwnEntry } from './local-log.ts';
+import { appendLeaderEntry } from './local-log.ts';
 import { followersOf, newProgress } from './progress-tracker.ts';
 import { advanceCommit, broadcastAppends, broadcastHeartbeat } from './replication.ts';
-import { detailOf, NO_DIRECTORY } from './state/configuration.ts';
+import { findMemberDetail, NO_DIRECTORY } from './state/configuration.ts';
 import {
   becomeFollower,
   type Core,
@@ -26,12 +26,12 @@ import { NO_NODE, type NodeId, type PreVote, type PreVoteReply, type Vote, type 
 /**
  * How many quick campaigns a follower may start after losing its leader connection, before using the normal timeout.
  */
-const QUICK_CAMPAIGNS_MAX = 10;
+const FAST_FAILOVER_CAMPAIGNS_MAX = 10;
 /** The jitter before the first quick campaign, which keeps two followers from campaigning at the same moment. */
-const QUICK_JITTER_TICKS = 2;
+const FAST_FAILOVER_JITTER_TICKS = 2;
 /** The delay between quick campaigns: long enough for the previous campaign to finish, plus jitter to avoid ties. */
-const QUICK_RETRY_TICKS = 4;
-const QUICK_RETRY_JITTER_TICKS = 6;
+const FAST_FAILOVER_RETRY_TICKS = 4;
+const FAST_FAILOVER_RETRY_JITTER_TICKS = 6;
 
 /** Handles a tick on a non-leader: starts a pre-vote if the election timeout has elapsed. */
 export function tickElection(core: Core): void {
@@ -55,9 +55,9 @@ export function tickElection(core: Core): void {
  */
 export function handleLeaderDisconnect(core: Core): void {
   core.leader = NO_NODE;
-  core.quickCampaignsLeft = QUICK_CAMPAIGNS_MAX;
+  core.fastFailoverCampaignsLeft = FAST_FAILOVER_CAMPAIGNS_MAX;
   core.timerStartedAt = core.now;
-  core.electionTimeout = 1 + Math.floor(core.options.random() * QUICK_JITTER_TICKS);
+  core.electionTimeout = 1 + Math.floor(core.options.random() * FAST_FAILOVER_JITTER_TICKS);
 }
 
 /**
@@ -99,11 +99,12 @@ export function startElection(core: Core, transfer: boolean): void {
  * failover, also schedules the next quick campaign.
  */
 function forgetLeader(core: Core, term: number): void {
-  const quickLeft = core.quickCampaignsLeft;
+  const quickLeft = core.fastFailoverCampaignsLeft;
   becomeFollower(core, term, NO_NODE);
   if (quickLeft === 0) return;
-  core.quickCampaignsLeft = quickLeft - 1;
-  core.electionTimeout = QUICK_RETRY_TICKS + Math.floor(core.options.random() * QUICK_RETRY_JITTER_TICKS);
+  core.fastFailoverCampaignsLeft = quickLeft - 1;
+  core.electionTimeout =
+    FAST_FAILOVER_RETRY_TICKS + Math.floor(core.options.random() * FAST_FAILOVER_RETRY_JITTER_TICKS);
 }
 
 /**
@@ -116,7 +117,7 @@ export function handleOwnVotePersisted(core: Core): void {
   // The vote requests are only sent now, so restart the timer to give the responses a full election timeout.
   core.timerStartedAt = core.now;
   core.votes.set(core.id, core.eligibility.directoryId);
-  countVotes(core);
+  concludeElectionIfDecided(core);
 }
 
 /**
@@ -139,7 +140,7 @@ export function handlePreVote(core: Core, message: PreVote): void {
   // an older term, and a node with a shorter log but a newer term, would reject each other forever (openraft 1796).
   const term = granted ? message.term : core.term;
   send(core, { kind: 'preVoteReply', from: core.id, to: message.from, term, granted, ...senderStatusOf(core) });
-  if (granted && shouldYieldTo(core, message)) forgetLeader(core, core.term);
+  if (granted && shouldYieldToPreCandidate(core, message)) forgetLeader(core, core.term);
 }
 
 /**
@@ -147,7 +148,7 @@ export function handlePreVote(core: Core, message: PreVote): void {
  * up-to-date log yields; with equal logs, the node with the higher id does. This node has just granted the pre-vote, so
  * any difference between the logs favors the sender.
  */
-function shouldYieldTo(core: Core, message: PreVote): boolean {
+function shouldYieldToPreCandidate(core: Core, message: PreVote): boolean {
   if (core.role !== 'preCandidate') return false;
   const differs = message.lastTerm !== core.log.lastTerm || message.lastIndex !== core.log.lastIndex;
   return differs || message.from < core.id;
@@ -203,7 +204,7 @@ export function handleRequestVote(core: Core, message: Vote): void {
 export function handleVoteReply(core: Core, message: VoteReply): void {
   if (core.role !== 'candidate' || message.term !== core.term) return;
   recordVote(core, message);
-  countVotes(core);
+  concludeElectionIfDecided(core);
 }
 
 /**
@@ -217,7 +218,7 @@ function recordVote(core: Core, { from, granted, withoutRights, directoryId }: P
 /**
  * Becomes leader once a quorum has voted. Gives up as soon as a quorum is impossible, without waiting for the timeout.
  */
-function countVotes(core: Core): void {
+function concludeElectionIfDecided(core: Core): void {
   const result = tallyVotes(core);
   if (result === 'won') becomeLeader(core);
   else if (result === 'lost') forgetLeader(core, core.term);
@@ -232,20 +233,20 @@ function becomeLeader(core: Core): void {
   const { electionTimeoutTicks, heartbeatIntervalTicks } = core.options;
   core.role = 'leader';
   core.leader = core.id;
-  core.quickCampaignsLeft = 0;
+  core.fastFailoverCampaignsLeft = 0;
   core.leading = {
     progress: new Map([...followersOf(core)].map((id) => [id, newProgress(core, id)])),
     firstIndex: log.lastIndex + 1,
-    readableFrom: log.lastIndex + 1,
+    readBarrierIndex: log.lastIndex + 1,
     reads: [],
     transfer: null,
     heartbeatDueAt: now + heartbeatIntervalTicks,
     // Followers get one election timeout to respond for the first time, before the first CheckQuorum period starts.
     quorumCheckDueAt: now + 2 * electionTimeoutTicks,
-    jointSince: null,
+    jointCommittedTick: null,
   };
   // The no-op commits entries from earlier terms, which must not be committed by counting replicas (§3.6.2).
-  appendOwnEntry(core, Buffer.alloc(ENTRY_HEADER_BYTES), 'noop');
+  appendLeaderEntry(core, Buffer.alloc(ENTRY_HEADER_BYTES), 'noop');
   broadcastAppends(core);
   broadcastHeartbeat(core);
   advanceCommit(core);
@@ -275,7 +276,7 @@ function canVoteFor(core: Core, candidate: NodeId): boolean {
 function tallyVotes({ configurations, votes }: Core): 'won' | 'lost' | 'pending' {
   const { current } = configurations;
   const counted = new Map<NodeId, boolean>();
-  for (const [id, directoryId] of votes) counted.set(id, detailOf(current, id)?.directoryId === directoryId);
+  for (const [id, directoryId] of votes) counted.set(id, findMemberDetail(current, id)?.directoryId === directoryId);
   return jointVoteResult(current.voters, current.votersOutgoing, counted);
 }
 

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { detailOf, isVoter, NO_DIRECTORY } from './state/configuration.ts';
+import { findMemberDetail, isVoter, NO_DIRECTORY } from './state/configuration.ts';
 import { type Core, send } from './state/core.ts';
 import type { CoreView } from './state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId, type SenderStatus } from './state/types.ts';
@@ -44,9 +44,11 @@ export function senderStatusOf(core: Core): SenderStatus {
 }
 
 /** The directory id of node `id` in the latest configuration that includes it. */
-export function configuredDirectoryOf({ configurations }: Pick<CoreView, 'configurations'>, id: NodeId): number {
-  const named = configurations.entries.findLast(({ configuration }) => detailOf(configuration, id) !== undefined);
-  return (named && detailOf(named.configuration, id)?.directoryId) ?? NO_DIRECTORY;
+export function configuredDirectoryIdOf({ configurations }: Pick<CoreView, 'configurations'>, id: NodeId): number {
+  const named = configurations.entries.findLast(
+    ({ configuration }) => findMemberDetail(configuration, id) !== undefined,
+  );
+  return (named && findMemberDetail(named.configuration, id)?.directoryId) ?? NO_DIRECTORY;
 }
 
 /** Recomputes `isSuperseded`. Call when the configurations, the commit index or the directory id change. */
@@ -54,7 +56,7 @@ export function updateEligibility(core: Core): void {
   const { configurations, id, eligibility } = core;
   eligibility.isSuperseded = false;
   for (const { index, configuration } of configurations.entries.toReversed()) {
-    const detail = detailOf(configuration, id);
+    const detail = findMemberDetail(configuration, id);
     // After a restart the commit index can lag, so an entry that lists this directory may be committed without this
     // node knowing. Such an entry takes precedence over all older ones.
     if (detail?.directoryId === eligibility.directoryId) return;
@@ -69,11 +71,11 @@ export function updateEligibility(core: Core): void {
  * Both that entry and the new status must be persisted locally before the node votes. Otherwise a crash could revert
  * the status and leave the cluster with a voter that considers itself ineligible.
  */
-export function reportRecovery(core: Core): void {
+export function emitRecoveredIfDue(core: Core): void {
   const { configurations, id, eligibility, log } = core;
   const { committed } = configurations;
   if (eligibility.recoveryReported || committed.index > log.persistedIndex) return;
-  if (detailOf(committed.configuration, id)?.directoryId !== eligibility.directoryId) return;
+  if (findMemberDetail(committed.configuration, id)?.directoryId !== eligibility.directoryId) return;
   eligibility.recoveryReported = true;
   core.effects.recovered = true;
 }
@@ -123,7 +125,7 @@ export function canCampaign(core: Core): boolean {
   const { configurations, id, eligibility } = core;
   // If the current configuration lists another directory for this node, its own vote would not count. Either the others
   // form a quorum without it, or there is no quorum.
-  const detail = detailOf(configurations.current, id);
+  const detail = findMemberDetail(configurations.current, id);
   if (detail !== undefined && detail.directoryId !== eligibility.directoryId) return false;
   return configurations.entries.some(
     ({ index, configuration }) => index >= configurations.committed.index && isVoter(configuration, id),

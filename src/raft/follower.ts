@@ -18,13 +18,15 @@ import {
  */
 
 /**
- * Whether this node can follow the leader of its term. If their logs have diverged, it ignores that leader, because it
- * would otherwise acknowledge entries that it does not have.
+ * Whether this node can follow the leader of its term. False if an AppendEntries message from that leader revealed a
+ * Log Matching violation: the two logs have different entries with the same index and term. Unlike an ordinary log
+ * conflict, this cannot be repaired by truncation. The node ignores that leader, because it would otherwise acknowledge
+ * entries that it does not have.
  *
  * A single follower cannot tell which log is wrong (docs/internals/design/raft.md, "A follower with a diverged log
  * stops following"). If the leader's log is wrong, the leader loses its quorum and steps down, and the others elect a
- * new one. If this node's log is wrong, the others continue without it. The message may have been forged, so this node
- * resumes following in a later term, or when the connection that delivered the message closes.
+ * new one. If this node's log is wrong, the others continue without it. The AppendEntries message may have been forged,
+ * so this node resumes following in a later term, or when the connection that delivered the message closes.
  */
 export function canFollow({ difference, term }: Core): boolean {
   return difference === null || difference.term !== term;
@@ -34,7 +36,7 @@ export function canFollow({ difference, term }: Core): boolean {
 export function followLeader(core: Core, leader: NodeId): void {
   if (core.role !== 'follower' || core.leader !== leader) becomeFollower(core, core.term, leader);
   core.timerStartedAt = core.now;
-  core.quickCampaignsLeft = 0;
+  core.fastFailoverCampaignsLeft = 0;
   core.difference = null;
   if (senderStatusOf(core).withoutRights && core.now >= core.eligibility.nextRecoveryRequestAt) requestRecovery(core);
 }

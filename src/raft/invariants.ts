@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import { isIneligible } from './eligibility.ts';
-import { detailOf, isMember, members } from './state/configuration.ts';
+import { findMemberDetail, isMember, members } from './state/configuration.ts';
 import type { Core } from './state/core.ts';
 import { type Configuration, NO_NODE, type NodeId, type Role } from './state/types.ts';
 
@@ -51,52 +51,56 @@ export function summarize(core: Core): CoreSummary {
  */
 export function checkCore(core: Core): void {
   const { log, role, leading } = core;
-  check(log.snapshotIndex <= log.appliedIndex, core, 'has applied every compacted entry');
-  check(log.snapshotIndex <= log.persistedIndex, core, 'has persisted every compacted entry');
-  check(log.snapshotIndex < log.firstCachedIndex, core, 'caches no compacted entries');
-  check(log.snapshotIndex <= (core.snapshot?.index ?? 0), core, 'has a snapshot of every compacted entry');
-  check((core.snapshot?.index ?? 0) <= log.commitIndex, core, 'snapshots only committed entries');
-  check(log.appliedIndex <= log.commitIndex, core, 'applies only committed entries');
+  assertInvariant(log.snapshotIndex <= log.appliedIndex, core, 'has applied every compacted entry');
+  assertInvariant(log.snapshotIndex <= log.persistedIndex, core, 'has persisted every compacted entry');
+  assertInvariant(log.snapshotIndex < log.firstCachedIndex, core, 'caches no compacted entries');
+  assertInvariant(log.snapshotIndex <= (core.snapshot?.index ?? 0), core, 'has a snapshot of every compacted entry');
+  assertInvariant((core.snapshot?.index ?? 0) <= log.commitIndex, core, 'snapshots only committed entries');
+  assertInvariant(log.appliedIndex <= log.commitIndex, core, 'applies only committed entries');
   // `commitIndex` may exceed `persistedIndex`: followers can commit an entry before this node persists it (§10.2.1).
-  check(log.commitIndex <= log.lastIndex, core, 'commits only entries in its log');
-  check(log.persistedIndex <= log.lastIndex, core, 'persists only entries in its log');
+  assertInvariant(log.commitIndex <= log.lastIndex, core, 'commits only entries in its log');
+  assertInvariant(log.persistedIndex <= log.lastIndex, core, 'persists only entries in its log');
   // Every entry must be in memory or on disk, or it could never be sent to a slow follower.
-  check(log.firstCachedIndex <= log.persistedIndex + 1, core, 'evicts only persisted entries');
-  check(log.lastTerm <= core.term, core, 'has no entry from a future term');
-  check((role === 'leader') === (leading !== null), core, 'has leader state exactly while it leads');
-  check(role !== 'leader' || core.leader === core.id, core, 'records itself as leader while it leads');
-  check(role === 'leader' || core.leader !== core.id, core, 'records itself as leader only while it leads');
+  assertInvariant(log.firstCachedIndex <= log.persistedIndex + 1, core, 'evicts only persisted entries');
+  assertInvariant(log.lastTerm <= core.term, core, 'has no entry from a future term');
+  assertInvariant((role === 'leader') === (leading !== null), core, 'has leader state exactly while it leads');
+  assertInvariant(role !== 'leader' || core.leader === core.id, core, 'records itself as leader while it leads');
+  assertInvariant(role === 'leader' || core.leader !== core.id, core, 'records itself as leader only while it leads');
   // Otherwise it could count its own vote and also vote for another candidate, giving a term two leaders (§3.4).
-  check(role !== 'candidate' || core.vote === core.id, core, 'votes for itself while it campaigns');
-  check(role !== 'leader' || core.vote === core.id, core, 'leads only with its own vote');
+  assertInvariant(role !== 'candidate' || core.vote === core.id, core, 'votes for itself while it campaigns');
+  assertInvariant(role !== 'leader' || core.vote === core.id, core, 'leads only with its own vote');
   checkConfigurations(core);
   if (leading === null) return;
   // Without the no-op, entries from earlier terms could stay uncommitted until the next write (§3.6.2).
-  check(log.lastTerm === core.term, core, 'starts its term with a no-op');
+  assertInvariant(log.lastTerm === core.term, core, 'starts its term with a no-op');
   for (const [peer, progress] of leading.progress) {
     // Entries between the two indexes are in flight or unsent. An acknowledgment that advanced only one index would
     // make the leader resend entries forever, or skip some.
-    check(progress.matchIndex < progress.nextIndex, core, `sends node ${peer} nothing that it has acknowledged`);
-    check(progress.matchIndex <= log.lastIndex, core, `has every entry that node ${peer} acknowledged`);
+    assertInvariant(
+      progress.matchIndex < progress.nextIndex,
+      core,
+      `sends node ${peer} nothing that it has acknowledged`,
+    );
+    assertInvariant(progress.matchIndex <= log.lastIndex, core, `has every entry that node ${peer} acknowledged`);
     const { state, pendingSnapshot, nextIndex } = progress;
-    check(
+    assertInvariant(
       (state === 'snapshot') === pendingSnapshot > 0,
       core,
       `has a pending snapshot for node ${peer} exactly in the snapshot state`,
     );
     // If the log were compacted further, the follower would need a newer snapshot and never catch up (consul 9609).
-    check(
+    assertInvariant(
       progress.retainLogAfter >= log.snapshotIndex,
       core,
       `keeps the log that node ${peer} needs after its snapshot`,
     );
     if (state === 'snapshot') {
-      check(nextIndex === pendingSnapshot + 1, core, `resumes node ${peer} after its snapshot`);
-      check(!progress.canSend, core, `sends node ${peer} nothing but its snapshot`);
+      assertInvariant(nextIndex === pendingSnapshot + 1, core, `resumes node ${peer} after its snapshot`);
+      assertInvariant(!progress.canSend, core, `sends node ${peer} nothing but its snapshot`);
     }
-    check(nextIndex <= log.lastIndex + 1, core, `keeps the nextIndex of node ${peer} within its log`);
+    assertInvariant(nextIndex <= log.lastIndex + 1, core, `keeps the nextIndex of node ${peer} within its log`);
     // A response to a heartbeat round that has not started would confirm reads that arrive later (§6.4).
-    check(progress.ackedRound <= core.round, core, `has started every round that node ${peer} acknowledged`);
+    assertInvariant(progress.ackedRound <= core.round, core, `has started every round that node ${peer} acknowledged`);
   }
 }
 
@@ -105,33 +109,38 @@ function checkConfigurations(core: Core): void {
   const { log, leading } = core;
   const { newest, entries, current } = core.configurations;
   // A configuration takes effect when appended, so it must be dropped when its entry is truncated (openraft 1808).
-  check(newest.index <= log.lastIndex, core, 'drops truncated configurations');
-  check(
+  assertInvariant(newest.index <= log.lastIndex, core, 'drops truncated configurations');
+  assertInvariant(
     entries.every(({ index }, i) => index > (entries[i - 1]?.index ?? -1)),
     core,
     'keeps configurations in index order',
   );
   const committed = entries.findLast(({ index }) => index <= log.commitIndex);
-  check(committed?.index === core.configurations.committed.index, core, 'knows which configuration is committed');
-  check(core.role === 'follower' || !isIneligible(core), core, 'campaigns and leads only while eligible');
+  assertInvariant(
+    committed?.index === core.configurations.committed.index,
+    core,
+    'knows which configuration is committed',
+  );
+  assertInvariant(core.role === 'follower' || !isIneligible(core), core, 'campaigns and leads only while eligible');
   for (const { configuration } of entries) checkConfiguration(core, configuration);
   if (leading === null) return;
-  const own = detailOf(current, core.id);
-  check(
+  const own = findMemberDetail(current, core.id);
+  assertInvariant(
     own === undefined || own.directoryId === core.eligibility.directoryId,
     core,
     'leads only with its configured directory',
   );
   for (const [id, progress] of leading.progress) {
-    const named = detailOf(current, id)?.directoryId ?? progress.configuredDirectoryId;
-    check(progress.configuredDirectoryId === named, core, `tracks the configured directory of node ${id}`);
+    const named = findMemberDetail(current, id)?.directoryId ?? progress.configuredDirectoryId;
+    assertInvariant(progress.configuredDirectoryId === named, core, `tracks the configured directory of node ${id}`);
   }
   const uncommitted = entries.filter(({ index }) => index > log.commitIndex);
   // With two changes in flight, their majorities might not overlap (§4.1).
-  if (log.commitIndex >= leading.firstIndex) check(uncommitted.length <= 1, core, 'makes one change at a time');
-  else check(newest.index < leading.firstIndex, core, 'commits in its own term before changing members');
+  if (log.commitIndex >= leading.firstIndex)
+    assertInvariant(uncommitted.length <= 1, core, 'makes one change at a time');
+  else assertInvariant(newest.index < leading.firstIndex, core, 'commits in its own term before changing members');
   for (const id of members(current)) {
-    check(id === core.id || leading.progress.has(id), core, `replicates to member ${id}`);
+    assertInvariant(id === core.id || leading.progress.has(id), core, `replicates to member ${id}`);
   }
 }
 
@@ -142,19 +151,23 @@ function checkConfiguration(core: Core, configuration: Configuration): void {
   if (checkedConfigurations.has(configuration)) return;
   const { votersOutgoing, learnersNext, learners, voters, details, removed } = configuration;
   const ids = members(configuration);
-  check(details.length === ids.length && details.every(({ id }) => ids.includes(id)), core, 'describes each member');
-  check(
+  assertInvariant(
+    details.length === ids.length && details.every(({ id }) => ids.includes(id)),
+    core,
+    'describes each member',
+  );
+  assertInvariant(
     !learners.some((id) => voters.includes(id) || votersOutgoing.includes(id)),
     core,
     'has no voter that is also a learner',
   );
-  check(
+  assertInvariant(
     learnersNext.every((id) => votersOutgoing.includes(id)),
     core,
     'lets only outgoing voters become learners',
   );
   // Members refuse connections from removed nodes, so a node that was added back must not be listed as removed.
-  check(!removed.some((id) => isMember(configuration, id)), core, 'has no member that was removed');
+  assertInvariant(!removed.some((id) => isMember(configuration, id)), core, 'has no member that was removed');
   checkedConfigurations.add(configuration);
 }
 
@@ -164,34 +177,34 @@ function checkConfiguration(core: Core, configuration: Configuration): void {
  * @throws RaftkvError INVARIANT_BROKEN naming the violated invariant.
  */
 export function checkStep(before: CoreSummary, core: Core): void {
-  check(core.term >= before.term, core, 'never goes back to an earlier term');
+  assertInvariant(core.term >= before.term, core, 'never goes back to an earlier term');
   if (core.term === before.term) {
     // Election Safety: a term has at most one leader, because no node votes twice.
-    check(before.vote === NO_NODE || core.vote === before.vote, core, 'changes no vote within a term');
-    check(
+    assertInvariant(before.vote === NO_NODE || core.vote === before.vote, core, 'changes no vote within a term');
+    assertInvariant(
       before.leader === NO_NODE || core.leader === NO_NODE || core.leader === before.leader,
       core,
       'sees one leader per term',
     );
   }
   // State Machine Safety, as far as one node can verify it: applied entries never change.
-  check(core.log.commitIndex >= before.commitIndex, core, 'never lowers its commit index');
-  check(core.log.appliedIndex >= before.appliedIndex, core, 'never lowers its applied index');
-  check(core.log.snapshotIndex >= before.snapshotIndex, core, 'never undoes a compaction');
-  check((core.snapshot?.index ?? 0) >= before.newestSnapshot, core, 'never goes back to an older snapshot');
+  assertInvariant(core.log.commitIndex >= before.commitIndex, core, 'never lowers its commit index');
+  assertInvariant(core.log.appliedIndex >= before.appliedIndex, core, 'never lowers its applied index');
+  assertInvariant(core.log.snapshotIndex >= before.snapshotIndex, core, 'never undoes a compaction');
+  assertInvariant((core.snapshot?.index ?? 0) >= before.newestSnapshot, core, 'never goes back to an older snapshot');
   // If a round number were reused, a late response to the old round would confirm new reads (etcd 20418).
-  check(core.round >= before.round, core, 'never reuses a heartbeat round');
+  assertInvariant(core.round >= before.round, core, 'never reuses a heartbeat round');
   const commitTerm = core.log.termAt(before.commitIndex);
-  check(commitTerm === -1 || commitTerm === before.commitTerm, core, 'never changes a committed entry');
+  assertInvariant(commitTerm === -1 || commitTerm === before.commitTerm, core, 'never changes a committed entry');
   if (before.role === 'leader' && core.role === 'leader' && core.term === before.term) {
     // Leader Append-Only: followers match their logs to the leader's, and would truncate committed entries.
-    check(core.log.lastIndex >= before.lastIndex, core, 'only appends to its log while it leads');
+    assertInvariant(core.log.lastIndex >= before.lastIndex, core, 'only appends to its log while it leads');
     const lastTerm = core.log.termAt(before.lastIndex);
-    check(lastTerm === -1 || lastTerm === before.lastTerm, core, 'never changes its log while it leads');
+    assertInvariant(lastTerm === -1 || lastTerm === before.lastTerm, core, 'never changes its log while it leads');
   }
 }
 
-function check(holds: boolean, core: Core, invariant: string): void {
+function assertInvariant(holds: boolean, core: Core, invariant: string): void {
   if (holds) return;
   const { log } = core;
   throw new RaftkvError(

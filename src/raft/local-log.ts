@@ -4,7 +4,7 @@ import { decodeConfiguration } from './state/configuration.ts';
 import type { Core } from './state/core.ts';
 import type { CoreView } from './state/core-view.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from './state/entry.ts';
-import type { Configuration, Entry, EntryKind, SnapshotMark } from './state/types.ts';
+import type { Configuration, Entry, EntryKind, SnapshotPosition } from './state/types.ts';
 
 /**
  * Operations on this node's log. All changes go through these functions to keep the current configuration in sync with
@@ -24,7 +24,7 @@ export function appendToLog(core: Core, entry: Entry, configuration: Configurati
 }
 
 /** Leader only: turns `bytes` into an entry of the current term (see `sealEntry`) and appends it. */
-export function appendOwnEntry(
+export function appendLeaderEntry(
   core: Core,
   bytes: Buffer,
   kind: EntryKind,
@@ -82,7 +82,7 @@ export function compactLog(core: Core, index: number): void {
  */
 export function installSnapshot(
   core: Core,
-  { index, term }: SnapshotMark,
+  { index, term }: SnapshotPosition,
   configuration: Configuration,
   logDigest: number,
   resetLog: boolean,

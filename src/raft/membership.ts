@@ -1,12 +1,12 @@
 import { canonicalHost } from '../base/node-names.ts';
-import { appendOwnEntry } from './local-log.ts';
+import { appendLeaderEntry } from './local-log.ts';
 import { broadcastAppends, mostAdvancedVoter } from './replication.ts';
 import {
   type ConfigurationStep,
   DIRECTORY_UNKNOWN,
-  detailOf,
   encodeConfiguration,
   enterJoint,
+  findMemberDetail,
   isJoint,
   isMember,
   isVoter,
@@ -14,7 +14,7 @@ import {
   MEMBERS_MAX,
   members,
   simpleChange,
-  withDetail,
+  withMemberDetail,
 } from './state/configuration.ts';
 import { becomeFollower, type Core, isQuorumOf, type Leadership, send } from './state/core.ts';
 import { ENTRY_HEADER_BYTES } from './state/entry.ts';
@@ -26,7 +26,7 @@ import {
   NO_NODE,
   type NodeAddress,
   type NodeId,
-  type Recovering,
+  type RecoveryRequest,
 } from './state/types.ts';
 import { startTransfer } from './transfer.ts';
 
@@ -47,13 +47,13 @@ import { startTransfer } from './transfer.ts';
  */
 
 /** How many election timeouts a leader that is being removed spends trying to transfer leadership. */
-const TRANSFER_ELECTION_TIMEOUTS = 2;
+const TRANSFER_WAIT_ELECTION_TIMEOUTS = 2;
 /**
  * How many election timeouts a voter that is being removed remains a member, to drain its clients. Draining starts when
  * it learns that the joint configuration is committed. Once the leader leaves that configuration, the node no longer
  * learns the outcome of its clients' writes.
  */
-const DRAIN_ELECTION_TIMEOUTS = 1;
+const CLIENT_DRAIN_ELECTION_TIMEOUTS = 1;
 
 /**
  * Handles an operator's membership change: either appends a configuration entry, or sets `changeRefused` to the reason
@@ -92,7 +92,7 @@ function checkCanChange(core: Core): ChangeRefusal | null {
     };
   }
   if (isJoint(configuration)) {
-    const [from, to] = [configuration.votersOutgoing, configuration.voters].map(listOf);
+    const [from, to] = [configuration.votersOutgoing, configuration.voters].map(formatIds);
     return { code: 'CHANGE_RUNNING', text: `a change of voters from ${from} to ${to} is still in progress` };
   }
   if (!core.configurations.isCommitted) {
@@ -107,9 +107,9 @@ function checkCanChange(core: Core): ChangeRefusal | null {
 function startChange(core: Core, change: MemberChange): ChangeRefusal | null {
   switch (change.op) {
     case 'add':
-      return add(core, change);
+      return addMember(core, change);
     case 'remove':
-      return remove(core, change.id);
+      return removeMember(core, change.id);
     case 'promote':
       return promoteManually(core, change.id);
     case 'update':
@@ -122,7 +122,7 @@ function startChange(core: Core, change: MemberChange): ChangeRefusal | null {
  * each entry would need three voters. With one existing voter down, nothing could commit until the new node had copied
  * the whole log.
  */
-function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRefusal | null {
+function addMember(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const { id, address, joins, replaces } = change;
   if (isMember(configuration, id)) {
@@ -131,7 +131,7 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
       text: `node ${id} is already a ${isVoter(configuration, id) ? 'voter' : 'learner'}`,
     };
   }
-  if (replaces !== 0 && !isMember(configuration, replaces)) return unknownMember(core, replaces);
+  if (replaces !== 0 && !isMember(configuration, replaces)) return unknownMemberRejection(core, replaces);
   if (members(configuration).length >= MEMBERS_MAX) {
     return { code: 'TOO_MANY_MEMBERS', text: `the cluster already has the maximum of ${MEMBERS_MAX} members` };
   }
@@ -139,18 +139,18 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
   if (taken !== null) return taken;
   const next = simpleChange(configuration, [{ op: 'learner', id }]);
   // The node reports its own directory id later. It may be new, or a former member that kept its data.
-  appendConfiguration(core, withDetail(next, { id, address, directoryId: DIRECTORY_UNKNOWN, joins, replaces }));
+  appendConfiguration(core, withMemberDetail(next, { id, address, directoryId: DIRECTORY_UNKNOWN, joins, replaces }));
   return null;
 }
 
 /** Changes a member's address. Quorums are unaffected, so no joint configuration is needed. */
 function updateAddress(core: Core, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  const detail = detailOf(configuration, id);
-  if (detail === undefined) return unknownMember(core, id);
+  const detail = findMemberDetail(configuration, id);
+  if (detail === undefined) return unknownMemberRejection(core, id);
   const taken = checkAddressIsFree(configuration, id, address);
   if (taken !== null) return taken;
-  appendConfiguration(core, withDetail(configuration, { ...detail, address }));
+  appendConfiguration(core, withMemberDetail(configuration, { ...detail, address }));
   return null;
 }
 
@@ -168,9 +168,9 @@ function checkAddressIsFree({ details }: Configuration, id: NodeId, address: Nod
 }
 
 /** Removes a learner in one step, or a voter through a joint configuration. */
-function remove(core: Core, id: NodeId): ChangeRefusal | null {
+function removeMember(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  if (!isMember(configuration, id)) return unknownMember(core, id);
+  if (!isMember(configuration, id)) return unknownMemberRejection(core, id);
   const steps: ConfigurationStep[] = [{ op: 'remove', id }];
   if (!isVoter(configuration, id)) {
     appendConfiguration(core, simpleChange(configuration, steps));
@@ -187,13 +187,13 @@ function remove(core: Core, id: NodeId): ChangeRefusal | null {
  */
 function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  if (!isMember(configuration, id)) return unknownMember(core, id);
+  if (!isMember(configuration, id)) return unknownMemberRejection(core, id);
   if (isVoter(configuration, id)) return { code: 'MEMBER_EXISTS', text: `node ${id} is already a voter` };
   const progress = core.leading?.progress.get(id);
-  if (progress === undefined || !progress.isCaughtUp || !isDirectoryKnown(core, id)) {
+  if (progress === undefined || !progress.isCaughtUp || !hasReportedDirectoryId(core, id)) {
     return { code: 'NOT_CAUGHT_UP', text: `node ${id} ${describeLag(core, progress)}` };
   }
-  return promote(core, id);
+  return promoteLearner(core, id);
 }
 
 /** Says why a learner can't be promoted yet, for the operator. */
@@ -208,22 +208,22 @@ function describeLag(core: Core, progress: Progress | undefined): string {
  * Whether the member has reported its directory id. Until it has, its votes do not count, so promoting it would enlarge
  * the quorum without adding a usable vote.
  */
-function isDirectoryKnown(core: Core, id: NodeId): boolean {
-  return detailOf(core.configurations.current, id)?.directoryId !== DIRECTORY_UNKNOWN;
+function hasReportedDirectoryId(core: Core, id: NodeId): boolean {
+  return findMemberDetail(core.configurations.current, id)?.directoryId !== DIRECTORY_UNKNOWN;
 }
 
 /**
  * Promotes a learner to voter and, in the same change, removes the member that it replaces. Two separate changes would
  * pass through a four-voter configuration, in which every entry needs all three others if the old member is dead.
  */
-function promote(core: Core, id: NodeId): ChangeRefusal | null {
+function promoteLearner(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  const detail = detailOf(configuration, id);
-  if (detail === undefined) return unknownMember(core, id);
+  const detail = findMemberDetail(configuration, id);
+  if (detail === undefined) return unknownMemberRejection(core, id);
   const steps: ConfigurationStep[] = [{ op: 'voter', id }];
   if (detail.replaces !== 0 && detail.replaces !== id) steps.push({ op: 'remove', id: detail.replaces });
   const next = enterJoint(configuration, steps);
-  return appendUnlessQuorumIsLost(core, withDetail(next, { ...detail, joins: false, replaces: 0 }));
+  return appendUnlessQuorumIsLost(core, withMemberDetail(next, { ...detail, joins: false, replaces: 0 }));
 }
 
 /**
@@ -242,7 +242,7 @@ function appendUnlessQuorumIsLost(
   const agrees = (id: NodeId) => id !== recoveringId && isRecentlyActive(core, id);
   if (!isQuorumOf(next, agrees)) {
     const absent = members(next).filter((id) => isVoter(next, id) && !agrees(id));
-    const text = `the voters would be ${listOf(next.voters)}, but ${listOf(absent)} cannot be reached or has no vote`;
+    const text = `the voters would be ${formatIds(next.voters)}, but ${formatIds(absent)} cannot be reached or has no vote`;
     return { code: 'WOULD_LOSE_QUORUM', text };
   }
   appendConfiguration(core, next);
@@ -258,14 +258,14 @@ function isRecentlyActive(core: Core, id: NodeId): boolean {
   return progress.hasRespondedWithin(core.options.electionTimeoutTicks, core.now);
 }
 
-function unknownMember(core: Core, id: NodeId): ChangeRefusal {
+function unknownMemberRejection(core: Core, id: NodeId): ChangeRefusal {
   return {
     code: 'MEMBER_UNKNOWN',
-    text: `node ${id} is not a member; the members are ${listOf(members(core.configurations.current))}`,
+    text: `node ${id} is not a member; the members are ${formatIds(members(core.configurations.current))}`,
   };
 }
 
-function listOf(ids: readonly NodeId[]): string {
+function formatIds(ids: readonly NodeId[]): string {
   return ids.length === 0 ? 'none' : ids.join(', ');
 }
 
@@ -273,7 +273,7 @@ function listOf(ids: readonly NodeId[]): string {
  * Appends and replicates a configuration entry. It takes effect on each node as soon as that node appends it (§4.1).
  */
 function appendConfiguration(core: Core, configuration: Configuration): void {
-  appendOwnEntry(core, encodeConfiguration(configuration, ENTRY_HEADER_BYTES), 'configuration', configuration);
+  appendLeaderEntry(core, encodeConfiguration(configuration, ENTRY_HEADER_BYTES), 'configuration', configuration);
   broadcastAppends(core);
 }
 
@@ -284,28 +284,28 @@ function appendConfiguration(core: Core, configuration: Configuration): void {
  * The node cannot just remain a voter. Suppose entry 9 was committed on nodes 1 and 3. Node 3 loses its disk and votes
  * for node 2, which never had entry 9. They form a majority, and the entry is lost.
  */
-export function handleRecovering(core: Core, { from, directoryId }: Recovering): void {
+export function handleRecoveryRequest(core: Core, { from, directoryId }: RecoveryRequest): void {
   const configuration = core.configurations.current;
-  const detail = detailOf(configuration, from);
+  const detail = findMemberDetail(configuration, from);
   if (detail === undefined || detail.directoryId === directoryId || from === core.id || checkCanChange(core) !== null)
     return;
   const named = { ...detail, directoryId };
   if (!isVoter(configuration, from)) {
-    appendConfiguration(core, withDetail(configuration, named));
+    appendConfiguration(core, withMemberDetail(configuration, named));
     return;
   }
   if (configuration.voters.length === 1) return;
   const next = enterJoint(configuration, [{ op: 'learner', id: from }]);
-  appendUnlessQuorumIsLost(core, withDetail(next, { ...named, joins: true, replaces: 0 }), from);
+  appendUnlessQuorumIsLost(core, withMemberDetail(next, { ...named, joins: true, replaces: 0 }), from);
 }
 
 /** Promotes a caught-up learner that was added with `joins`. Call on each periodic heartbeat, after `tickCatchUps`. */
-export function promoteCaughtUp(core: Core, leading: Leadership): void {
+export function promoteCaughtUpLearner(core: Core, leading: Leadership): void {
   const configuration = core.configurations.current;
   for (const id of configuration.learners) {
-    const joins = detailOf(configuration, id)?.joins === true && isDirectoryKnown(core, id);
+    const joins = findMemberDetail(configuration, id)?.joins === true && hasReportedDirectoryId(core, id);
     if (!joins || leading.progress.get(id)?.isCaughtUp !== true || checkCanChange(core) !== null) continue;
-    if (promote(core, id) === null) return;
+    if (promoteLearner(core, id) === null) return;
   }
 }
 
@@ -315,7 +315,7 @@ export function promoteCaughtUp(core: Core, leading: Leadership): void {
  * A leader that is not among the new voters transfers leadership before leaving the joint configuration. If no node
  * takes over in time, it leaves the joint configuration anyway, and steps down once that is committed (§4.2.2).
  */
-export function continueChange(core: Core, leading: Leadership): void {
+export function advanceMembershipChange(core: Core, leading: Leadership): void {
   // A new leader may inherit a joint configuration. It cannot know whether that entry is committed until an entry from
   // its own term is (§3.6.2), so it waits until then.
   if (!core.configurations.isCommitted || core.log.commitIndex < leading.firstIndex) return;
@@ -326,11 +326,12 @@ export function continueChange(core: Core, leading: Leadership): void {
     return;
   }
   if (!configuration.autoLeave) return;
-  leading.jointSince ??= core.now;
+  leading.jointCommittedTick ??= core.now;
   const isWaitOver =
-    core.now - leading.jointSince >= jointWaitTimeouts(core, leading, hasVote) * core.options.electionTimeoutTicks;
+    core.now - leading.jointCommittedTick >=
+    electionTimeoutsBeforeLeavingJoint(core, leading, hasVote) * core.options.electionTimeoutTicks;
   if (isWaitOver) {
-    leading.jointSince = null;
+    leading.jointCommittedTick = null;
     leading.transfer = null;
     appendConfiguration(core, leaveJoint(configuration));
   } else if (!hasVote) {
@@ -340,11 +341,11 @@ export function continueChange(core: Core, leading: Leadership): void {
 }
 
 /** How many election timeouts the leader waits before leaving a committed joint configuration. */
-function jointWaitTimeouts(core: Core, leading: Leadership, hasVote: boolean): number {
-  if (!hasVote) return TRANSFER_ELECTION_TIMEOUTS;
+function electionTimeoutsBeforeLeavingJoint(core: Core, leading: Leadership, hasVote: boolean): number {
+  if (!hasVote) return TRANSFER_WAIT_ELECTION_TIMEOUTS;
   const next = leaveJoint(core.configurations.current);
   const isLeaving = ([id, { isConnected: linked }]: [NodeId, Progress]) => linked && !isMember(next, id);
-  return [...leading.progress].some(isLeaving) ? DRAIN_ELECTION_TIMEOUTS : 0;
+  return [...leading.progress].some(isLeaving) ? CLIENT_DRAIN_ELECTION_TIMEOUTS : 0;
 }
 
 /** Steps down after this leader's removal has committed (§4.2.2), and tells the most up-to-date voter to campaign. */

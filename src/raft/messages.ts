@@ -7,7 +7,7 @@ import {
   handleHeartbeat,
   rejectAppend,
 } from './follower.ts';
-import { handleRecovering } from './membership.ts';
+import { handleRecoveryRequest } from './membership.ts';
 import { confirmReads, handleReadIndex, handleReadIndexReply, releaseHeldReads } from './reads.ts';
 import { handleAppendReply, handleHeartbeatReply } from './replication.ts';
 import { handleSnapshotOffer } from './snapshot.ts';
@@ -17,16 +17,16 @@ import { continueTransfer, handleTimeoutNow } from './transfer.ts';
 
 /**
  * Message dispatch: for each kind of message, what to do if its term is lower than, higher than or equal to this node's
- * (§3.3). In the paper, a higher term always means "convert to follower". `RULES` has three exceptions.
+ * (§3.3). In the paper, a higher term always means "convert to follower". `MESSAGE_RULES` has three exceptions.
  */
-interface Rule<M> {
+interface MessageRule<M> {
   /** Only a leader sends this kind of message. `PeerGuard` has already rejected any second leader in the same term. */
   readonly isFromLeader?: true;
   /** Handles a message from an older term. Most are ignored; some get a response so that the sender learns the term. */
-  readonly olderTerm: (core: Core, message: M) => void;
+  readonly onOlderTerm: (core: Core, message: M) => void;
   /** Runs first for a message from a higher term. Returns false if the message must be ignored. */
-  readonly higherTerm: (core: Core, message: M) => boolean;
-  /** Handles a message from the current term, which `higherTerm` may have just adopted. */
+  readonly acceptHigherTerm: (core: Core, message: M) => boolean;
+  /** Handles a message from the current term, which `acceptHigherTerm` may have just adopted. */
   readonly handle: (core: Core, message: M) => void;
 }
 
@@ -47,69 +47,79 @@ const ignore = (): void => {};
 /** Tells a stale leader about the newer term that its followers entered while it was partitioned (etcd 8243). */
 const rejectStaleLeader = (core: Core, { from }: Message): void => rejectAppend(core, from, 0, 0, 0);
 
-const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K }>> } = {
+const MESSAGE_RULES: { readonly [K in Message['kind']]: MessageRule<Extract<Message, { kind: K }>> } = {
   preVote: {
-    olderTerm: handlePreVote,
+    onOlderTerm: handlePreVote,
     // A pre-vote only proposes a term, so the receiver does not adopt it.
-    higherTerm: () => true,
+    acceptHigherTerm: () => true,
     handle: handlePreVote,
   },
   preVoteReply: {
-    olderTerm: ignore,
+    onOlderTerm: ignore,
     // A grant echoes the proposed term. A rejection carries the sender's current term, which must be adopted.
-    higherTerm: (core, message) => message.granted || adoptTerm(core, message),
+    acceptHigherTerm: (core, message) => message.granted || adoptTerm(core, message),
     handle: handlePreVoteReply,
   },
   vote: {
     // Rejected with this node's term, so that the candidate learns it is stale.
-    olderTerm: handleRequestVote,
+    onOlderTerm: handleRequestVote,
     // Unlike in Figure 2, a node with an active leader ignores the request and its term (§4.2.3). If node 3 returns
     // from a partition as a candidate in term 9, adopting that term would depose a healthy leader.
-    higherTerm: (core, message) => !shouldIgnoreVote(core, message) && adoptTerm(core, message),
+    acceptHigherTerm: (core, message) => !shouldIgnoreVote(core, message) && adoptTerm(core, message),
     handle: handleRequestVote,
   },
   // Suppose node 1 lost term 5 and campaigns in term 6. Node 2's delayed vote from term 5 must not count, because node
   // 2 may have voted for node 3 in term 6.
-  voteReply: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleVoteReply },
-  append: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleAppendEntries, isFromLeader: true },
+  voteReply: { onOlderTerm: ignore, acceptHigherTerm: adoptTerm, handle: handleVoteReply },
+  append: {
+    onOlderTerm: rejectStaleLeader,
+    acceptHigherTerm: followSender,
+    handle: handleAppendEntries,
+    isFromLeader: true,
+  },
   appendReply: {
     // Suppose node 1 led term 4, node 2 led term 5 and truncated node 3's log, and node 1 now leads term 6. A delayed
     // acknowledgment from term 4 refers to entries that node 3 no longer has.
-    olderTerm: ignore,
-    higherTerm: adoptTerm,
+    onOlderTerm: ignore,
+    acceptHigherTerm: adoptTerm,
     handle: (core, message) => {
       handleAppendReply(core, message);
       releaseHeldReads(core);
       continueTransfer(core);
     },
   },
-  heartbeat: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleHeartbeat, isFromLeader: true },
+  heartbeat: {
+    onOlderTerm: rejectStaleLeader,
+    acceptHigherTerm: followSender,
+    handle: handleHeartbeat,
+    isFromLeader: true,
+  },
   heartbeatReply: {
-    olderTerm: ignore,
-    higherTerm: adoptTerm,
+    onOlderTerm: ignore,
+    acceptHigherTerm: adoptTerm,
     handle: (core, message) => {
       handleHeartbeatReply(core, message);
       confirmReads(core);
     },
   },
   // Commit notifications have no response. A stale leader learns the new term from its next append or heartbeat.
-  commit: { olderTerm: ignore, higherTerm: followSender, handle: handleCommit, isFromLeader: true },
+  commit: { onOlderTerm: ignore, acceptHigherTerm: followSender, handle: handleCommit, isFromLeader: true },
   snapshotOffer: {
-    olderTerm: rejectStaleLeader,
-    higherTerm: followSender,
+    onOlderTerm: rejectStaleLeader,
+    acceptHigherTerm: followSender,
     handle: handleSnapshotOffer,
     isFromLeader: true,
   },
   // Ignored if from an older term: the sender has been replaced, and a campaign would depose the current leader.
-  timeoutNow: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleTimeoutNow },
-  readIndex: { olderTerm: rejectRead, higherTerm: adoptTerm, handle: handleReadIndex },
+  timeoutNow: { onOlderTerm: ignore, acceptHigherTerm: adoptTerm, handle: handleTimeoutNow },
+  readIndex: { onOlderTerm: rejectRead, acceptHigherTerm: adoptTerm, handle: handleReadIndex },
   readIndexReply: {
     // Still valid: the read was requested, and confirmed by that term's leader, before the term ended.
-    olderTerm: handleReadIndexReply,
-    higherTerm: adoptTerm,
+    onOlderTerm: handleReadIndexReply,
+    acceptHigherTerm: adoptTerm,
     handle: handleReadIndexReply,
   },
-  recovering: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleRecovering },
+  recovering: { onOlderTerm: ignore, acceptHigherTerm: adoptTerm, handle: handleRecoveryRequest },
 };
 
 /** Rejects a ReadIndex request from an older term, which proves nothing about this term. The sender retries. */
@@ -123,9 +133,9 @@ function rejectRead(core: Core, { from: to, id }: ReadIndex): void {
  */
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id) return;
-  const rule = RULES[message.kind] as Rule<Message>;
-  if (message.term > core.term && !rule.higherTerm(core, message)) return;
-  if (message.term < core.term) rule.olderTerm(core, message);
+  const rule = MESSAGE_RULES[message.kind] as MessageRule<Message>;
+  if (message.term > core.term && !rule.acceptHigherTerm(core, message)) return;
+  if (message.term < core.term) rule.onOlderTerm(core, message);
   else if (rule.isFromLeader !== true || tryFollowLeader(core, message.from)) rule.handle(core, message);
 }
 
@@ -138,5 +148,5 @@ function tryFollowLeader(core: Core, leader: number): boolean {
 
 /** Whether this kind of message is sent only by a leader. */
 export function comesFromLeader({ kind }: Message): boolean {
-  return RULES[kind].isFromLeader === true;
+  return MESSAGE_RULES[kind].isFromLeader === true;
 }

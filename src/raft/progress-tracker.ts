@@ -1,4 +1,4 @@
-import { configuredDirectoryOf, updateEligibility } from './eligibility.ts';
+import { configuredDirectoryIdOf, updateEligibility } from './eligibility.ts';
 import type { Core, Leadership } from './state/core.ts';
 import { Progress } from './state/progress.ts';
 import type { NodeId } from './state/types.ts';
@@ -21,7 +21,7 @@ function syncProgress(core: Core, leading: Leadership): void {
   for (const id of ids) {
     const progress = leading.progress.get(id);
     if (progress === undefined) leading.progress.set(id, newProgress(core, id));
-    else progress.configuredDirectoryId = configuredDirectoryOf(core, id);
+    else progress.configuredDirectoryId = configuredDirectoryIdOf(core, id);
   }
 }
 
@@ -34,7 +34,7 @@ export function followersOf(core: Core): Set<NodeId> {
 
 /** A new leader assumes that each follower's log is as long as its own, and probes backward from there (§3.5). */
 export function newProgress(core: Core, id: NodeId): Progress {
-  return new Progress(core.log.lastIndex + 1, core.options.flow, configuredDirectoryOf(core, id));
+  return new Progress(core.log.lastIndex + 1, core.options.flow, configuredDirectoryIdOf(core, id));
 }
 
 /**
@@ -44,7 +44,7 @@ export function newProgress(core: Core, id: NodeId): Progress {
  * If the directory id or eligibility has changed, what the leader knew about the follower's log no longer applies. A
  * fresh `Progress` is returned in that case, and the caller must probe the follower.
  */
-export function recordReply(
+export function recordFollowerStatus(
   core: Core,
   leading: Leadership,
   from: NodeId,

@@ -1,18 +1,18 @@
 import { handleDiskFull, updateClusterFull } from './disk-full.ts';
 import { handleLeaderDisconnect, handleOwnVotePersisted, tickElection } from './election.ts';
-import { bootstrapCluster, reportRecovery, setLifecycle, updateEligibility } from './eligibility.ts';
-import { acceptsProposals, appendOwnEntry } from './local-log.ts';
-import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
+import { bootstrapCluster, emitRecoveredIfDue, setLifecycle, updateEligibility } from './eligibility.ts';
+import { acceptsProposals, appendLeaderEntry } from './local-log.ts';
+import { advanceMembershipChange, changeMembers, promoteCaughtUpLearner } from './membership.ts';
 import { receive } from './messages.ts';
-import { confirmReads, readLocally, releaseHeldReads } from './reads.ts';
+import { confirmReads, releaseHeldReads, startLocalRead } from './reads.ts';
 import {
   advanceCommit,
   broadcastAppends,
   broadcastHeartbeat,
-  handleReadBack,
   minMatchIndex,
   probeLaggingFollowers,
   sendAppends,
+  sendEntriesReadFromDisk,
 } from './replication.ts';
 import {
   compact,
@@ -32,7 +32,7 @@ import {
   type Leadership,
   resetElectionTimer,
 } from './state/core.ts';
-import { levelPayload } from './state/entry.ts';
+import { encodeLevelPayload } from './state/entry.ts';
 import type { RaftLog } from './state/log.ts';
 import {
   type Effects,
@@ -40,17 +40,18 @@ import {
   type Input,
   type LifecycleStatus,
   NO_NODE,
-  type SnapshotMark,
+  type SnapshotPosition,
 } from './state/types.ts';
 import { continueTransfer, startTransfer, tickTransfer } from './transfer.ts';
 
 /**
- * How often the commit index is persisted. After a restart, about this many entries wait for a leader to be applied.
+ * The commit index is persisted each time it has advanced by this many entries. A restarted node may therefore have
+ * about this many committed entries that it cannot apply until a leader sends it the current commit index.
  */
-const COMMIT_HINT_INTERVAL_ENTRIES = 64;
+const COMMIT_INDEX_PERSIST_INTERVAL_ENTRIES = 64;
 
 /** Initial state: recovered from disk, or empty. */
-export interface RaftStart extends CoreOptions {
+export interface RaftInitialState extends CoreOptions {
   readonly id: number;
   readonly log: RaftLog;
   /**
@@ -59,7 +60,7 @@ export interface RaftStart extends CoreOptions {
    */
   readonly configurations: readonly IndexedConfiguration[];
   /** The latest durable snapshot, if any. */
-  readonly snapshot: SnapshotMark | null;
+  readonly snapshot: SnapshotPosition | null;
   readonly hardState: HardState;
   readonly lifecycle: LifecycleStatus;
   /** See `MemberDetail.directoryId`. */
@@ -112,7 +113,7 @@ export class Raft {
   /** The node's state, exposed for invariant checks, status reports and tests. Callers must not modify it. */
   readonly core: Core;
 
-  constructor(options: RaftStart) {
+  constructor(options: RaftInitialState) {
     const { id, log, hardState, lifecycle, directoryId } = options;
     // Restore the persisted commit index so that entries can be applied before a leader is known. It may be past the
     // end of the log, because other nodes can commit an entry before this node persists it.
@@ -131,7 +132,7 @@ export class Raft {
       now: 0,
       timerStartedAt: 0,
       electionTimeout: 0,
-      quickCampaignsLeft: 0,
+      fastFailoverCampaignsLeft: 0,
       votes: new Map(),
       emitted: hardState,
       persisted: hardState,
@@ -147,7 +148,7 @@ export class Raft {
   }
 
   /** How many ticks can pass before the next timer is due, if no other input arrives; at least 1. */
-  get idleTicks(): number {
+  get ticksUntilNextTimer(): number {
     const { leading, leader, eligibility, now, timerStartedAt, electionTimeout } = this.core;
     if (leader === NO_NODE || eligibility.lifecycle !== 'normal') return 1;
     if (leading !== null && (leading.transfer !== null || leading.reads.length > 0)) return 1;
@@ -157,7 +158,7 @@ export class Raft {
   }
 
   /** Steps down at shutdown, after the last step. If another node is the leader, `leader` keeps its id. */
-  end(): void {
+  stepDownForShutdown(): void {
     const { id, term, leader } = this.core;
     // Stepping down rejects pending reads; collect those effects in a new object that the caller never sees.
     this.core.effects = emptyEffects();
@@ -180,11 +181,12 @@ export class Raft {
     const committedBefore = core.log.commitIndex;
     const configurationBefore = core.configurations.current;
     dispatch(core, input);
-    if (core.leading !== null) continueChange(core, core.leading);
-    if (core.eligibility.lifecycle === 'recovering') reportRecovery(core);
+    if (core.leading !== null) advanceMembershipChange(core, core.leading);
+    if (core.eligibility.lifecycle === 'recovering') emitRecoveredIfDue(core);
     if (core.configurations.current !== configurationBefore) handleConfigurationChange(core);
-    // Persist the commit index from before this step. The hard state can reach the disk before this step's entries and
-    // truncation do, and after a crash in between, a newer commit index would apply entries that were being replaced.
+    // Persist the commit index from before this step, not the new one. The node could crash after writing the hard
+    // state but before writing this step's log changes. With the new commit index, it would then restart and apply
+    // stale entries that this step was about to overwrite.
     if (isHardStateDue(core, committedBefore)) emitHardState(core, committedBefore);
     return core.effects;
   }
@@ -193,7 +195,7 @@ export class Raft {
 /** Whether to persist the hard state: always for a new term or vote, and periodically to record the commit index. */
 function isHardStateDue({ term, vote, emitted, effects }: Core, committed: number): boolean {
   if (term !== emitted.term || vote !== emitted.vote) return true;
-  return effects.append.length > 0 && committed - emitted.commitIndex >= COMMIT_HINT_INTERVAL_ENTRIES;
+  return effects.append.length > 0 && committed - emitted.commitIndex >= COMMIT_INDEX_PERSIST_INTERVAL_ENTRIES;
 }
 
 /**
@@ -227,13 +229,13 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       else core.effects.proposalRefused = true;
       return;
     case 'read':
-      readLocally(core, input.id);
+      startLocalRead(core, input.id);
       return;
     case 'persisted':
       handlePersisted(core, input.term, input.index, input.hardState);
       return;
     case 'readBack':
-      handleReadBack(core, input.peer, input.entries);
+      sendEntriesReadFromDisk(core, input.peer, input.entries);
       return;
     case 'linkLost':
       if (core.leading !== null) handleFollowerDisconnect(core, core.leading, input.peer);
@@ -279,13 +281,13 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
  * persist and commit the entries before the leader has persisted them (§10.2.1).
  */
 function propose(core: Core, batches: readonly Buffer[], isForReads: boolean): void {
-  for (const bytes of batches) appendOwnEntry(core, bytes, 'data');
-  if (isForReads && core.leading !== null) core.leading.readableFrom = core.log.lastIndex;
+  for (const bytes of batches) appendLeaderEntry(core, bytes, 'data');
+  if (isForReads && core.leading !== null) core.leading.readBarrierIndex = core.log.lastIndex;
   broadcastAppends(core);
 }
 
 function raiseLevel(core: Core, level: number): void {
-  appendOwnEntry(core, levelPayload(level), 'level');
+  appendLeaderEntry(core, encodeLevelPayload(level), 'level');
   broadcastAppends(core);
 }
 
@@ -301,7 +303,7 @@ function handlePersisted(core: Core, term: number, index: number, hardState: Har
     handleOwnVotePersisted(core);
   }
   if (index > log.persistedIndex && log.termAt(index) === term) {
-    log.persistedTo(index);
+    log.markPersistedTo(index);
     log.evictReplicated(minMatchIndex(core));
     advanceCommit(core);
     releaseHeldReads(core);
@@ -343,7 +345,7 @@ function tickLeader(core: Core, leading: Leadership): void {
   probeLaggingFollowers(core, leading);
   continueTransfer(core);
   tickCatchUps(core, leading);
-  promoteCaughtUp(core, leading);
+  promoteCaughtUpLearner(core, leading);
 }
 
 /** Whether the follower is eligible to vote and has responded within an election timeout. */

@@ -16,7 +16,7 @@ import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
  * Starts a read for a local client. A follower forwards it to the leader. If no leader is known, the read is rejected
  * and the caller retries later.
  */
-export function readLocally(core: Core, id: number): void {
+export function startLocalRead(core: Core, id: number): void {
   if (core.role === 'leader') {
     readAsLeader(core, { id, from: core.id, directoryId: core.eligibility.directoryId, round: 0, index: 0 });
     return;
@@ -38,7 +38,7 @@ export function handleReadIndex(core: Core, message: ReadIndex): void {
 }
 
 /**
- * Starts a read on the leader, or holds it until `readableFrom` is committed. Until the no-op commits, the leader's
+ * Starts a read on the leader, or holds it until `readBarrierIndex` is committed. Until the no-op commits, the leader's
  * commit index may be missing writes that an earlier leader acknowledged (etcd 7331). Entries proposed with
  * `isForReads` hold reads in the same way.
  */
@@ -47,17 +47,17 @@ function readAsLeader(core: Core, read: PendingRead): void {
     respondToRead(core, read, -1);
     return;
   }
-  if (core.log.commitIndex < core.leading.readableFrom) {
+  if (core.log.commitIndex < core.leading.readBarrierIndex) {
     core.leading.reads.push(read);
     return;
   }
   admitRead(core, core.leading, read);
 }
 
-/** Resumes held reads once `readableFrom` is committed. */
+/** Resumes held reads once `readBarrierIndex` is committed. */
 export function releaseHeldReads(core: Core): void {
   const { leading } = core;
-  if (leading === null || core.log.commitIndex < leading.readableFrom) return;
+  if (leading === null || core.log.commitIndex < leading.readBarrierIndex) return;
   const held = leading.reads.findIndex(({ round }) => round === 0);
   if (held === -1) return;
   // These reads have all arrived already, so a single new heartbeat round confirms them all.
@@ -98,12 +98,12 @@ function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
  * because that follower may have forgotten its votes.
  */
 function isConfirmedByRequest(core: Core, leading: Leadership, read: PendingRead): boolean {
-  const acknowledges = isAcknowledgement(leading, read);
+  const acknowledges = countsTowardQuorum(leading, read);
   return isQuorum(core, (id) => id === core.id || (acknowledges && id === read.from));
 }
 
 /** Whether the read request counts toward a quorum: its sender must be eligible under the current configuration. */
-function isAcknowledgement(leading: Leadership, { from, directoryId }: PendingRead): boolean {
+function countsTowardQuorum(leading: Leadership, { from, directoryId }: PendingRead): boolean {
   return directoryId !== NO_DIRECTORY && leading.progress.get(from)?.configuredDirectoryId === directoryId;
 }
 
@@ -127,7 +127,7 @@ export function confirmReads(core: Core): void {
 }
 
 function isRoundConfirmed(core: Core, leading: Leadership, read: PendingRead): boolean {
-  const acknowledges = isAcknowledgement(leading, read);
+  const acknowledges = countsTowardQuorum(leading, read);
   return isQuorum(core, (id) => {
     // The read request itself counts as its sender's acknowledgment.
     if (id === core.id || (acknowledges && id === read.from)) return true;

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import { commitTo } from './local-log.ts';
-import { recordReply } from './progress-tracker.ts';
+import { recordFollowerStatus } from './progress-tracker.ts';
 import { type Core, type Leadership, send } from './state/core.ts';
 import type { CoreView, LeadershipView } from './state/core-view.ts';
 import type { Progress } from './state/progress.ts';
@@ -61,11 +61,11 @@ function sendEntries(core: Core, to: NodeId, progress: Progress, entries: readon
 }
 
 /** Sends a follower the entries that were read from disk because they had been evicted from memory. */
-export function handleReadBack(core: Core, peer: NodeId, entries: readonly Entry[]): void {
+export function sendEntriesReadFromDisk(core: Core, peer: NodeId, entries: readonly Entry[]): void {
   const progress = core.leading?.progress.get(peer);
   if (progress === undefined || !progress.readingBack) return;
   progress.readingBack = false;
-  const fits = entries[0]?.index === progress.nextIndex && agreesWithLog(core, entries);
+  const fits = entries[0]?.index === progress.nextIndex && stillMatchesLog(core, entries);
   if (fits && progress.canSend) sendEntries(core, peer, progress, entries);
   sendAppends(core, peer, progress);
 }
@@ -74,7 +74,7 @@ export function handleReadBack(core: Core, peer: NodeId, entries: readonly Entry
  * Whether entries read from disk can still be sent. During the read, another leader may have truncated the log, or
  * compaction may have discarded the preceding entry's term, which the append needs as `prevTerm`.
  */
-function agreesWithLog({ log }: Core, entries: readonly Entry[]): boolean {
+function stillMatchesLog({ log }: Core, entries: readonly Entry[]): boolean {
   return entries.every(({ index, term }) => index > log.snapshotIndex && log.termAt(index) === term);
 }
 
@@ -84,7 +84,7 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   if (leading === null) return;
   const { from, success, index } = message;
   const before = leading.progress.get(from);
-  const progress = recordReply(core, leading, from, message);
+  const progress = recordFollowerStatus(core, leading, from, message);
   if (progress === undefined) return;
   if (progress !== before) sendAppends(core, from, progress);
   if (!success) {
@@ -170,7 +170,7 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
   const { leading } = core;
   if (leading === null) return;
   const before = leading.progress.get(message.from);
-  const progress = recordReply(core, leading, message.from, message);
+  const progress = recordFollowerStatus(core, leading, message.from, message);
   if (progress === undefined) return;
   if (progress !== before) sendAppends(core, message.from, progress);
   progress.ackedRound = Math.max(progress.ackedRound, message.round);

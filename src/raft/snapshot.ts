@@ -3,7 +3,7 @@ import { acknowledge } from './follower.ts';
 import { commitTo, compactLog, installSnapshot } from './local-log.ts';
 import { sendAppends } from './replication.ts';
 import { becomeFollower, type Core, emitHardState, hardStateIsPending, type Leadership } from './state/core.ts';
-import { type Input, NO_NODE, type NodeId, type SnapshotMark, type SnapshotOffer } from './state/types.ts';
+import { type Input, NO_NODE, type NodeId, type SnapshotOffer, type SnapshotPosition } from './state/types.ts';
 
 /**
  * Snapshots and log compaction (§5). A follower that needs compacted entries gets a snapshot instead. The core only
@@ -59,14 +59,14 @@ export function handleSnapshotReceived(core: Core, snapshot: SnapshotReceived): 
   const { log } = core;
   const { index, term } = snapshot;
   handleSnapshotStored(core, index, term);
-  if (index > log.commitIndex) install(core, snapshot);
+  if (index > log.commitIndex) installReceivedSnapshot(core, snapshot);
   if (core.leader !== NO_NODE && core.leader !== core.id) acknowledge(core, core.leader, log.commitIndex);
 }
 
-function install(core: Core, snapshot: SnapshotReceived): void {
+function installReceivedSnapshot(core: Core, snapshot: SnapshotReceived): void {
   const { index, term, configuration, logDigest } = snapshot;
   const resetLog = core.log.termAt(index) !== term;
-  if (resetLog) prepareForReset(core, snapshot);
+  if (resetLog) prepareForLogReset(core, snapshot);
   installSnapshot(core, snapshot, configuration, logDigest, resetLog);
   core.effects.install = { index, term, resetLog };
   // The log on disk is reset, so the hard state must be written again as its first record.
@@ -76,7 +76,7 @@ function install(core: Core, snapshot: SnapshotReceived): void {
 /**
  * Steps down before the log is discarded. Discarding is safe: entries after a conflict with a snapshot are uncommitted.
  */
-function prepareForReset(core: Core, { index, term }: SnapshotMark): void {
+function prepareForLogReset(core: Core, { index, term }: SnapshotPosition): void {
   if (core.leading !== null) {
     throw new RaftkvError(
       'INVARIANT_BROKEN',

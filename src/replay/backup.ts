@@ -1,4 +1,4 @@
-import { configurationOf, encodeConfiguration } from '../raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../raft/state/configuration.ts';
 import type { NodeId } from '../raft/state/types.ts';
 import { fileDisk } from '../storage/disk/disk.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
@@ -22,7 +22,7 @@ export async function writeBackup(
   const { stateMachine, term, logDigest } = replayed;
   const isKnown = replayed.configuration.voters.length > 0;
   const configuration = encodeConfiguration(
-    isKnown ? replayed.configuration : configurationOf(defaultVoters, [], clusterId),
+    isKnown ? replayed.configuration : createVoterConfiguration(defaultVoters, [], clusterId),
     0,
   );
   const head = { index: stateMachine.appliedIndex, term, logDigest, configuration, clusterName };

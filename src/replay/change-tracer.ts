@@ -1,5 +1,5 @@
 import { CommandReader } from '../kv/operations/command-reader.ts';
-import { type AppliedOp, expiryOf, type Item, Op, type ResultSink } from '../kv/operations/operations.ts';
+import { type AppliedOp, exptimeToExpiryMs, type Item, Op, type ResultSink } from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Entry } from '../raft/state/types.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
@@ -115,7 +115,7 @@ export class ChangeTracer implements ResultSink {
     if (command.op === Op.flushAll) {
       const { timeMs } = this.#machine;
       this.#flushId = this.#id();
-      if (command.arg() === 0 || expiryOf(command.arg(), timeMs) <= timeMs)
+      if (command.argAsNumber() === 0 || exptimeToExpiryMs(command.argAsNumber(), timeMs) <= timeMs)
         this.#reportFlush(this.#flushId, user, timeMs);
     } else if (command.op === Op.transaction) {
       const items = [];

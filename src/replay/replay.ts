@@ -29,7 +29,10 @@ export interface ReplayOptions {
   readonly from?: Moment;
   /** While this returns false for the state of a base, the next older base of the range is tried, if there is one. */
   readonly acceptsBase?: (stateMachine: StateMachine) => boolean;
-  /** Called with the state of the base. The returned function must apply each entry, and can observe its effects. */
+  /**
+   * Overrides how log entries are applied, so that the caller can observe their effects. Called with the state machine
+   * loaded from the base snapshot. The returned function is called for each entry and must apply it.
+   */
   readonly createApplier?: (stateMachine: StateMachine) => (entry: Entry) => void;
   /** Called after each entry. */
   readonly onProgress?: (index: number, range: RestorableRange) => void;

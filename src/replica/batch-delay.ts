@@ -9,7 +9,7 @@ import type { Loop } from './node-loop.ts';
 const IDLE_ITERATIONS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
 /** Maximum batch delay while new clients keep connecting: enough time to accept about sixteen connections. */
-export const CONNECTING_MS_MAX = 2;
+export const DELAY_WHILE_CLIENTS_CONNECT_MS_MAX = 2;
 
 /**
  * Decides whether a batch of reads or writes stays open for another event loop iteration. Every batch costs messages,
@@ -39,13 +39,13 @@ export class BatchDelay {
   }
 
   /** Enables rule 1 for this iteration, which must end with a call to `shouldWait` or `skipIteration`. */
-  clientConnected(): void {
+  onClientConnected(): void {
     this.#hasNewConnection = true;
     this.#loop.scheduleIterationEnd();
   }
 
   /** Records which client sent a request, to detect a single active client (rule 2). */
-  requestAdded(client: unknown, isFirstOfBatch: boolean): void {
+  onRequestAdded(client: unknown, isFirstOfBatch: boolean): void {
     this.#isSingleClient = (isFirstOfBatch || this.#isSingleClient) && client === this.#lastClient;
     this.#lastClient = client;
   }
@@ -63,7 +63,7 @@ export class BatchDelay {
    * @param ageMs time since the batch was opened
    */
   shouldWait(count: number, ageMs: number): boolean {
-    const isAccepting = this.#hasNewConnection && ageMs < CONNECTING_MS_MAX;
+    const isAccepting = this.#hasNewConnection && ageMs < DELAY_WHILE_CLIENTS_CONNECT_MS_MAX;
     this.#hasNewConnection = false;
     const shouldWait = isAccepting || (!this.#isSingleClient && this.#expectsMore(count, ageMs));
     if (shouldWait) this.#loop.scheduleIterationEnd();

@@ -15,7 +15,7 @@ export const NEVER = Number.POSITIVE_INFINITY;
  * transport, it declares that with `ContextWithMutable`.
  *
  * Subclasses override the event methods they need. Every event is delivered to all components in
- * `assembly/components.ts`, and nothing may depend on the delivery order. All events except `replicaStopped` are
+ * `assembly/components.ts`, and nothing may depend on the delivery order. All events except `onReplicaStopped` are
  * delivered inside a loop action, so handlers may step the core.
  *
  * A component can wait in three ways:
@@ -56,21 +56,23 @@ export abstract class Component<Context extends ReplicaContext = ReplicaContext>
   onIterationEnd?(nowMs: number): void;
 
   /** Called when the term or the leader has changed. */
-  leaderChanged?(): void;
+  onLeaderChanged?(): void;
 
   /** Called when `stateMachine.appliedIndex` has advanced. The next entry may be partially applied; see `Applier`. */
-  entriesApplied?(): void;
+  onEntriesApplied?(): void;
 
-  /** Called when a snapshot from the leader has replaced the state machine's contents, just before `entriesApplied`. */
-  snapshotInstalled?(): void;
+  /**
+   * Called when a snapshot from the leader has replaced the state machine's contents, just before `onEntriesApplied`.
+   */
+  onSnapshotInstalled?(): void;
 
   /** Called when a connection to `peer` is established. Messages sent on the previous connection may have been lost. */
-  peerConnected?(peer: NodeId, hello: PeerHello): void;
+  onPeerConnected?(peer: NodeId, hello: PeerHello): void;
 
-  peerDisconnected?(peer: NodeId): void;
+  onPeerDisconnected?(peer: NodeId): void;
 
   /** Called when the replica has stopped, to fail all pending requests. Called again if more requests arrive later. */
-  replicaStopped?(failure: Failure): void;
+  onReplicaStopped?(failure: Failure): void;
 }
 
 export type ComponentEvents = Pick<Component, keyof Component>;
@@ -80,5 +82,5 @@ export interface PeerHello {
   /** The cluster id of the peer's data directory, or `NO_CLUSTER` if it has not joined a cluster yet. */
   readonly clusterId: ClusterId;
   /** The newest peer protocol version that the peer supports. */
-  readonly newestSpoken: number;
+  readonly protocolMax: number;
 }

@@ -7,7 +7,7 @@ import type { Loop } from './node-loop.ts';
  * level increase. It lets the owner avoid appending another until the previous entry is applied. Duplicates are
  * harmless.
  */
-export class LeaderEntry {
+export class LeaderEntryTracker {
   readonly #context: ReplicaContext;
   readonly #loop: Loop;
   #term = 0;

@@ -56,7 +56,7 @@ export class ReplicaMetrics {
   }
 
   /** Call when the term or the leader has changed. */
-  leaderChanged({ role, leader }: Pick<CoreView, 'role' | 'leader'>): void {
+  onLeaderChanged({ role, leader }: Pick<CoreView, 'role' | 'leader'>): void {
     if (role === 'candidate') this.elections++;
     if (leader === NO_NODE || leader === this.#lastLeader) return;
     this.#lastLeader = leader;
@@ -77,7 +77,7 @@ export class ReplicaMetrics {
   }
 
   /** Call after applying a `data` entry, to record its duration. */
-  entryApplied(): void {
+  recordEntryApplied(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#lastApplyMs = nowMs - this.#applyStartedAtMs;
     this.applies.recordMs(this.#lastApplyMs);
@@ -85,10 +85,10 @@ export class ReplicaMetrics {
   }
 
   /**
-   * Call after `entryApplied` if the entry was a local write batch. `writes` is the number of commands that got
+   * Call after `recordEntryApplied` if the entry was a local write batch. `writes` is the number of commands that got
    * results.
    */
-  clientBatchApplied(acceptedAtMs: number, writes: number, bytes: number): void {
+  recordClientBatchApplied(acceptedAtMs: number, writes: number, bytes: number): void {
     const tookMs = this.#applyStartedAtMs - acceptedAtMs;
     this.commits.recordMs(tookMs - this.#lastApplyMs);
     this.writes.recordMs(tookMs, writes);
@@ -100,7 +100,7 @@ export class ReplicaMetrics {
    * Records read latencies. The first batch after startup is skipped: it contains the node's own readiness check, which
    * would make an idle node report a latency of half a second.
    */
-  readsServed(batches: readonly { readonly groups: readonly ReadGroup[] }[]): void {
+  recordReadsServed(batches: readonly { readonly groups: readonly ReadGroup[] }[]): void {
     if (!this.#hasServedReads) {
       this.#hasServedReads = true;
       return;

@@ -69,7 +69,7 @@ export class NodeLoop {
   readonly #ticker: Ticker;
   /** Effects of the steps that the components have not been notified of yet, oldest first. */
   readonly #unnotifiedEffects: Effects[] = [];
-  readonly #background = new Set<Promise<void>>();
+  readonly #backgroundTasks = new Set<Promise<void>>();
   #isIterationEndScheduled = false;
   /** Whether an action is currently running. */
   #isInAction = false;
@@ -109,9 +109,9 @@ export class NodeLoop {
         `the input "${input.kind}" was passed to the core outside a loop action`,
       );
     if (this.#stopReason !== null) return emptyEffects();
-    for (const observer of this.observers) observer.stepping?.(input);
+    for (const observer of this.observers) observer.beforeStep?.(input);
     const effects = this.#raft.step(input);
-    for (const observer of this.observers) observer.stepped(input, effects);
+    for (const observer of this.observers) observer.afterStep(input, effects);
     this.#unnotifiedEffects.push(effects);
     this.#handler().sendAndPersist(effects);
     return effects;
@@ -137,16 +137,16 @@ export class NodeLoop {
     try {
       for (let due = this.#ticker.takeDueTicks(); due > 0; due--) {
         this.step({ kind: 'tick' });
-        this.#notify();
+        this.#notifyComponents();
       }
       if (this.#stopReason === null) action();
       do {
-        this.#notify();
+        this.#notifyComponents();
         if (this.#stopReason === null) this.#handler().applyCommitted();
       } while (this.#unnotifiedEffects.length > 0);
       if (this.#stopReason !== null) return;
-      this.pendingRequests.settle();
-      this.#ticker.schedule(this.#raft.idleTicks, this.#handler().deadlineMs());
+      this.pendingRequests.pollAll();
+      this.#ticker.schedule(this.#raft.ticksUntilNextTimer, this.#handler().deadlineMs());
     } catch (error) {
       this.fail(error);
     } finally {
@@ -154,7 +154,7 @@ export class NodeLoop {
     }
   }
 
-  #notify(): void {
+  #notifyComponents(): void {
     for (
       let effects = this.#unnotifiedEffects.shift();
       effects !== undefined;
@@ -194,14 +194,14 @@ export class NodeLoop {
         (result) => this.run(() => action(result)),
         (error) => this.fail(error),
       )
-      .finally(() => this.#background.delete(done));
-    this.#background.add(done);
+      .finally(() => this.#backgroundTasks.delete(done));
+    this.#backgroundTasks.add(done);
     return done;
   }
 
   /** Call after stopping the loop. Resolves once no background work is accessing files. */
   async whenBackgroundDone(): Promise<void> {
-    await Promise.all(this.#background);
+    await Promise.all(this.#backgroundTasks);
   }
 
   /** Background work awaits this between time slices. Rejects once the loop has stopped, which aborts the work. */
@@ -227,10 +227,10 @@ export class NodeLoop {
     if (this.#stopReason !== null) return;
     this.#stopReason = reason;
     this.#unnotifiedEffects.length = 0;
-    this.#raft.end();
+    this.#raft.stepDownForShutdown();
     this.#ticker.stop();
     this.#handler().failAll(reason);
-    this.pendingRequests.end();
+    this.pendingRequests.abortAll();
   }
 }
 

@@ -8,9 +8,9 @@ import type { LogBase, Wal } from '../storage/wal/types.ts';
 /** Observes every step of the Raft core without modifying anything. */
 export interface StepObserver {
   /** Called before the core processes `input`. */
-  stepping?(input: Input): void;
+  beforeStep?(input: Input): void;
   /** Called after the core has processed `input` and before any of the effects are executed. */
-  stepped(input: Input, effects: Effects): void;
+  afterStep(input: Input, effects: Effects): void;
 }
 
 /**
@@ -22,18 +22,18 @@ export interface StepObserver {
  */
 export interface ReplicaObserver extends StepObserver {
   /** Called before any other hook, when the replica has been restored from disk but has not started running. */
-  opened(view: ReplicaView): void;
+  onOpened(view: ReplicaView): void;
   /**
    * Called when a write is submitted to the WAL, in write order. `reset` is the new start of the log, if it is being
    * reset.
    */
-  writing(reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void;
+  onWalWrite(reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void;
   /** Called after the state machine has applied the write batch in `entry`. */
-  applied(entry: Entry): void;
+  onEntryApplied(entry: Entry): void;
   /** Called just before a snapshot is taken. `index` is the last applied entry. */
-  snapshotStarting(index: number): void;
+  beforeSnapshot(index: number): void;
   /** Called after the state has been replaced with a snapshot that ends at entry `index`. */
-  installed(index: number): void;
+  onSnapshotInstalled(index: number): void;
 }
 
 /** The internals of a replica that an observer may read. */

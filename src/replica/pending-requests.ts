@@ -19,7 +19,7 @@ export interface PendingRequest<T> {
  * Maximum number of pending requests, each of which is polled in every action. They come from one or two operators, so
  * more suggests a runaway script.
  */
-const WAITING_MAX = 64;
+const PENDING_REQUESTS_MAX = 64;
 
 /**
  * Requests that outlast one event loop iteration. The loop polls them all at the end of every action, so the code that
@@ -29,7 +29,7 @@ const WAITING_MAX = 64;
 export class PendingRequests {
   readonly #clock: Pick<Clock, 'after'>;
   /** One callback per request, which settles the request if it has a result or if an abort reason is passed. */
-  readonly #waiting = new Set<(reason?: AbortReason) => void>();
+  readonly #settleCallbacks = new Set<(reason?: AbortReason) => void>();
   #isStopped = false;
 
   constructor(clock: Pick<Clock, 'after'>) {
@@ -38,39 +38,39 @@ export class PendingRequests {
 
   /** Whether the limit has been reached, so that new requests should be rejected. */
   get isFull(): boolean {
-    return this.#waiting.size >= WAITING_MAX;
+    return this.#settleCallbacks.size >= PENDING_REQUESTS_MAX;
   }
 
   wait<T>({ poll, timeoutMs, onAbort }: PendingRequest<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const end = () => {
+      const cleanUp = () => {
         cancelTimer?.();
-        this.#waiting.delete(settle);
+        this.#settleCallbacks.delete(trySettle);
       };
-      const settle = (reason?: AbortReason) => {
+      const trySettle = (reason?: AbortReason) => {
         try {
           const outcome = poll() ?? (reason && onAbort(reason));
           if (outcome === undefined) return;
-          end();
+          cleanUp();
           resolve(outcome);
         } catch (error) {
-          end();
+          cleanUp();
           reject(error);
         }
       };
-      const cancelTimer = timeoutMs === null ? null : this.#clock.after(timeoutMs, () => settle('TIMEOUT'));
-      this.#waiting.add(settle);
-      settle(this.#isStopped ? 'STOPPING' : undefined);
+      const cancelTimer = timeoutMs === null ? null : this.#clock.after(timeoutMs, () => trySettle('TIMEOUT'));
+      this.#settleCallbacks.add(trySettle);
+      trySettle(this.#isStopped ? 'STOPPING' : undefined);
     });
   }
 
-  settle(): void {
-    if (this.#waiting.size > 0) for (const settle of this.#waiting) settle();
+  pollAll(): void {
+    if (this.#settleCallbacks.size > 0) for (const trySettle of this.#settleCallbacks) trySettle();
   }
 
   /** Aborts all pending and future requests because the replica has stopped. */
-  end(): void {
+  abortAll(): void {
     this.#isStopped = true;
-    for (const settle of this.#waiting) settle('STOPPING');
+    for (const trySettle of this.#settleCallbacks) trySettle('STOPPING');
   }
 }

@@ -18,23 +18,23 @@ import type { Failure } from './failure.ts';
 import type { StoreView } from './store-view.ts';
 
 /**
- * Receives the outcome of each command proposed with it: exactly one call to `written` or `writeFailed` per command, in
- * proposal order. Only the failures `diskFull` and `timeout` may arrive out of order.
+ * Receives the outcome of each command proposed with it: exactly one call to `onWriteResult` or `onWriteFailed` per
+ * command, in proposal order. Only the failures `diskFull` and `timeout` may arrive out of order.
  */
 export interface WriteCompletion {
   /** Identifies the client. When a single client is writing, its batches are not delayed to wait for other clients. */
   readonly owner?: unknown;
   /** The user who sent the commands, which the log records if the cluster level allows it. Null without logins. */
   readonly author?: string | null;
-  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
-  writeFailed(failure: Failure): void;
+  onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
+  onWriteFailed(failure: Failure): void;
 }
 
-/** Receives the outcome of one linearizable read: exactly one call to `readable` or `readFailed`. */
+/** Receives the outcome of one linearizable read: exactly one call to `onReadReady` or `onReadFailed`. */
 export interface ReadCompletion {
   /** Called when the read may be served. Any `Replica.get` from this point on is linearizable for this read. */
-  readable(): void;
-  readFailed(failure: Failure): void;
+  onReadReady(): void;
+  onReadFailed(failure: Failure): void;
 }
 
 /**
@@ -55,12 +55,13 @@ export interface Replica {
   /** Whether `op` can be proposed now. False if the cluster level is too low for it or the cluster's disks are full. */
   mayPropose(op: Op): boolean;
   /**
-   * Backpressure: false while too many writes are pending. Stop reading from sockets until `onceAccepting` calls back.
+   * Backpressure: false while too many writes are pending. Stop reading from sockets until `whenAcceptingWrites` calls
+   * back.
    */
-  accepting(): boolean;
-  onceAccepting(callback: () => void): void;
+  canAcceptWrites(): boolean;
+  whenAcceptingWrites(callback: () => void): void;
   /** Call for each accepted client connection. This is only a hint that improves batching and scheduling. */
-  clientConnected(): void;
+  onClientConnected(): void;
   /** The scheduler that runs this node's background work in time slices. */
   readonly scheduler: BackgroundScheduler;
   status(): ReplicaStatus;

@@ -13,7 +13,7 @@ import type { ComponentEvents } from './component.ts';
 const SORTED_INDEX_TTL_MS = 600_000;
 
 /** A view of all items in the locally applied state, for clients that list or mirror them. */
-export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesApplied'> {
+export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'onEntriesApplied'> {
   /**
    * Set while there are subscribers. Called after entries are applied or a snapshot is installed. It must only note the
    * event and defer any work.
@@ -45,7 +45,7 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesAppl
     return this.#stateMachine.store;
   }
 
-  entriesApplied(): void {
+  onEntriesApplied(): void {
     this.onApplied?.();
   }
 

@@ -3,7 +3,7 @@
 import type { Clock } from '../base/clock.ts';
 
 /** If the loop runs more than this many ticks later than expected, the process is assumed to have been paused. */
-const TICKS_LATE_MAX = 2;
+const PAUSE_DETECTION_TICKS = 2;
 
 /**
  * The loop's only timer. It counts elapsed ticks, so that the node can sleep through ticks in which nothing would
@@ -54,7 +54,7 @@ export class Ticker {
     // On a busy node the timer fires late, but every other event also calls this method, so a recent call rules out a
     // pause.
     const expectedMs = Math.max(this.#wakesAtMs, this.#polledAtMs);
-    const wasPaused = nowMs > expectedMs + TICKS_LATE_MAX * this.#tickMs;
+    const wasPaused = nowMs > expectedMs + PAUSE_DETECTION_TICKS * this.#tickMs;
     this.#polledAtMs = nowMs;
     this.#lastTickMs = wasPaused ? nowMs : this.#lastTickMs + due * this.#tickMs;
     return wasPaused ? Math.min(due, this.#pauseTicksMax) : due;

@@ -112,8 +112,11 @@ export interface CommandSpec {
    */
   readonly kind: 'local' | 'read' | 'write' | 'end';
   /**
-   * The operation in the log; null if the command is never proposed. A read is proposed when a write is pipelined after
-   * it, and `mg` also when it has to change the item. A meta command whose flags allow it uses a classic operation.
+   * The operation that represents this command in the Raft log, or null if the command never goes through the log.
+   *
+   * Reads have an operation too: a read goes through the log if the client pipelines a write after it, which keeps the
+   * two in order. `mg` also goes through the log if it modifies the item. A meta command is logged as the equivalent
+   * classic operation if its flags need nothing more.
    */
   readonly op: Op | null;
   /**
@@ -175,7 +178,7 @@ interface LevelRule {
    * What happens to the request below that level.
    *
    * - a `Command`: that command runs instead.
-   * - a `Rejection`: the request fails with an error that asks for an upgrade.
+   * - a `LevelRejection`: the request fails with an error that asks for an upgrade.
    * - `unavailable`: the request fails with a temporary error.
    * - `catchUp`: the node performs a linearizable read instead, and the reply depends on the level that it then has.
    * - `admit`: nothing is checked, because every cluster has the level, or because `begin` has checked it.
@@ -183,10 +186,10 @@ interface LevelRule {
    * The first two apply only once the node has caught up, and so knows the level. `unavailable` and `catchUp` also
    * apply while the disks are full.
    */
-  readonly below: Command | Rejection | 'unavailable' | 'catchUp' | 'admit';
+  readonly whenBelowMin: Command | LevelRejection | 'unavailable' | 'catchUp' | 'admit';
 }
 
-export interface Rejection {
+export interface LevelRejection {
   /** Completes the error message "cannot …". */
   readonly action: string;
 }
@@ -217,17 +220,17 @@ export type ReplyShape =
   /** The request never gets a slot of its own in the reply queue. */
   | 'none';
 
-const ANY_LEVEL: LevelRule = { min: FIRST_LEVEL, below: 'admit' };
-const KEEP_TTL: Rejection = { action: 'keep the TTL' };
+const ANY_CLUSTER_LEVEL: LevelRule = { min: FIRST_LEVEL, whenBelowMin: 'admit' };
+const KEEP_TTL_REJECTION: LevelRejection = { action: 'keep the TTL' };
 
 /** Rows are written out in full, so that a new property has to be decided for every command. */
-const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
+const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.reply]: {
     kind: 'local',
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -239,7 +242,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.set,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -251,7 +254,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.add,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -263,7 +266,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.replace,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -275,7 +278,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.append,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -287,7 +290,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.prepend,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -299,7 +302,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.cas,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'cas',
     prefixCounter: 'sets',
     isMeta: false,
@@ -311,7 +314,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.put,
     keys: 'one',
     permission: 'write',
-    level: { min: 6, below: Command.set },
+    level: { min: 6, whenBelowMin: Command.set },
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -323,7 +326,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.putKeepTtl,
     keys: 'one',
     permission: 'write',
-    level: { min: 6, below: Command.set },
+    level: { min: 6, whenBelowMin: Command.set },
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -335,7 +338,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.putKeepTtl,
     keys: 'one',
     permission: 'write',
-    level: { min: 6, below: KEEP_TTL },
+    level: { min: 6, whenBelowMin: KEEP_TTL_REJECTION },
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -347,7 +350,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.casKeepTtl,
     keys: 'one',
     permission: 'write',
-    level: { min: 6, below: Command.cas },
+    level: { min: 6, whenBelowMin: Command.cas },
     counters: 'cas',
     prefixCounter: 'sets',
     isMeta: false,
@@ -359,7 +362,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.casKeepTtl,
     keys: 'one',
     permission: 'write',
-    level: { min: 6, below: KEEP_TTL },
+    level: { min: 6, whenBelowMin: KEEP_TTL_REJECTION },
     counters: 'cas',
     prefixCounter: 'sets',
     isMeta: false,
@@ -372,7 +375,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.delete,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'oversizedSet',
     prefixCounter: 'sets',
     isMeta: false,
@@ -384,7 +387,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.delete,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'delete',
     prefixCounter: 'deletes',
     isMeta: false,
@@ -396,7 +399,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.incr,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'incr',
     prefixCounter: null,
     isMeta: false,
@@ -408,7 +411,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.decr,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'decr',
     prefixCounter: null,
     isMeta: false,
@@ -420,7 +423,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.touch,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'touch',
     prefixCounter: null,
     isMeta: false,
@@ -432,7 +435,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.getAndTouch,
     keys: 'many',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'touch',
     prefixCounter: null,
     isMeta: false,
@@ -444,7 +447,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.getAndTouch,
     keys: 'many',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'touch',
     prefixCounter: null,
     isMeta: false,
@@ -456,7 +459,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.flushAll,
     keys: 'all',
     permission: 'flush',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'flush',
     prefixCounter: null,
     isMeta: false,
@@ -468,7 +471,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.get,
     keys: 'many',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -480,7 +483,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.get,
     keys: 'many',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -492,7 +495,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -504,7 +507,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaGet,
     keys: 'one',
     permission: 'readOrWrite',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: true,
@@ -516,7 +519,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'one',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: true,
@@ -528,7 +531,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaGet,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: true,
@@ -540,7 +543,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaGet,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'touch',
     prefixCounter: null,
     isMeta: true,
@@ -552,7 +555,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaSet,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'byFlags',
     prefixCounter: 'sets',
     isMeta: true,
@@ -564,7 +567,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.delete,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'byFlags',
     prefixCounter: 'sets',
     isMeta: true,
@@ -576,7 +579,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaDelete,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'delete',
     prefixCounter: 'deletes',
     isMeta: true,
@@ -588,7 +591,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.metaArithmetic,
     keys: 'one',
     permission: 'write',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'byFlags',
     prefixCounter: null,
     isMeta: true,
@@ -600,7 +603,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'one',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: true,
@@ -612,7 +615,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'prefix',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -624,7 +627,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'prefix',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -636,7 +639,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -648,7 +651,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'all',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -660,7 +663,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'all',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -672,7 +675,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'all',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -684,7 +687,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'all',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -696,7 +699,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -708,7 +711,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'all',
     permission: 'read',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -720,7 +723,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'admin',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -732,7 +735,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.beginSession,
     keys: 'none',
     permission: 'anyWrite',
-    level: { min: 5, below: 'catchUp' },
+    level: { min: 5, whenBelowMin: 'catchUp' },
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -744,7 +747,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.transaction,
     keys: 'none',
     permission: 'none',
-    level: { min: 5, below: 'catchUp' },
+    level: { min: 5, whenBelowMin: 'catchUp' },
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -756,7 +759,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.check,
     keys: 'one',
     permission: 'read',
-    level: { min: 5, below: 'admit' },
+    level: { min: 5, whenBelowMin: 'admit' },
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -768,7 +771,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.transaction,
     keys: 'nested',
     permission: 'none',
-    level: { min: 5, below: 'admit' },
+    level: { min: 5, whenBelowMin: 'admit' },
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -780,7 +783,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -792,7 +795,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.transaction,
     keys: 'nested',
     permission: 'perCommand',
-    level: { min: 5, below: 'unavailable' },
+    level: { min: 5, whenBelowMin: 'unavailable' },
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -804,7 +807,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -816,7 +819,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -828,7 +831,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -840,7 +843,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -852,7 +855,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'none',
     permission: 'none',
-    level: ANY_LEVEL,
+    level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,
     isMeta: false,
@@ -861,10 +864,10 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
   },
 };
 
-export function specOf(command: Command): CommandSpec {
-  return COMMANDS[command];
+export function commandSpecOf(command: Command): CommandSpec {
+  return COMMAND_SPECS[command];
 }
 
-export function kindOf(command: Command): CommandSpec['kind'] {
-  return COMMANDS[command].kind;
+export function commandKindOf(command: Command): CommandSpec['kind'] {
+  return COMMAND_SPECS[command].kind;
 }

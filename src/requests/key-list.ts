@@ -4,7 +4,7 @@ const SPACE = 0x20;
 export class KeyList {
   readonly bytes: Buffer;
   #position = 0;
-  #lastPosition = 0;
+  #positionBeforeNext = 0;
 
   /** @param bytes the keys, separated by spaces and without a trailing one. They must not be modified. */
   constructor(bytes: Buffer) {
@@ -17,14 +17,14 @@ export class KeyList {
   }
 
   /** Returns a new iterator over the same keys. */
-  again(): KeyList {
+  newIterator(): KeyList {
     return new KeyList(this.bytes);
   }
 
   /** Returns the next key as latin1, or an empty string at the end. */
   next(): string {
     const { bytes } = this;
-    this.#lastPosition = this.#position;
+    this.#positionBeforeNext = this.#position;
     let start = this.#position;
     while (start < bytes.length && bytes[start] === SPACE) start++;
     let end = start;
@@ -34,7 +34,7 @@ export class KeyList {
   }
 
   /** Undoes the last call to `next`. */
-  back(): void {
-    this.#position = this.#lastPosition;
+  undoNext(): void {
+    this.#position = this.#positionBeforeNext;
   }
 }

@@ -30,19 +30,19 @@ export class MetaFlags {
   /** E */
   readonly newCas: Uint64 = { high: 0, low: 0 };
   /** J */
-  readonly initial: Uint64 = { high: 0, low: 0 };
+  readonly initialValue: Uint64 = { high: 0, low: 0 };
   /** D; 1 by default. */
   readonly delta: Uint64 = { high: 0, low: 0 };
   /** The letter after M; empty without M, and ` ` if nothing follows M. */
   mode = '';
   /** True if R comes before T. */
-  recacheFirst = false;
+  isRecacheBeforeTtl = false;
   /** True if N comes after T. */
   vivifyLast = false;
-  #lower = 0;
-  #upper = 0;
-  #end = 0;
-  #first = 0;
+  #lowercaseFlagBits = 0;
+  #uppercaseFlagBits = 0;
+  #textEnd = 0;
+  #textStart = 0;
 
   /** Returns a copy that outlives the parser's next request. It has no `text`. */
   copy(): MetaFlags {
@@ -53,13 +53,13 @@ export class MetaFlags {
     copy.clientFlags = this.clientFlags;
     copyUint64(this.cas, copy.cas);
     copyUint64(this.newCas, copy.newCas);
-    copyUint64(this.initial, copy.initial);
+    copyUint64(this.initialValue, copy.initialValue);
     copyUint64(this.delta, copy.delta);
     copy.mode = this.mode;
-    copy.recacheFirst = this.recacheFirst;
+    copy.isRecacheBeforeTtl = this.isRecacheBeforeTtl;
     copy.vivifyLast = this.vivifyLast;
-    copy.#lower = this.#lower;
-    copy.#upper = this.#upper;
+    copy.#lowercaseFlagBits = this.#lowercaseFlagBits;
+    copy.#uppercaseFlagBits = this.#uppercaseFlagBits;
     return copy;
   }
 
@@ -69,33 +69,33 @@ export class MetaFlags {
 
   hasCode(code: number): boolean {
     return code >= LOWER_A
-      ? (this.#lower & (1 << (code - LOWER_A))) !== 0
-      : (this.#upper & (1 << (code - UPPER_A))) !== 0;
+      ? (this.#lowercaseFlagBits & (1 << (code - LOWER_A))) !== 0
+      : (this.#uppercaseFlagBits & (1 << (code - UPPER_A))) !== 0;
   }
 
   /** Returns the flags as they are in the line, one character per byte; empty if there are none. */
   text(buffer: Buffer): string {
-    return this.#first === this.#end ? '' : buffer.toString('latin1', this.#first, this.#end);
+    return this.#textStart === this.#textEnd ? '' : buffer.toString('latin1', this.#textStart, this.#textEnd);
   }
 
   /** Sets these flags for a request that was translated from another protocol. The caller sets their arguments. */
-  begin(letters: string): void {
+  resetToLetters(letters: string): void {
     this.reset(0, 0);
     for (let i = 0; i < letters.length; i++) this.add(letters.charCodeAt(i));
   }
 
   add(code: number): void {
-    if (code >= LOWER_A) this.#lower |= 1 << (code - LOWER_A);
-    else this.#upper |= 1 << (code - UPPER_A);
+    if (code >= LOWER_A) this.#lowercaseFlagBits |= 1 << (code - LOWER_A);
+    else this.#uppercaseFlagBits |= 1 << (code - UPPER_A);
   }
 
   /** Clears all flags. The text of the next ones is in the input from `first` to `end`. */
   reset(first: number, end: number): void {
-    this.#first = first;
-    this.#end = end;
-    this.#lower = 0;
-    this.#upper = 0;
-    this.recacheFirst = false;
+    this.#textStart = first;
+    this.#textEnd = end;
+    this.#lowercaseFlagBits = 0;
+    this.#uppercaseFlagBits = 0;
+    this.isRecacheBeforeTtl = false;
     this.vivifyLast = false;
     this.exptimeSeconds = 0;
     this.vivifySeconds = 0;
@@ -104,7 +104,7 @@ export class MetaFlags {
     this.mode = '';
     this.delta.high = 0;
     this.delta.low = 1;
-    this.initial.high = 0;
-    this.initial.low = 0;
+    this.initialValue.high = 0;
+    this.initialValue.low = 0;
   }
 }

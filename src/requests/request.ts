@@ -3,7 +3,7 @@ import { KeyList } from './key-list.ts';
 import { MetaFlags } from './meta-flags.ts';
 
 /** The empty reply. It is compared by identity. */
-export const NOTHING = Buffer.alloc(0);
+export const EMPTY_REPLY = Buffer.alloc(0);
 
 /**
  * The per-item overhead in memcached's size accounting: item header (48), CAS value (8), key terminator (1) and line
@@ -45,10 +45,10 @@ export type SessionRequest =
  * - `request`: an ordinary request. The client may still log in later.
  * - `staysAnonymous`: an ordinary request, after which no request counts as a login.
  */
-export type AnonymousIntent = 'login' | 'request' | 'staysAnonymous';
+export type AnonymousRequestKind = 'login' | 'request' | 'staysAnonymous';
 
 /** The line ending of a skipped data block is CRLF or a bare newline, whichever arrives. */
-export const ANY_LINE_END = -1;
+export const SKIP_CRLF_OR_LF = -1;
 
 /**
  * The fields of one request, the same for all protocols. Each protocol's parser extends this class and refills the one
@@ -57,7 +57,7 @@ export const ANY_LINE_END = -1;
 export abstract class Request {
   command: Command = Command.reply;
   /** For Command.reply: the reply; empty if noreply suppressed it. */
-  reply: Buffer = NOTHING;
+  reply: Buffer = EMPTY_REPLY;
   noreply = false;
   /** The sequence number of a write in a client session; 0 for any other request. */
   number = 0;
@@ -88,7 +88,7 @@ export abstract class Request {
   listing: ListingRequest | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
   swallowBytes = -1;
-  /** The length of the line ending after the skipped block, or ANY_LINE_END. */
+  /** The length of the line ending after the skipped block, or SKIP_CRLF_OR_LF. */
   swallowEndBytes = 0;
   /** After `parse` returned 0: the length of the whole request, or 0 if its line is incomplete. */
   needBytes = 0;
@@ -98,7 +98,7 @@ export abstract class Request {
   /** The buffer that the ranges refer to, if it is not the one that was parsed. */
   source: Buffer | null = null;
   /** After `parse` returned 0: a reply that the client awaits before it sends the rest; otherwise empty. */
-  interim: Buffer = NOTHING;
+  interimReply: Buffer = EMPTY_REPLY;
 
   readonly limits: ParserLimits;
 
@@ -115,7 +115,7 @@ export abstract class Request {
   abstract parse(buffer: Buffer, start: number, end: number, scanned: number): number;
 
   /** Whether the connection reads no further request after this one. */
-  get isLast(): boolean {
+  get isLastOnConnection(): boolean {
     return this.command === Command.lastReply;
   }
 
@@ -146,7 +146,7 @@ export abstract class Request {
   /** Ends a request to which the parser itself replies. */
   replyWith(reply: Buffer, consumed: number): number {
     this.command = Command.reply;
-    this.reply = this.noreply ? NOTHING : reply;
+    this.reply = this.noreply ? EMPTY_REPLY : reply;
     return consumed;
   }
 

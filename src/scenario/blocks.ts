@@ -12,18 +12,18 @@ export interface Block {
 
 const SEPARATOR = '----';
 
-export function blocksOf(text: string): Block[] {
-  return headsOf(text).map((head) => ({
+export function parseBlocks(text: string): Block[] {
+  return splitIntoBlockInputs(text).map((head) => ({
     comment: head.flatMap((line) => (line.startsWith('#') ? [line.slice(1).trim()] : [])).join(' '),
-    commands: commandsIn(head),
+    commands: stripCommentLines(head),
   }));
 }
 
 /** Runs a transcript's commands, and returns its text with the expected output replaced by the actual output. */
 export function replayTranscript(text: string): string {
   const transcript = new Transcript();
-  const blocks = headsOf(text).map((head) => {
-    const commands = commandsIn(head);
+  const blocks = splitIntoBlockInputs(text).map((head) => {
+    const commands = stripCommentLines(head);
     if (commands.length === 0) return head.join('\n');
     const shown = commands.flatMap((command) => transcript.run(command));
     return [...head, SEPARATOR, ...(shown.length > 0 ? shown : ['ok'])].join('\n');
@@ -32,7 +32,7 @@ export function replayTranscript(text: string): string {
 }
 
 /** Splits a transcript into blocks, and returns the lines of each block before its `----` separator. */
-function headsOf(text: string): string[][] {
+function splitIntoBlockInputs(text: string): string[][] {
   return text
     .trimEnd()
     .split(/\n\n+/)
@@ -43,4 +43,4 @@ function headsOf(text: string): string[][] {
     });
 }
 
-const commandsIn = (head: readonly string[]): string[] => head.filter((line) => !line.startsWith('#'));
+const stripCommentLines = (head: readonly string[]): string[] => head.filter((line) => !line.startsWith('#'));

@@ -1,9 +1,9 @@
 import { type CoreSummary, checkCore, checkStep } from '../raft/invariants.ts';
-import { decodeConfiguration, detailOf } from '../raft/state/configuration.ts';
+import { decodeConfiguration, findMemberDetail } from '../raft/state/configuration.ts';
 import { type Core, isQuorumOf } from '../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../raft/state/entry.ts';
 import type { Configuration, Effects, Entry, Message, NodeId } from '../raft/state/types.ts';
-import { describeMessage, payloadOf } from './describe.ts';
+import { describeMessage, describePayload } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
 /** A node as the checks see it. `core` is null while the node is down. */
@@ -32,8 +32,8 @@ export class ClusterChecks {
   /** The payload of each committed entry, indexed like `committed`. */
   readonly committedPayloads: string[] = [];
   /** The term in which each entry was first committed, indexed like `committed`. */
-  private readonly committedIn: number[] = [];
-  private readonly leaders = new Map<number, NodeId>();
+  private readonly firstCommittedInTerm: number[] = [];
+  private readonly leadersByTerm = new Map<number, NodeId>();
   private readonly votes = new Map<string, NodeId>();
   private readonly entries = new Map<string, { readonly prevTerm: number; readonly payload: string }>();
   /** The decoded configuration entries, keyed by "index@term". */
@@ -50,7 +50,7 @@ export class ClusterChecks {
 
   afterStart(node: CheckedNode, core: Core): void {
     checkCore(core);
-    this.checkMatching(node, core, node.disk.entries);
+    this.checkLogMatching(node, core, node.disk.entries);
     this.checkCommitted(node, core, 0, [core.configurations.current]);
   }
 
@@ -59,7 +59,7 @@ export class ClusterChecks {
     checkStep(before, core);
     this.checkHardState(node, core, before, effects);
     if (effects.recovered) this.checkRecovered(node, core);
-    this.checkMatching(node, core, effects.append);
+    this.checkLogMatching(node, core, effects.append);
     if (effects.difference !== null && !this.logsMayDiffer)
       fail(`node ${node.id} reports that its log diverges from that of node ${effects.difference.leader}`);
     if (core.role === 'leader') this.checkLeader(core, before.role !== 'leader' || before.term !== core.term);
@@ -88,7 +88,7 @@ export class ClusterChecks {
     check(hypothetical || durableTerm >= term, message, 'carries a term that is not persisted');
     this.checkEligibility(message, disk);
     check(
-      termsIn(message).every((known) => known >= 0),
+      entryTermsIn(message).every((known) => known >= 0),
       message,
       'refers to an entry that is not in the log',
     );
@@ -102,9 +102,9 @@ export class ClusterChecks {
   /** Checks that the entry applied by `node` is the one committed at that index. */
   checkApplied(node: CheckedNode, entry: Entry): void {
     const position = entry.index - 1;
-    if (this.committed[position] === entry.term && this.committedPayloads[position] === payloadOf(entry)) return;
+    if (this.committed[position] === entry.term && this.committedPayloads[position] === describePayload(entry)) return;
     fail(
-      `node ${node.id} applies ${entry.index}@${entry.term} "${payloadOf(entry)}", but a different entry was committed`,
+      `node ${node.id} applies ${entry.index}@${entry.term} "${describePayload(entry)}", but a different entry was committed`,
     );
   }
 
@@ -114,7 +114,7 @@ export class ClusterChecks {
     if (this.committed[index - 1] !== term)
       fail(`node ${node.id} stores a snapshot of an uncommitted entry: ${index}@${term}`);
     const expected = this.configurationAsOf(index);
-    if (expected === undefined || contentOf(snapshot.configuration) === contentOf(expected)) return;
+    if (expected === undefined || toCanonicalJson(snapshot.configuration) === toCanonicalJson(expected)) return;
     fail(`node ${node.id} stores a snapshot of ${index}@${term} with the wrong configuration`);
   }
 
@@ -146,7 +146,7 @@ export class ClusterChecks {
   private checkRecovered(node: CheckedNode, core: Core): void {
     const named = core.configurations.entries.findLast(({ index }) => index <= core.log.commitIndex);
     const isNamed =
-      named !== undefined && detailOf(named.configuration, node.id)?.directoryId === node.disk.directoryId;
+      named !== undefined && findMemberDetail(named.configuration, node.id)?.directoryId === node.disk.directoryId;
     if (isNamed && node.disk.holds(named.index, core.log.termAt(named.index))) return;
     fail(`node ${node.id} reports recovery before a committed, persisted configuration lists it`);
   }
@@ -161,10 +161,10 @@ export class ClusterChecks {
     fail(`node ${node.id} persists commit index ${hardState.commitIndex} before the entries it covers`);
   }
 
-  private checkMatching(node: CheckedNode, core: Core, entries: readonly Entry[]): void {
+  private checkLogMatching(node: CheckedNode, core: Core, entries: readonly Entry[]): void {
     for (const entry of entries) {
       const key = `${entry.index}@${entry.term}`;
-      const mine = { prevTerm: core.log.termAt(entry.index - 1), payload: payloadOf(entry) };
+      const mine = { prevTerm: core.log.termAt(entry.index - 1), payload: describePayload(entry) };
       const known = this.entries.get(key);
       if (known === undefined) {
         this.entries.set(key, mine);
@@ -179,33 +179,33 @@ export class ClusterChecks {
   }
 
   private checkLeader(core: Core, isNew: boolean): void {
-    const known = this.leaders.get(core.term);
+    const known = this.leadersByTerm.get(core.term);
     if (known !== undefined && known !== core.id)
       fail(`election safety: ${known} and ${core.id} lead in term ${core.term}`);
-    this.leaders.set(core.term, core.id);
+    this.leadersByTerm.set(core.term, core.id);
     if (!isNew) return;
-    this.checkElected(core);
-    this.checkHoldsCommitted(core, 0);
+    this.checkElectedByQuorum(core);
+    this.checkLeaderCompleteness(core, 0);
   }
 
   /** Checks that a quorum of eligible directories voted for this leader, in both halves of a joint configuration. */
-  private checkElected({ configurations, id: leader, term, eligibility }: Core): void {
+  private checkElectedByQuorum({ configurations, id: leader, term, eligibility }: Core): void {
     const configuration = configurations.current;
     const hasVoted = (id: NodeId) =>
-      this.votes.get(`${id}.${detailOf(configuration, id)?.directoryId}:${term}`) === leader;
+      this.votes.get(`${id}.${findMemberDetail(configuration, id)?.directoryId}:${term}`) === leader;
     // A sole voter sends no vote requests, so its own vote was never recorded.
     const votesAlone = (id: NodeId) =>
-      id === leader && detailOf(configuration, id)?.directoryId === eligibility.directoryId;
+      id === leader && findMemberDetail(configuration, id)?.directoryId === eligibility.directoryId;
     if (isQuorumOf(configuration, (id) => votesAlone(id) || hasVoted(id))) return;
     fail(`node ${leader} leads in term ${term} without the votes of a quorum`);
   }
 
-  private checkHoldsCommitted(core: Core, from: number): void {
+  private checkLeaderCompleteness(core: Core, from: number): void {
     const { log } = core;
     // Compacted entries are covered by a snapshot, so it is enough to check the snapshot's last entry.
     for (let position = Math.max(from, log.snapshotIndex - 1); position < this.committed.length; position++) {
       // A node can win a delayed election for an old term, and need not have entries committed in later terms.
-      if ((this.committedIn[position] ?? 0) > core.term) continue;
+      if ((this.firstCommittedInTerm[position] ?? 0) > core.term) continue;
       if (log.termAt(position + 1) === this.committed[position]) continue;
       fail(
         `leader completeness: ${core.id} leads in term ${core.term} without ${position + 1}@${this.committed[position]}`,
@@ -223,28 +223,29 @@ export class ClusterChecks {
       const known = this.committed[index - 1];
       if (known === undefined) {
         this.committed.push(term);
-        this.committedIn.push(core.term);
+        this.firstCommittedInTerm.push(core.term);
         this.committedPayloads.push(this.entries.get(`${index}@${term}`)?.payload ?? '');
       } else if (known !== term) {
         fail(`state-machine safety: node ${node.id} commits ${index}@${term}, but ${index}@${known} was committed`);
       }
     }
     if (this.committed.length === knownBefore) return;
-    this.checkOnDisks(node, core, inForce);
+    this.checkCommitIsDurableOnQuorum(node, core, inForce);
     for (const other of this.nodes) {
       if (other.core?.role === 'leader' && other.core.term >= core.term)
-        this.checkHoldsCommitted(other.core, knownBefore);
+        this.checkLeaderCompleteness(other.core, knownBefore);
     }
   }
 
-  private checkOnDisks(node: CheckedNode, core: Core, inForce: readonly Configuration[]): void {
+  private checkCommitIsDurableOnQuorum(node: CheckedNode, core: Core, inForce: readonly Configuration[]): void {
     const index = core.log.commitIndex;
     const term = core.log.termAt(index);
-    // A directory that acknowledged the entry counts even if it was lost later; its replacement does not.
+    // A data directory that acknowledged the entry counts toward the quorum, even if it has since been wiped. The new
+    // directory that replaced it on the same node does not count.
     const holds = (configuration: Configuration, id: NodeId) => {
-      const directoryId = detailOf(configuration, id)?.directoryId;
+      const directoryId = findMemberDetail(configuration, id)?.directoryId;
       const disk = this.nodes.find((each) => each.id === id)?.disk;
-      return directoryId !== undefined && disk?.ofDirectory(directoryId)?.holds(index, term) === true;
+      return directoryId !== undefined && disk?.findByDirectoryId(directoryId)?.holds(index, term) === true;
     };
     if (inForce.some((configuration) => isQuorumOf(configuration, (id) => holds(configuration, id)))) return;
     const holders = this.nodes.filter(({ disk }) => disk.holds(index, term)).map(({ id }) => id);
@@ -261,7 +262,7 @@ export class ClusterChecks {
 }
 
 /** The entry terms that a message carries. A term of -1 means that the sender looked up an entry it does not have. */
-function termsIn(message: Message): number[] {
+function entryTermsIn(message: Message): number[] {
   switch (message.kind) {
     case 'append':
       return [message.prevTerm];
@@ -277,7 +278,7 @@ function termsIn(message: Message): number[] {
 }
 
 /** Serializes a configuration with sorted keys, so that equal configurations produce equal strings. */
-function contentOf(configuration: Configuration): string {
+function toCanonicalJson(configuration: Configuration): string {
   return JSON.stringify(configuration, (_, value: unknown) =>
     typeof value === 'object' && value !== null && !Array.isArray(value)
       ? Object.fromEntries(Object.entries(value).sort())

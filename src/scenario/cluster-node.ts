@@ -4,11 +4,11 @@ import type { Core } from '../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../raft/state/entry.ts';
 import {
   type Configuration,
+  type LogReadRequest,
   type Message,
   NO_NODE,
   type NodeId,
-  type ReadBack,
-  type WantSnapshot,
+  type SnapshotToFetch,
 } from '../raft/state/types.ts';
 import type { CheckedNode } from './cluster-checks.ts';
 import { SimulatedDisk, type StoredSnapshot } from './simulated-disk.ts';
@@ -19,13 +19,13 @@ export interface ClusterNode extends CheckedNode {
   /** The leader placement policy that observes `raft`, as on a real node. */
   placement: LeaderPlacement | null;
   /** The configuration to use if neither the log nor a snapshot has one. */
-  initial: Configuration;
+  initialConfiguration: Configuration;
   /** Whether the node has learned that it was removed from the cluster. */
   isRemoved: boolean;
-  readBacks: ReadBack[];
+  readBacks: LogReadRequest[];
   /** The local snapshot being written, if any. */
-  saving: StoredSnapshot | null;
-  transfer: Transfer | null;
+  snapshotBeingWritten: StoredSnapshot | null;
+  transfer: IncomingSnapshotTransfer | null;
   /** Progress of persisting the `normal` status after recovery; 'durable' means the core has not been notified yet. */
   recoveryWrite: 'pending' | 'durable' | null;
   /** Completed reads by id: the read index, or -1 if the read was rejected. */
@@ -33,7 +33,7 @@ export interface ClusterNode extends CheckedNode {
 }
 
 /** A snapshot transfer to a node. */
-export interface Transfer extends WantSnapshot {
+export interface IncomingSnapshotTransfer extends SnapshotToFetch {
   /** The snapshot being fetched; null until the sender starts serving it. */
   source: StoredSnapshot | null;
   /** Whether the snapshot is durable on the receiver, whose core has not been notified yet. */
@@ -43,13 +43,13 @@ export interface Transfer extends WantSnapshot {
 export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
   return {
     id,
-    initial,
+    initialConfiguration: initial,
     isRemoved: false,
     disk: new SimulatedDisk(),
     raft: null,
     placement: null,
     readBacks: [],
-    saving: null,
+    snapshotBeingWritten: null,
     transfer: null,
     recoveryWrite: null,
     readResults: new Map(),
@@ -60,7 +60,7 @@ export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
 }
 
 /** Builds a proposal buffer from a text payload, leaving space for the entry header. */
-export function batchOf(payload: string): Buffer {
+export function createProposal(payload: string): Buffer {
   const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + payload.length);
   bytes.write(payload, ENTRY_HEADER_BYTES, 'latin1');
   return bytes;

@@ -15,7 +15,13 @@ import type {
   NodeId,
 } from '../raft/state/types.ts';
 import { ClusterChecks } from './cluster-checks.ts';
-import { batchOf, type ClusterNode, isFromSecondLeader, makeNode, type Transfer } from './cluster-node.ts';
+import {
+  type ClusterNode,
+  createProposal,
+  type IncomingSnapshotTransfer,
+  isFromSecondLeader,
+  makeNode,
+} from './cluster-node.ts';
 import { describeInput, describeMessage } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
@@ -29,7 +35,7 @@ import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
   readonly configuration: Configuration;
   /** Nodes that are not members yet. They stay down until explicitly started. */
-  readonly newcomers?: readonly NodeId[];
+  readonly nonMemberIds?: readonly NodeId[];
   readonly cacheBytesMax: number;
   readonly randomOf: (id: NodeId) => () => number;
   /** Receives a line of text for every input and every message sent. */
@@ -61,7 +67,7 @@ export class CoreCluster {
 
   constructor(options: ClusterOptions) {
     this.options = options;
-    const { configuration, newcomers = [] } = options;
+    const { configuration, nonMemberIds: newcomers = [] } = options;
     this.nodes = new Map([
       ...members(configuration).map((id) => [id, makeNode(id, configuration)] as const),
       ...newcomers.map((id) => [id, makeNode(id, EMPTY_CONFIGURATION)] as const),
@@ -92,7 +98,7 @@ export class CoreCluster {
     node.raft = new Raft({
       ...this.options,
       id,
-      configurations: node.disk.configurations(node.initial),
+      configurations: node.disk.configurations(node.initialConfiguration),
       log,
       snapshot,
       hardState,
@@ -135,7 +141,7 @@ export class CoreCluster {
     node.raft = null;
     node.placement = null;
     node.readBacks = [];
-    node.saving = null;
+    node.snapshotBeingWritten = null;
     node.transfer = null;
     node.recoveryWrite = null;
     node.disk.crash(recordsKept);
@@ -199,7 +205,7 @@ export class CoreCluster {
   propose(id: NodeId, ...payloads: readonly string[]): boolean {
     const { raft } = this.node(id);
     const accepts = raft !== null && acceptsProposals(raft.core);
-    this.step(id, { kind: 'propose', batches: payloads.map(batchOf) });
+    this.step(id, { kind: 'propose', batches: payloads.map(createProposal) });
     return accepts;
   }
 
@@ -223,7 +229,7 @@ export class CoreCluster {
   }
 
   /** Notifies the node's core of its oldest durable write, and sends the messages that were waiting for it. */
-  complete(id: NodeId): boolean {
+  notifyOldestDurableWrite(id: NodeId): boolean {
     const node = this.node(id);
     const write = node.disk.completed.shift();
     if (write === undefined) return false;
@@ -242,7 +248,7 @@ export class CoreCluster {
    */
   flushDisk(id: NodeId): boolean {
     let moved = false;
-    while (this.persist(id) || this.complete(id)) moved = true;
+    while (this.persist(id) || this.notifyOldestDurableWrite(id)) moved = true;
     return moved;
   }
 
@@ -286,23 +292,28 @@ export class CoreCluster {
   startSnapshot(id: NodeId): boolean {
     const node = this.node(id);
     const { core } = node;
-    if (core === null || node.saving !== null) return false;
+    if (core === null || node.snapshotBeingWritten !== null) return false;
     const index = core.log.appliedIndex;
     if (index <= (node.disk.snapshot?.index ?? 0)) return false;
     const { log, configurations } = core;
     const logDigest = log.digestAt(index);
-    node.saving = { index, term: log.termAt(index), configuration: configurations.asOf(index), logDigest };
-    this.options.trace?.(`${id} starts a snapshot of ${index}@${node.saving.term}`);
+    node.snapshotBeingWritten = {
+      index,
+      term: log.termAt(index),
+      configuration: configurations.asOf(index),
+      logDigest,
+    };
+    this.options.trace?.(`${id} starts a snapshot of ${index}@${node.snapshotBeingWritten.term}`);
     return true;
   }
 
   /** Makes the node's in-progress snapshot durable, and optionally notifies its core. */
   finishSnapshot(id: NodeId, notifiesCore = true): boolean {
     const node = this.node(id);
-    const { saving } = node;
+    const { snapshotBeingWritten: saving } = node;
     if (saving === null) return false;
-    node.saving = null;
-    this.store(node, saving);
+    node.snapshotBeingWritten = null;
+    this.saveSnapshotToDisk(node, saving);
     if (notifiesCore) this.step(id, { kind: 'snapshotStored', index: saving.index, term: saving.term });
     return true;
   }
@@ -331,7 +342,7 @@ export class CoreCluster {
     if (transfer.source === null) return this.startTransfer(node, transfer);
     if (!transfer.stored) {
       transfer.stored = true;
-      this.store(node, transfer.source);
+      this.saveSnapshotToDisk(node, transfer.source);
       return true;
     }
     node.transfer = null;
@@ -339,10 +350,10 @@ export class CoreCluster {
     return true;
   }
 
-  private startTransfer(node: ClusterNode, transfer: Transfer): boolean {
+  private startTransfer(node: ClusterNode, transfer: IncomingSnapshotTransfer): boolean {
     const { from, index, term } = transfer;
     const sender = this.node(from);
-    if (sender.core === null || this.isLost(from, node.id) || this.isLost(node.id, from)) {
+    if (sender.core === null || this.isMessageDropped(from, node.id) || this.isMessageDropped(node.id, from)) {
       node.transfer = null;
       return false;
     }
@@ -357,7 +368,7 @@ export class CoreCluster {
     return true;
   }
 
-  private store(node: ClusterNode, snapshot: StoredSnapshot): void {
+  private saveSnapshotToDisk(node: ClusterNode, snapshot: StoredSnapshot): void {
     this.options.trace?.(`${node.id} has the snapshot of ${snapshot.index}@${snapshot.term} on disk`);
     this.verify(() => this.checks.checkSnapshot(node, snapshot));
     node.disk.storeSnapshot(snapshot);
@@ -365,7 +376,7 @@ export class CoreCluster {
 
   /** Reads the node's entry at `index` from memory, or else from its disk. */
   entryAt(node: ClusterNode, index: number): Entry {
-    const entry = node.core?.log.cached(index) ?? node.disk.entryAt(index);
+    const entry = node.core?.log.cachedEntryAt(index) ?? node.disk.entryAt(index);
     if (entry === undefined) throw new Error(`node ${node.id} has lost entry ${index}`);
     return entry;
   }
@@ -394,12 +405,12 @@ export class CoreCluster {
   private send(node: ClusterNode, message: Message): void {
     this.verify(() => this.checks.checkSent(message, node.disk));
     const { from, to } = message;
-    const lost = this.isLost(from, to);
+    const lost = this.isMessageDropped(from, to);
     this.options.trace?.(`  ${describeMessage(message)}${lost ? ' (lost)' : ''}`);
     if (!lost) this.wire.push(message);
   }
 
-  private isLost(from: NodeId, to: NodeId): boolean {
+  private isMessageDropped(from: NodeId, to: NodeId): boolean {
     return !this.nodes.has(to) || this.partitions.has(`${from}->${to}`) || this.isDisconnected(from, to);
   }
 }

@@ -1,5 +1,5 @@
 import { DIRECTORY_UNKNOWN, decodeConfiguration, isJoint } from '../raft/state/configuration.ts';
-import { ENTRY_HEADER_BYTES, levelIn } from '../raft/state/entry.ts';
+import { ENTRY_HEADER_BYTES, readClusterLevel } from '../raft/state/entry.ts';
 import type { Configuration, Entry, Input, MemberChange, Message } from '../raft/state/types.ts';
 
 /** Formats messages, entries and inputs for transcripts and traces. `5@2` means the entry at index 5, from term 2. */
@@ -59,7 +59,7 @@ export function describeConfiguration(configuration: Configuration): string {
 }
 
 export function describeEntry(entry: Entry): string {
-  return `${entry.index}@${entry.term} ${payloadOf(entry)}`.trimEnd();
+  return `${entry.index}@${entry.term} ${describePayload(entry)}`.trimEnd();
 }
 
 export function describeEntries(entries: readonly Entry[]): string {
@@ -67,14 +67,14 @@ export function describeEntries(entries: readonly Entry[]): string {
 }
 
 /** A data entry's payload, which is text in scenarios, or a description of any other kind of entry. */
-export function payloadOf(entry: Entry): string {
+export function describePayload(entry: Entry): string {
   switch (entry.kind) {
     case 'data':
       return entry.bytes.toString('latin1', ENTRY_HEADER_BYTES);
     case 'noop':
       return entry.kind;
     case 'level':
-      return `level ${levelIn(entry)}`;
+      return `level ${readClusterLevel(entry)}`;
     case 'configuration':
       return `(${describeConfiguration(decodeConfiguration(entry.bytes, ENTRY_HEADER_BYTES))})`;
   }
@@ -91,7 +91,7 @@ export function describeInput(input: Input): string {
     case 'read':
       return `starts read #${input.id}`;
     case 'persisted':
-      return `persisted ${persistedText(input)}`;
+      return `persisted ${describePersisted(input)}`;
     case 'applied':
       return `applied ${input.index}`;
     case 'readBack':
@@ -123,7 +123,7 @@ export function describeInput(input: Input): string {
   }
 }
 
-function persistedText({ index, term, hardState }: Extract<Input, { readonly kind: 'persisted' }>): string {
+function describePersisted({ index, term, hardState }: Extract<Input, { readonly kind: 'persisted' }>): string {
   const parts = [
     ...(index === 0 ? [] : [`${index}@${term}`]),
     ...(hardState === null ? [] : [`term ${hardState.term}`]),

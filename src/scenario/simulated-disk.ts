@@ -10,11 +10,11 @@ import {
   type LifecycleStatus,
   type Message,
   NO_NODE,
-  type SnapshotMark,
+  type SnapshotPosition,
 } from '../raft/state/types.ts';
 
 /** A simulated snapshot file, which has metadata but no application state. */
-export interface StoredSnapshot extends SnapshotMark {
+export interface StoredSnapshot extends SnapshotPosition {
   readonly configuration: Configuration;
   readonly logDigest: number;
 }
@@ -22,7 +22,7 @@ export interface StoredSnapshot extends SnapshotMark {
 /** The disk write emitted by one step, and the messages that must wait for it. */
 export interface DiskWrite {
   /** The position to which this write resets the log, if it does. */
-  readonly start: SnapshotMark | null;
+  readonly start: SnapshotPosition | null;
   readonly hardState: HardState | null;
   /** The entries to append. If the log already has the first entry's index, it is truncated there. */
   readonly entries: readonly Entry[];
@@ -44,7 +44,7 @@ export class SimulatedDisk {
   readonly lostDisks: SimulatedDisk[] = [];
   hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
   /** The index and term of the entry that precedes `entries`. */
-  start: SnapshotMark = { index: 0, term: 0 };
+  start: SnapshotPosition = { index: 0, term: 0 };
   /** Durable entries; the first has index `start.index + 1`. */
   readonly entries: Entry[] = [];
   /** The latest snapshot; older ones are deleted. */
@@ -70,7 +70,7 @@ export class SimulatedDisk {
   persistNext(): boolean {
     const write = this.pending.shift();
     if (write === undefined) return false;
-    this.put(write, Number.POSITIVE_INFINITY);
+    this.applyWrite(write, Number.POSITIVE_INFINITY);
     this.completed.push(write);
     return true;
   }
@@ -78,7 +78,7 @@ export class SimulatedDisk {
   /** Discards all pending writes, except for the first `recordsKept` records of the oldest one. */
   crash(recordsKept: number): void {
     const interrupted = this.pending[0];
-    if (interrupted !== undefined) this.put(interrupted, recordsKept);
+    if (interrupted !== undefined) this.applyWrite(interrupted, recordsKept);
     this.pending = [];
     this.completed = [];
   }
@@ -100,7 +100,7 @@ export class SimulatedDisk {
   }
 
   /** The current or lost disk that has this directory id and `normal` status. */
-  ofDirectory(directoryId: number): SimulatedDisk | undefined {
+  findByDirectoryId(directoryId: number): SimulatedDisk | undefined {
     return [...this.lostDisks, this].find((disk) => disk.directoryId === directoryId && disk.lifecycle === 'normal');
   }
 
@@ -134,7 +134,7 @@ export class SimulatedDisk {
     const snapshotDigest = snapshot?.index === snapshotIndex ? snapshot.logDigest : NO_DIGEST;
     const log = new RaftLog({ snapshotIndex, snapshotTerm, snapshotDigest, cacheBytesMax });
     for (const entry of this.entries) log.append(entry);
-    log.persistedTo(log.lastIndex);
+    log.markPersistedTo(log.lastIndex);
     log.commitIndex = log.appliedIndex = snapshot?.index ?? 0;
     return log;
   }
@@ -186,7 +186,7 @@ export class SimulatedDisk {
     return entries;
   }
 
-  private put(write: DiskWrite, recordsMax: number): void {
+  private applyWrite(write: DiskWrite, recordsMax: number): void {
     let recordsLeft = recordsMax;
     if (write.start !== null && recordsLeft-- > 0) {
       this.start = { index: write.start.index, term: write.start.term };

@@ -9,7 +9,7 @@ export const HEARTBEAT_INTERVAL_TICKS = 3;
 /** Without ticks nothing is retried, so `stabilize` only reaches this limit if two nodes exchange messages forever. */
 const STABILIZE_ROUNDS_MAX = 1000;
 
-export function votersOf(count: number): Configuration {
+export function configurationOfSize(count: number): Configuration {
   return configurationWith({ voters: Array.from({ length: count }, (_, i) => i + 1) });
 }
 

@@ -2,14 +2,14 @@ import type { CoreSummary } from '../raft/invariants.ts';
 import type { Core } from '../raft/state/core.ts';
 import { sealEntry } from '../raft/state/entry.ts';
 import { type Effects, type MemberChange, type Message, NO_NODE, type NodeId } from '../raft/state/types.ts';
-import { batchOf, type ClusterNode } from './cluster-node.ts';
+import { type ClusterNode, createProposal } from './cluster-node.ts';
 import { configurationWith } from './configurations.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { describeConfiguration, describeEntries, describeEntry, describeMessage } from './describe.ts';
-import { ELECTION_TIMEOUT_TICKS, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
-import { truncatedFrom } from './truncation.ts';
+import { configurationOfSize, ELECTION_TIMEOUT_TICKS, smallCluster, stabilize, tick } from './small-cluster.ts';
+import { findTruncationIndex } from './truncation.ts';
 
-const ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
+const NEW_MEMBER_ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
 
 /** Commands that print only state changes, rather than every message. */
 const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
@@ -55,7 +55,7 @@ export class Transcript {
   private lines: string[] = [];
   /** Whether the current command prints every input and message, or only state changes. */
   private isVerbose = true;
-  private copies: Message[] = [];
+  private duplicatedMessages: Message[] = [];
   readonly stalled = new Set<NodeId>();
   /** The reads started so far, each with the core that received it. A restarted node has a new core. */
   readonly reads: { readonly id: number; readonly core: Core | null }[] = [];
@@ -82,23 +82,24 @@ export class Transcript {
       this.cluster = this.build(args);
     },
     start: (args) => this.start(args),
-    campaign: ([id]) => this.campaign(numberOf(id)),
+    campaign: ([id]) => this.campaign(parseNumber(id)),
     elect: ([id]) => {
-      this.campaign(numberOf(id));
+      this.campaign(parseNumber(id));
       this.finishElection();
     },
     tick: ([id, times]) => {
-      for (const each of this.running(id)) tick(this.cluster, each, times === undefined ? 1 : numberOf(times));
+      for (const each of this.parseRunningNodeIds(id))
+        tick(this.cluster, each, times === undefined ? 1 : parseNumber(times));
     },
     propose: ([id, ...payloads]) => {
-      if (!this.cluster.propose(numberOf(id), ...payloads)) this.print('  rejects the proposal');
+      if (!this.cluster.propose(parseNumber(id), ...payloads)) this.print('  rejects the proposal');
     },
     read: ([id]) => {
-      const node = this.cluster.node(numberOf(id));
+      const node = this.cluster.node(parseNumber(id));
       this.reads.push({ id: this.cluster.read(node.id), core: node.core });
     },
     transfer: ([id, to]) =>
-      void this.cluster.step(numberOf(id), {
+      void this.cluster.step(parseNumber(id), {
         kind: 'transferLeadership',
         to: Number(to ?? NO_NODE),
         reason: 'requested',
@@ -112,36 +113,42 @@ export class Transcript {
     copy: (args) => {
       const selected = this.selected(args);
       for (const message of selected) this.print(`copied: ${describeMessage(message)}`);
-      this.copies.push(...selected);
+      this.duplicatedMessages.push(...selected);
     },
-    late: () => this.receive(this.copies.splice(0)),
+    late: () => this.receive(this.duplicatedMessages.splice(0)),
     'ask-vote': ([direction = '', option = '']) => {
       const [from = 0, to = 0] = direction.split('->').map(Number);
       const { lastIndex, lastTerm } = this.cluster.node(from).core?.log ?? { lastIndex: 0, lastTerm: 0 };
-      const term = numberOf(option.replace('term=', ''));
+      const term = parseNumber(option.replace('term=', ''));
       const message: Message = { kind: 'vote', from, to, term, lastIndex, lastTerm, transfer: false };
       this.receive([message]);
     },
     partition: (args) => this.partition(args.join(' ')),
     heal: () => this.cluster.partitions.clear(),
     persist: ([id]) => {
-      while (this.cluster.persist(numberOf(id)));
+      while (this.cluster.persist(parseNumber(id)));
     },
     complete: ([id]) => {
-      while (this.cluster.complete(numberOf(id)));
+      while (this.cluster.notifyOldestDurableWrite(parseNumber(id)));
     },
-    disk: ([id]) => void this.cluster.flushDisk(numberOf(id)),
-    stall: ([id]) => void this.stalled.add(numberOf(id)),
-    unstall: ([id]) => void this.stalled.delete(numberOf(id)),
+    disk: ([id]) => void this.cluster.flushDisk(parseNumber(id)),
+    stall: ([id]) => void this.stalled.add(parseNumber(id)),
+    unstall: ([id]) => void this.stalled.delete(parseNumber(id)),
     crash: ([id]) => this.cluster.crash(this.requireNode('is running', id)),
     restart: ([id]) => this.cluster.start(this.requireNode('is down', id)),
     wipe: ([id]) => this.cluster.wipe(this.requireNode('is down', id)),
     add: ([leader, id, ...rest]) => {
-      const replaces = optionOf(rest, 'replaces', NO_NODE);
-      this.change(leader, { op: 'add', id: numberOf(id), address: ADDRESS, joins: rest.includes('joins'), replaces });
+      const replaces = parseNumericOption(rest, 'replaces', NO_NODE);
+      this.change(leader, {
+        op: 'add',
+        id: parseNumber(id),
+        address: NEW_MEMBER_ADDRESS,
+        joins: rest.includes('joins'),
+        replaces,
+      });
     },
-    remove: ([leader, id]) => this.change(leader, { op: 'remove', id: numberOf(id) }),
-    promote: ([leader, id]) => this.change(leader, { op: 'promote', id: numberOf(id) }),
+    remove: ([leader, id]) => this.change(leader, { op: 'remove', id: parseNumber(id) }),
+    promote: ([leader, id]) => this.change(leader, { op: 'promote', id: parseNumber(id) }),
     members: () => {
       for (const { id, core } of this.cluster.nodes.values()) {
         if (core === null) this.print(`${id} is down`);
@@ -154,23 +161,24 @@ export class Transcript {
     'link-lost': (args) => this.notifyConnection('linkLost', args),
     'link-up': (args) => this.notifyConnection('linkUp', args),
     snapshot: ([id, upTo]) => {
-      this.cluster.apply(numberOf(id));
-      this.cluster.snapshot(numberOf(id), Number(upTo ?? 0));
+      this.cluster.apply(parseNumber(id));
+      this.cluster.snapshot(parseNumber(id), Number(upTo ?? 0));
     },
     fetch: ([id]) => {
-      if (!this.cluster.advanceTransfer(numberOf(id))) this.print('nothing to fetch');
+      if (!this.cluster.advanceTransfer(parseNumber(id))) this.print('nothing to fetch');
     },
-    stalled: ([id, peer]) => void this.cluster.step(numberOf(id), { kind: 'snapshotStalled', peer: numberOf(peer) }),
+    stalled: ([id, peer]) =>
+      void this.cluster.step(parseNumber(id), { kind: 'snapshotStalled', peer: parseNumber(peer) }),
     stabilize: () => stabilize(this.cluster, undefined, (id) => !this.stalled.has(id)),
     state: () => {
-      for (const node of this.cluster.nodes.values()) this.print(stateOf(node));
+      for (const node of this.cluster.nodes.values()) this.print(describeNodeState(node));
     },
     log: ([id]) => {
-      const node = this.cluster.node(numberOf(id));
+      const node = this.cluster.node(parseNumber(id));
       const { snapshotIndex = 0, lastIndex = 0 } = node.core?.log ?? {};
       const indexes = Array.from({ length: lastIndex - snapshotIndex }, (_, i) => snapshotIndex + i + 1);
       const entries = indexes.map((index) => this.cluster.entryAt(node, index));
-      this.print(node.core === null ? stateOf(node) : describeEntries(entries) || 'no entries');
+      this.print(node.core === null ? describeNodeState(node) : describeEntries(entries) || 'no entries');
     },
     wire: () => {
       for (const message of this.cluster.wire) this.print(describeMessage(message));
@@ -178,17 +186,17 @@ export class Transcript {
   };
 
   private build(args: readonly string[]): CoreCluster {
-    const idsOf = (name: string) => [optionOf(args, name, NO_NODE)].filter((id) => id !== NO_NODE);
+    const idsOf = (name: string) => [parseNumericOption(args, name, NO_NODE)].filter((id) => id !== NO_NODE);
     const [learners, newcomers] = [idsOf('learner'), idsOf('newcomer')];
-    const { voters } = votersOf(numberOf(args[0]));
-    const appendBytesMax = optionOf(args, 'append-bytes', 1000);
+    const { voters } = configurationOfSize(parseNumber(args[0]));
+    const appendBytesMax = parseNumericOption(args, 'append-bytes', 1000);
     this.stalled.clear();
     this.reads.length = 0;
-    this.copies = [];
+    this.duplicatedMessages = [];
     this.isVerbose = false;
     return smallCluster(configurationWith({ voters, learners }), {
       appendBytesMax,
-      newcomers,
+      nonMemberIds: newcomers,
       trace: (line) => {
         if (this.isVerbose) this.print(line);
       },
@@ -205,25 +213,26 @@ export class Transcript {
   }
 
   private start([id, , ...rest]: readonly string[]): void {
-    const terms = rest.filter((word) => !word.includes('=')).map(numberOf);
-    const term = optionOf(rest, 'term', terms.at(-1) ?? 0);
-    const { disk } = this.cluster.node(numberOf(id));
+    const terms = rest.filter((word) => !word.includes('=')).map(parseNumber);
+    const term = parseNumericOption(rest, 'term', terms.at(-1) ?? 0);
+    const { disk } = this.cluster.node(parseNumber(id));
     this.isVerbose = false;
-    this.cluster.crash(numberOf(id));
+    this.cluster.crash(parseNumber(id));
     disk.entries.length = 0;
     for (const [i, entryTerm] of terms.entries()) {
-      disk.entries.push(sealEntry(batchOf(''), 'data', entryTerm, i + 1));
+      disk.entries.push(sealEntry(createProposal(''), 'data', entryTerm, i + 1));
     }
     disk.hardState = { term, vote: NO_NODE, commitIndex: 0 };
-    this.cluster.start(numberOf(id));
+    this.cluster.start(parseNumber(id));
   }
 
   private notifyConnection(kind: 'linkLost' | 'linkUp', [id, peer]: readonly string[]): void {
-    for (const each of this.running(id, numberOf(peer))) this.cluster.step(each, { kind, peer: numberOf(peer) });
+    for (const each of this.parseRunningNodeIds(id, parseNumber(peer)))
+      this.cluster.step(each, { kind, peer: parseNumber(peer) });
   }
 
   private change(leader: string | undefined, change: MemberChange): void {
-    const outcome = this.cluster.change(numberOf(leader), change);
+    const outcome = this.cluster.change(parseNumber(leader), change);
     if (outcome !== undefined && outcome.refusal !== null)
       this.print(`  rejected, ${outcome.refusal}: ${outcome.text}`);
   }
@@ -251,15 +260,15 @@ export class Transcript {
 
   /** Parses a node id, and throws unless that node is in the expected state. */
   private requireNode(is: 'is running' | 'is down', id: string | undefined): NodeId {
-    const node = this.cluster.node(numberOf(id));
+    const node = this.cluster.node(parseNumber(id));
     const actual = node.core === null ? 'is down' : 'is running';
     if (actual !== is) throw new Error(`node ${node.id} ${actual}`);
     return node.id;
   }
 
   /** Parses a node id, or expands `*` to all running nodes except `peer`. */
-  private running(id: string | undefined, peer = NO_NODE): NodeId[] {
-    if (id !== '*') return [numberOf(id)];
+  private parseRunningNodeIds(id: string | undefined, peer = NO_NODE): NodeId[] {
+    if (id !== '*') return [parseNumber(id)];
     return [...this.cluster.nodes.values()].flatMap((node) =>
       node.core === null || node.id === peer ? [] : [node.id],
     );
@@ -278,7 +287,7 @@ export class Transcript {
   /** The in-flight messages that match `[FROM->TO] [KIND] [NTH]`. Throws if there are none. */
   private selected(args: readonly string[]): Message[] {
     const nth = args.find((arg) => /^\d+$/.test(arg));
-    const all = this.cluster.wire.filter(matcherOf(args.filter((arg) => arg !== nth)));
+    const all = this.cluster.wire.filter(parseMessageFilter(args.filter((arg) => arg !== nth)));
     const selected = nth === undefined ? all : all.slice(Number(nth) - 1, Number(nth));
     if (selected.length === 0) throw new Error('no such message is in flight');
     return selected;
@@ -287,7 +296,7 @@ export class Transcript {
   private partition(what: string): void {
     const [left = [], right] = what
       .split(/->|\|/)
-      .map((side) => (side.match(/\S+/g) ?? []).map((id) => this.cluster.node(numberOf(id)).id));
+      .map((side) => (side.match(/\S+/g) ?? []).map((id) => this.cluster.node(parseNumber(id)).id));
     if (left.length === 0 || !right?.length) throw new Error('usage: partition 1 2 | 3');
     for (const a of left) {
       for (const b of right) {
@@ -304,13 +313,13 @@ export class Transcript {
       report(`is now ${core.role} of term ${core.term}`);
     }
     const { hardState, append, reads, readsRejected } = effects;
-    const truncated = truncatedFrom(before, effects);
+    const truncated = findTruncationIndex(before, effects);
     if (truncated !== 0) report(`truncates its log at ${truncated}`);
     if (this.isVerbose && hardState !== null) {
       report(`writes term ${hardState.term}${hardState.vote === NO_NODE ? '' : `, vote for ${hardState.vote}`}`);
     }
     if (this.isVerbose) for (const entry of append) report(`writes ${describeEntry(entry)}`);
-    else for (const refusal of rejectionsOf(effects)) report(refusal);
+    else for (const refusal of describeVoteRejections(effects)) report(refusal);
     const { wantSnapshot, install } = effects;
     if (wantSnapshot !== null) report(`wantSnapshot ${wantSnapshot.index}@${wantSnapshot.term}`);
     if (install !== null) {
@@ -333,7 +342,7 @@ export class Transcript {
 }
 
 /** Describes a step's vote rejections, so that a failed election is visible in summarized output. */
-function rejectionsOf({ sendNow, sendAfterPersist }: Effects): string[] {
+function describeVoteRejections({ sendNow, sendAfterPersist }: Effects): string[] {
   return [...sendNow, ...sendAfterPersist].flatMap((message) =>
     'granted' in message && !message.granted
       ? [`rejects the ${message.kind.replace('Reply', '')} of ${message.to}`]
@@ -342,7 +351,7 @@ function rejectionsOf({ sendNow, sendAfterPersist }: Effects): string[] {
 }
 
 /** Formats a node for the `state` command. */
-export function stateOf({ id, core }: ClusterNode): string {
+export function describeNodeState({ id, core }: ClusterNode): string {
   if (core === null) return `${id} is down`;
   const { log } = core;
   const { snapshotIndex, lastIndex } = log;
@@ -357,22 +366,22 @@ export function stateOf({ id, core }: ClusterNode): string {
 }
 
 /** Limits numbers in user-typed commands. More nodes or ticks than this would freeze the browser for minutes. */
-const NUMBER_MAX = 1000;
+const NUMERIC_ARGUMENT_MAX = 1000;
 
-function numberOf(word: string | undefined): number {
+function parseNumber(word: string | undefined): number {
   const number = Number(word);
   if (word === undefined) throw new Error('a number is missing');
-  if (Number.isInteger(number) && number > 0 && number <= NUMBER_MAX) return number;
-  throw new Error(`${word} is not a number from 1 to ${NUMBER_MAX}`);
+  if (Number.isInteger(number) && number > 0 && number <= NUMERIC_ARGUMENT_MAX) return number;
+  throw new Error(`${word} is not a number from 1 to ${NUMERIC_ARGUMENT_MAX}`);
 }
 
 /** The value of a `NAME=NUMBER` argument, or `fallback` if there is none. */
-function optionOf(args: readonly string[], name: string, fallback: number): number {
+function parseNumericOption(args: readonly string[], name: string, fallback: number): number {
   const option = args.find((arg) => arg.startsWith(`${name}=`));
-  return option === undefined ? fallback : numberOf(option.slice(name.length + 1));
+  return option === undefined ? fallback : parseNumber(option.slice(name.length + 1));
 }
 
-function matcherOf(args: readonly string[]): (message: Message) => boolean {
+function parseMessageFilter(args: readonly string[]): (message: Message) => boolean {
   const direction = args.find((arg) => arg.includes('->'));
   const kind = args.find((arg) => !arg.includes('->'));
   const [from = '*', to = '*'] = direction?.split('->') ?? [];

@@ -25,7 +25,7 @@ import { isSnapshotName } from './snapshots/files.ts';
  */
 export const META_VERSIONS: FormatVersions = { oldest: 3, newest: 3 };
 /** The names of the entries in a data directory. */
-export const META_NAME = 'meta';
+export const META_FILE_NAME = 'meta';
 export const WAL_DIRECTORY = 'wal';
 export const SNAPSHOTS_DIRECTORY = 'snapshots';
 /** Far larger than any real `meta` file. Avoids reading an unrelated large file into memory. */
@@ -126,7 +126,7 @@ export async function openMeta(options: MetaOptions): Promise<Meta> {
 /** Reads `meta`, or creates it if the data directory is empty. */
 async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
   const { disk, directory, clusterName, nodeId, onDamage = null, newDirectoryId } = options;
-  const path = join(directory, META_NAME);
+  const path = join(directory, META_FILE_NAME);
   const fresh: MetaContent = {
     clusterName,
     nodeId,
@@ -164,7 +164,7 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
 async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void> {
   const wal = join(directory, WAL_DIRECTORY);
   const snapshots = join(directory, SNAPSHOTS_DIRECTORY);
-  const path = join(directory, META_NAME);
+  const path = join(directory, META_FILE_NAME);
   if (segmentNumbers(await disk.list(wal)).length > 0)
     throw metaCorruptError(path, `is missing, but ${wal} contains a log`);
   if ((await disk.list(snapshots)).some(isSnapshotName))
@@ -178,12 +178,12 @@ async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void>
  * directory for a new one.
  */
 async function quarantineAll(disk: Disk, directory: string, quarantineDirectory: string): Promise<void> {
-  const path = join(directory, META_NAME);
-  if ((await disk.list(directory)).includes(META_NAME)) {
+  const path = join(directory, META_FILE_NAME);
+  if ((await disk.list(directory)).includes(META_FILE_NAME)) {
     await disk.makeDirectory(quarantineDirectory);
-    await replaceFile(disk, quarantineDirectory, META_NAME, await readFile(disk, path, META_BYTES_MAX));
+    await replaceFile(disk, quarantineDirectory, META_FILE_NAME, await readFile(disk, path, META_BYTES_MAX));
   } else {
-    await replaceFile(disk, directory, META_NAME, Buffer.alloc(0));
+    await replaceFile(disk, directory, META_FILE_NAME, Buffer.alloc(0));
   }
   for (const subdirectory of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY]) {
     await moveFiles(
@@ -216,21 +216,27 @@ export function checkOwnership(
  * @throws RaftkvError META_DAMAGED, FORMAT_UNSUPPORTED
  */
 export async function readMeta(disk: Disk, directory: string): Promise<MetaContent | null> {
-  if (!(await disk.list(directory)).includes(META_NAME)) return null;
-  const path = join(directory, META_NAME);
+  if (!(await disk.list(directory)).includes(META_FILE_NAME)) return null;
+  const path = join(directory, META_FILE_NAME);
   return parse((await readFile(disk, path, META_BYTES_MAX)).toString('utf8'), path);
 }
 
 function parse(text: string, path: string): MetaContent {
   const [, firstLine = '', version, body = '', checksum] = /^(raftkv meta (\d+))\n(.*)\n(.*)\n$/s.exec(text) ?? [];
   if (version === undefined || checksum !== checksumOf(firstLine, body)) throw metaCorruptError(path, 'is corrupt');
-  const versionError = findVersionError(path, 'meta format', Number(version), META_VERSIONS, extractWriter(body));
+  const versionError = findVersionError(
+    path,
+    'meta format',
+    Number(version),
+    META_VERSIONS,
+    extractWriterVersion(body),
+  );
   if (versionError !== null) throw versionError;
   return JSON.parse(body) as MetaContent;
 }
 
 /** Extracts the `writer` field without parsing the body, whose format version may be unsupported. */
-function extractWriter(body: string): string {
+function extractWriterVersion(body: string): string {
   return /^\{"writer":"([^"\\]*)"/.exec(body)?.[1] ?? '';
 }
 
@@ -238,7 +244,12 @@ async function writeContent(disk: Disk, directory: string, content: MetaContent)
   const firstLine = `raftkv meta ${META_VERSIONS.newest}`;
   const { writer: _, ...fields } = content;
   const body = JSON.stringify({ writer: describeVersion(), ...fields });
-  await replaceFile(disk, directory, META_NAME, Buffer.from(`${firstLine}\n${body}\n${checksumOf(firstLine, body)}\n`));
+  await replaceFile(
+    disk,
+    directory,
+    META_FILE_NAME,
+    Buffer.from(`${firstLine}\n${body}\n${checksumOf(firstLine, body)}\n`),
+  );
 }
 
 function checksumOf(firstLine: string, body: string): string {

@@ -17,7 +17,7 @@ import { RaftkvError } from '../base/errors.ts';
  */
 export const FRAME_VERSION = 1;
 export const FRAME_HEADER_BYTES = 12;
-const CHECKED_HEADER_BYTES = 8;
+const CHECKSUMMED_HEADER_BYTES = 8;
 
 /**
  * Maximum payload size, well above that of entries (about 9 MiB) and snapshot chunks (4 MiB). It bounds the memory that
@@ -28,9 +28,9 @@ export const FRAME_BYTES_MAX = 32 * 1024 * 1024;
 export type FrameType = 'hello' | 'refuse' | 'ping' | 'pong' | 'data';
 
 const TYPE_CODES: Record<FrameType, number> = { hello: 1, refuse: 2, ping: 3, pong: 4, data: 5 };
-const TYPES: readonly (FrameType | undefined)[] = [undefined, 'hello', 'refuse', 'ping', 'pong', 'data'];
+const TYPES_BY_CODE: readonly (FrameType | undefined)[] = [undefined, 'hello', 'refuse', 'ping', 'pong', 'data'];
 
-const REMEDY =
+const INVALID_FRAME_REMEDY =
   'Check that only raftkv nodes of one version connect to the peer ports. Faulty network hardware is another cause.';
 
 /**
@@ -47,7 +47,7 @@ export function writeFrameHeader(
 ): void {
   target.writeUInt32LE(FRAME_VERSION | (TYPE_CODES[type] << 8), offset);
   target.writeUInt32LE(payloadBytes, offset + 4);
-  let checksum = checksumOfSmallRange(target, offset, offset + CHECKED_HEADER_BYTES);
+  let checksum = checksumOfSmallRange(target, offset, offset + CHECKSUMMED_HEADER_BYTES);
   for (const part of parts) checksum = checksumOfImmutable(part, checksum);
   target.writeUInt32LE(checksum, offset + 8);
 }
@@ -67,13 +67,13 @@ export class FrameDecoder {
   readonly #partialHeader = Buffer.alloc(FRAME_HEADER_BYTES);
   #partialHeaderBytes = 0;
   /** Buffer for a payload that spans chunks (null if there is none), and how many of its bytes have arrived. */
-  #partial: Buffer | null = null;
-  #partialBytes = 0;
+  #partialPayload: Buffer | null = null;
+  #partialPayloadBytes = 0;
 
   /** The fields of the most recently read header. */
   #type: FrameType = 'data';
-  #length = 0;
-  #checksum = 0;
+  #payloadLength = 0;
+  #expectedChecksum = 0;
   #headerChecksum = 0;
 
   constructor(payloadBytesMax: number, onFrame: (type: FrameType, payload: Buffer) => void) {
@@ -88,16 +88,16 @@ export class FrameDecoder {
    */
   push(chunk: Buffer): void {
     if (this.#isClosed) return;
-    let at = this.#partial === null ? 0 : this.#fillPartial(this.#partial, chunk);
+    let at = this.#partialPayload === null ? 0 : this.#fillPartialPayload(this.#partialPayload, chunk);
     while (!this.#isClosed && at < chunk.length) {
       const start = this.#consumeHeader(chunk, at);
       if (start < 0) return;
-      if (chunk.length - start < this.#length) {
-        this.#partial = Buffer.allocUnsafe(this.#length);
-        this.#partialBytes = chunk.copy(this.#partial, 0, start);
+      if (chunk.length - start < this.#payloadLength) {
+        this.#partialPayload = Buffer.allocUnsafe(this.#payloadLength);
+        this.#partialPayloadBytes = chunk.copy(this.#partialPayload, 0, start);
         return;
       }
-      at = start + this.#length;
+      at = start + this.#payloadLength;
       this.#deliver(chunk.subarray(start, at));
     }
   }
@@ -105,7 +105,7 @@ export class FrameDecoder {
   /** Ignores all further input, including the remainder of the current chunk. */
   close(): void {
     this.#isClosed = true;
-    this.#partial = null;
+    this.#partialPayload = null;
   }
 
   /**
@@ -128,39 +128,39 @@ export class FrameDecoder {
   #readHeader(source: Buffer, at: number): void {
     const fields = source.readUInt32LE(at);
     const version = fields & 0xff;
-    if (version !== FRAME_VERSION) throw this.#invalid(`frame version ${version}, expected ${FRAME_VERSION}`);
-    const known = TYPES[fields >>> 8];
-    if (known === undefined) throw this.#invalid(`unknown type ${fields >>> 8}`);
+    if (version !== FRAME_VERSION) throw this.#invalidFrameError(`frame version ${version}, expected ${FRAME_VERSION}`);
+    const known = TYPES_BY_CODE[fields >>> 8];
+    if (known === undefined) throw this.#invalidFrameError(`unknown type ${fields >>> 8}`);
     const length = source.readUInt32LE(at + 4);
     if (length > this.payloadBytesMax) {
-      throw this.#invalid(`${length} bytes, more than the limit of ${this.payloadBytesMax}`);
+      throw this.#invalidFrameError(`${length} bytes, more than the limit of ${this.payloadBytesMax}`);
     }
     this.#type = known;
-    this.#length = length;
-    this.#checksum = source.readUInt32LE(at + 8);
-    this.#headerChecksum = checksumOfSmallRange(source, at, at + CHECKED_HEADER_BYTES);
+    this.#payloadLength = length;
+    this.#expectedChecksum = source.readUInt32LE(at + 8);
+    this.#headerChecksum = checksumOfSmallRange(source, at, at + CHECKSUMMED_HEADER_BYTES);
   }
 
   /** Continues filling a payload that spans chunks. Returns the offset of the next frame in `chunk`. */
-  #fillPartial(payload: Buffer, chunk: Buffer): number {
-    const copied = chunk.copy(payload, this.#partialBytes);
-    this.#partialBytes += copied;
-    if (this.#partialBytes === payload.length) {
-      this.#partial = null;
+  #fillPartialPayload(payload: Buffer, chunk: Buffer): number {
+    const copied = chunk.copy(payload, this.#partialPayloadBytes);
+    this.#partialPayloadBytes += copied;
+    if (this.#partialPayloadBytes === payload.length) {
+      this.#partialPayload = null;
       this.#deliver(payload);
     }
     return copied;
   }
 
   #deliver(payload: Buffer): void {
-    if (checksumOfImmutable(payload, this.#headerChecksum) !== this.#checksum) {
-      throw this.#invalid(`checksum mismatch in a ${this.#type} frame`);
+    if (checksumOfImmutable(payload, this.#headerChecksum) !== this.#expectedChecksum) {
+      throw this.#invalidFrameError(`checksum mismatch in a ${this.#type} frame`);
     }
     this.#onFrame(this.#type, payload);
   }
 
-  #invalid(what: string): RaftkvError {
+  #invalidFrameError(what: string): RaftkvError {
     this.close();
-    return new RaftkvError('FRAME_INVALID', `invalid frame from a peer: ${what}`, REMEDY);
+    return new RaftkvError('FRAME_INVALID', `invalid frame from a peer: ${what}`, INVALID_FRAME_REMEDY);
   }
 }

@@ -2,7 +2,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { printable } from '../base/logger.ts';
 import { NODE_ID_MAX } from '../base/node-names.ts';
 import { readUint64, writeUint64 } from '../base/uint64.ts';
-import { thisProgram } from '../base/versions.ts';
+import { supportedVersions } from '../base/versions.ts';
 
 /**
  * The peer handshake, in which two nodes validate each other before exchanging data.
@@ -17,13 +17,13 @@ import { thisProgram } from '../base/versions.ts';
  * The ping tells the listener that its hello was accepted, so a connection is up on either side only after both have
  * accepted.
  *
- * The hello payload is little-endian. The magic number and `newestSpoken` have the same offsets in every protocol
+ * The hello payload is little-endian. The magic number and `protocolMax` have the same offsets in every protocol
  * version, so that any two versions can recognize each other. Later versions may append fields, which this version
  * ignores. Both sides use the newest version that they have in common (docs/internals/formats.md).
  *
  * ```
  *  0  u32 magic            "RKVP"
- *  4  u16 newestSpoken     newest protocol version that the sender supports
+ *  4  u16 protocolMax      newest protocol version that the sender supports
  *  6  u16 length           of the cluster name, in bytes
  *  8  u32 fromId
  * 12  u32 toId
@@ -31,7 +31,7 @@ import { thisProgram } from '../base/versions.ts';
  * 24  16 bytes cluster id  of the sender's data directory; zeros if it has none
  * 40  cluster name         UTF-8
  *  …  u8  channel          0 main, 1 bulk (snapshots)
- *  …  u16 oldestSpoken     oldest supported version; absent in version 4, which supports only itself
+ *  …  u16 protocolMin      oldest supported version; absent in version 4, which supports only itself
  * ```
  */
 const MAGIC = 0x50564b52;
@@ -51,8 +51,8 @@ export type Channel = 'main' | 'bulk';
 const CHANNELS: readonly Channel[] = ['main', 'bulk'];
 
 export interface Hello {
-  readonly oldestSpoken: number;
-  readonly newestSpoken: number;
+  readonly protocolMin: number;
+  readonly protocolMax: number;
   readonly clusterName: string;
   readonly fromId: number;
   readonly toId: number;
@@ -67,7 +67,7 @@ export interface Hello {
  * The reasons for refusing a peer, each with its remedy. A key's position determines its wire code, so only append to
  * this list.
  */
-const REMEDIES = {
+const REFUSAL_REMEDIES = {
   version:
     'Upgrade the older of the two nodes. Consecutive versions are compatible; to skip a version, stop all nodes first.',
   cluster: 'Configure the same cluster name on every node, and check host and peerPort.',
@@ -86,16 +86,16 @@ const REMEDIES = {
     'Stop one of the two processes. If it belongs to another cluster, give that cluster a different name. If its machine was cloned, give the clone its own node id and move its copy of the data directory away.',
 };
 
-export type RefusalCode = keyof typeof REMEDIES;
+export type RefusalCode = keyof typeof REFUSAL_REMEDIES;
 
-const REFUSAL_CODES = Object.keys(REMEDIES) as RefusalCode[];
+const REFUSAL_CODES = Object.keys(REFUSAL_REMEDIES) as RefusalCode[];
 
 export interface Refusal {
   readonly code: RefusalCode;
   readonly text: string;
 }
 
-interface Identity {
+interface NodeIdentity {
   readonly selfId: number;
   readonly clusterName: string;
   /** Empty if this node has not joined a cluster. */
@@ -104,7 +104,7 @@ interface Identity {
 }
 
 /** This node's identity and its view of the membership, against which incoming hellos are checked. */
-export interface LocalIdentity extends Identity {
+export interface LocalIdentity extends NodeIdentity {
   isPeer(id: number): boolean;
   /** Whether the node was removed from the cluster. */
   isRemoved(id: number): boolean;
@@ -119,7 +119,7 @@ export interface LocalIdentity extends Identity {
 }
 
 /** @throws RaftkvError CONFIG_INVALID if the cluster name is longer than `CLUSTER_NAME_BYTES_MAX` */
-export function encodeHello(local: Identity, toId: number, channel: Channel = 'main'): Buffer {
+export function encodeHello(local: NodeIdentity, toId: number, channel: Channel = 'main'): Buffer {
   const clusterName = Buffer.from(local.clusterName, 'utf8');
   if (clusterName.length > CLUSTER_NAME_BYTES_MAX) {
     throw new RaftkvError(
@@ -131,7 +131,7 @@ export function encodeHello(local: Identity, toId: number, channel: Channel = 'm
   const channelAt = HELLO_FIXED_BYTES + clusterName.length;
   const payload = Buffer.alloc(channelAt + 3);
   payload.writeUInt32LE(MAGIC, 0);
-  payload.writeUInt16LE(thisProgram.newestSpoken, 4);
+  payload.writeUInt16LE(supportedVersions.protocolMax, 4);
   payload.writeUInt16LE(clusterName.length, 6);
   payload.writeUInt32LE(local.selfId, 8);
   payload.writeUInt32LE(toId, 12);
@@ -139,7 +139,7 @@ export function encodeHello(local: Identity, toId: number, channel: Channel = 'm
   payload.write(local.clusterId, CLUSTER_ID_OFFSET, 'hex');
   payload.set(clusterName, HELLO_FIXED_BYTES);
   payload.writeUInt8(CHANNELS.indexOf(channel), channelAt);
-  payload.writeUInt16LE(thisProgram.oldestSpoken, channelAt + 1);
+  payload.writeUInt16LE(supportedVersions.protocolMin, channelAt + 1);
   return payload;
 }
 
@@ -149,11 +149,11 @@ export function decodeHello(payload: Buffer): Hello {
   const nameEnd = HELLO_FIXED_BYTES + payload.readUInt16LE(6);
   const fromId = payload.readUInt32LE(8);
   if (nameEnd > payload.length || fromId === 0 || fromId > NODE_ID_MAX) throw invalidHelloError();
-  const newestSpoken = payload.readUInt16LE(4);
+  const protocolMax = payload.readUInt16LE(4);
   const hasRange = payload.length >= nameEnd + 3;
   return {
-    oldestSpoken: hasRange ? payload.readUInt16LE(nameEnd + 1) : newestSpoken,
-    newestSpoken,
+    protocolMin: hasRange ? payload.readUInt16LE(nameEnd + 1) : protocolMax,
+    protocolMax,
     clusterName: payload.toString('utf8', HELLO_FIXED_BYTES, nameEnd),
     fromId,
     toId: payload.readUInt32LE(12),
@@ -185,11 +185,14 @@ export interface DialTarget {
  */
 export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarget | null): Refusal | null {
   const { selfId } = local;
-  const { oldestSpoken, newestSpoken } = hello;
+  const { protocolMin, protocolMax } = hello;
   const peerVersions = `node ${hello.fromId} speaks only ${formatVersionRange(hello)}`;
-  if (newestSpoken < thisProgram.oldestSpoken || oldestSpoken > thisProgram.newestSpoken)
-    return refusal('version', `node ${selfId} speaks protocol ${formatVersionRange(thisProgram)}, but ${peerVersions}`);
-  if (newestSpoken < local.level)
+  if (protocolMax < supportedVersions.protocolMin || protocolMin > supportedVersions.protocolMax)
+    return refusal(
+      'version',
+      `node ${selfId} speaks protocol ${formatVersionRange(supportedVersions)}, but ${peerVersions}`,
+    );
+  if (protocolMax < local.level)
     return refusal('version', `the cluster has been upgraded to level ${local.level}, but ${peerVersions}`);
   if (hello.clusterName !== local.clusterName) {
     // The name is untrusted input that ends up in logs and terminals.
@@ -224,8 +227,8 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarge
   return null;
 }
 
-function formatVersionRange({ oldestSpoken, newestSpoken }: Pick<Hello, 'oldestSpoken' | 'newestSpoken'>): string {
-  return oldestSpoken === newestSpoken ? `version ${newestSpoken}` : `versions ${oldestSpoken} to ${newestSpoken}`;
+function formatVersionRange({ protocolMin, protocolMax }: Pick<Hello, 'protocolMin' | 'protocolMax'>): string {
+  return protocolMin === protocolMax ? `version ${protocolMax}` : `versions ${protocolMin} to ${protocolMax}`;
 }
 
 /**
@@ -264,5 +267,5 @@ export function decodeRefusal(payload: Buffer): Refusal {
 /** Converts a refusal into an error for this node's log. */
 export function refusalError({ code, text }: Refusal, refusedBy: 'us' | 'peer'): RaftkvError {
   const who = refusedBy === 'us' ? 'refused a peer' : 'refused by a peer';
-  return new RaftkvError('PEER_REFUSED', `${who} (${code}): ${text}`, REMEDIES[code]);
+  return new RaftkvError('PEER_REFUSED', `${who} (${code}): ${text}`, REFUSAL_REMEDIES[code]);
 }

@@ -12,7 +12,7 @@ import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader }
 const COPIED_PART_BYTES_MAX = 2048;
 /** Size of the slab into which small buffers are copied. A full slab is replaced with a new one. */
 const SLAB_BYTES = 64 * 1024;
-const EMPTY = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 /**
  * Collects the frames sent during one event loop callback and writes them in a single system call after the callback
@@ -30,12 +30,12 @@ export class Outbox {
   /**
    * The bytes from `#slabStart` to `#slabEnd` await the next flush. Earlier bytes are already in `#chunks` or written.
    */
-  #slab: Buffer = EMPTY;
+  #slab: Buffer = EMPTY_BUFFER;
   #slabStart = 0;
   #slabEnd = 0;
   #chunks: Buffer[] = [];
   #queuedBytes = 0;
-  readonly #flushSoon = coalesceInMicrotask(() => this.flush());
+  readonly #scheduleFlush = coalesceInMicrotask(() => this.flush());
 
   constructor(socket: Socket, bufferedBytesMax: number) {
     this.#socket = socket;
@@ -66,7 +66,7 @@ export class Outbox {
     this.#queuedBytes += frameBytes;
     this.framesOut += 1;
     this.bytesOut += frameBytes;
-    this.#flushSoon();
+    this.#scheduleFlush();
     return true;
   }
 

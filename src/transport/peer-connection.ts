@@ -36,7 +36,7 @@ export interface PeerConnectionContext extends PeerSocketContext {
    * Called just before a connection comes up, to deliver pending disconnect events first. Their handlers may release
    * this connection too.
    */
-  readonly beforeUp: () => void;
+  readonly flushDisconnectEvents: () => void;
 }
 
 export interface PeerConnectionOwner {
@@ -78,25 +78,25 @@ export class PeerConnection {
   readonly #isDialer: boolean;
   readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, links: 0 };
   /** Total traffic of the sockets that have already closed. */
-  #traffic: Traffic = NO_TRAFFIC;
-  #incarnation = 0;
+  #closedSocketsTraffic: Traffic = NO_TRAFFIC;
+  #peerIncarnation = 0;
   /** Why the last connection attempt failed, or `NO_PROBLEM` while the connection is up. */
-  #problem = NO_PROBLEM;
+  #lastProblem = NO_PROBLEM;
 
   /** The established socket and the socket being dialed. At most one of them is non-null. */
-  #current: PeerSocket | null = null;
-  #dialing: PeerSocket | null = null;
+  #establishedSocket: PeerSocket | null = null;
+  #dialingSocket: PeerSocket | null = null;
   #cancelRedial: (() => void) | null = null;
   /** Whether the connection should be reestablished when it is lost. */
   #shouldReconnect = false;
 
   #upSinceMs = 0;
   /** Whether the current socket was established before both nodes had a cluster id. It is replaced once they do. */
-  #isProvisional = false;
+  #wasOpenedWithoutClusterId = false;
   /** Number of consecutive connections that lasted less than `stableConnectionMs`. */
   #shortLivedConnections = 0;
   /** The backoff exponent: consecutive short-lived connections plus the failed dials since the last connection. */
-  #failures = 0;
+  #backoffExponent = 0;
 
   constructor(peerId: number, channel: Channel, owner: PeerConnectionOwner, context: PeerConnectionContext) {
     this.#peerId = peerId;
@@ -112,34 +112,34 @@ export class PeerConnection {
   }
 
   get isUp(): boolean {
-    return this.#current !== null;
+    return this.#establishedSocket !== null;
   }
 
   /** See `Transport.problemOf`. */
   get problem(): ConnectionProblem {
-    return this.#problem;
+    return this.#lastProblem;
   }
 
   /** The peer's incarnation when it last connected, or 0 if it never has. */
   get incarnation(): number {
-    return this.#incarnation;
+    return this.#peerIncarnation;
   }
 
   /** Why the connected peer would be refused if it connected now, or null. */
-  get currentRefusal(): Refusal | null {
-    return this.#current?.currentRefusal ?? null;
+  get recheckedRefusal(): Refusal | null {
+    return this.#establishedSocket?.recheckedRefusal ?? null;
   }
 
   /** Whether a process with a different incarnation is connected as this peer; see `LocalIdentity`. */
   isIdInUse(incarnation: number): boolean {
-    return this.isUp && incarnation !== this.#incarnation;
+    return this.isUp && incarnation !== this.#peerIncarnation;
   }
 
   /** Connects, and keeps reconnecting until `drop` or `release` is called. */
   open(): void {
     this.#shouldReconnect = true;
-    this.#failures = 0;
-    if (this.#current !== null || this.#dialing !== null) return;
+    this.#backoffExponent = 0;
+    if (this.#establishedSocket !== null || this.#dialingSocket !== null) return;
     if (this.#isDialer) this.#dial();
     else this.#scheduleRedial(false);
   }
@@ -148,8 +148,8 @@ export class PeerConnection {
   adopt(connection: PeerSocket): void {
     connection.setOwner(this.#socketOwner);
     // Closing the old socket reports the disconnect before the new connection is reported.
-    this.#current?.close(new Error('replaced by a newer connection from the peer'));
-    this.#context.beforeUp();
+    this.#establishedSocket?.close(new Error('replaced by a newer connection from the peer'));
+    this.#context.flushDisconnectEvents();
     // The owner may have released the peer in response to those events.
     if (this.#shouldReconnect) this.#activate(connection);
     else connection.close(null);
@@ -160,11 +160,11 @@ export class PeerConnection {
    * that the reported problem does not alternate.
    */
   recordRefusal(cause: Error): void {
-    if (!this.isUp && !this.#problem.refused) this.#problem = { refused: true, problem: cause.message };
+    if (!this.isUp && !this.#lastProblem.refused) this.#lastProblem = { refused: true, problem: cause.message };
   }
 
   send(parts: readonly Buffer[]): boolean {
-    if (this.#current?.send(parts)) return true;
+    if (this.#establishedSocket?.send(parts)) return true;
     this.#counters.drops += 1;
     return false;
   }
@@ -172,7 +172,7 @@ export class PeerConnection {
   /** Closes the current socket and reconnects, unless the connection has been dropped or released. */
   reconnect(cause: Error): void {
     this.#abandonDial();
-    if (this.#current !== null) this.#current.close(cause);
+    if (this.#establishedSocket !== null) this.#establishedSocket.close(cause);
     else if (this.#shouldReconnect) this.open();
   }
 
@@ -182,7 +182,7 @@ export class PeerConnection {
   drop(cause: Error): void {
     this.#shouldReconnect = false;
     this.#abandonDial();
-    this.#current?.close(cause);
+    this.#establishedSocket?.close(cause);
   }
 
   /**
@@ -192,19 +192,19 @@ export class PeerConnection {
   release(reason: Refusal | null): Promise<void> {
     this.#shouldReconnect = false;
     this.#abandonDial();
-    const last = this.#current;
-    this.#current = null;
+    const last = this.#establishedSocket;
+    this.#establishedSocket = null;
     if (last === null) return Promise.resolve();
-    this.#traffic = addTraffic(this.#traffic, last.traffic);
+    this.#closedSocketsTraffic = addTraffic(this.#closedSocketsTraffic, last.traffic);
     return closeGracefully(last, reason, this.#context);
   }
 
   stats(): ConnectionStats {
     const { links, ...counters } = this.#counters;
-    const current = this.#current;
+    const current = this.#establishedSocket;
     return {
       up: current !== null,
-      ...addTraffic(this.#traffic, current?.traffic ?? NO_TRAFFIC),
+      ...addTraffic(this.#closedSocketsTraffic, current?.traffic ?? NO_TRAFFIC),
       ...counters,
       reconnects: Math.max(0, links - 1),
       bufferedBytes: current?.bufferedBytes ?? 0,
@@ -214,16 +214,16 @@ export class PeerConnection {
   readonly #dial = (): void => {
     this.#cancelRedial = null;
     const dialed = { id: this.#peerId, channel: this.#channel };
-    const socket = this.#context.sockets.dial(this.#owner.address(), () => connection.opened());
+    const socket = this.#context.sockets.dial(this.#owner.address(), () => connection.onConnected());
     const connection = new PeerSocket(socket, dialed, this.#socketOwner, this.#context);
-    this.#dialing = connection;
+    this.#dialingSocket = connection;
   };
 
   #scheduleRedial(refused: boolean): void {
     const { limits } = this.#context;
-    const doubled = limits.redialMsMin * 2 ** Math.min(this.#failures, BACKOFF_EXPONENT_MAX);
+    const doubled = limits.redialMsMin * 2 ** Math.min(this.#backoffExponent, BACKOFF_EXPONENT_MAX);
     const longest = refused ? limits.refusedRedialMs : Math.min(limits.redialMsMax, doubled);
-    this.#failures += 1;
+    this.#backoffExponent += 1;
     if (this.#isDialer) this.#redialAfter(longest);
     // The node that normally waits to be dialed sends a probe instead, so that a refusal can tell it if it was removed.
     else if (this.#channel === 'main') this.#redialAfter(limits.probeMs);
@@ -238,56 +238,56 @@ export class PeerConnection {
   #abandonDial(): void {
     this.#cancelRedial?.();
     this.#cancelRedial = null;
-    const abandoned = this.#dialing;
-    this.#dialing = null;
+    const abandoned = this.#dialingSocket;
+    this.#dialingSocket = null;
     abandoned?.close(null);
   }
 
   #handleDialSuccess(connection: PeerSocket): void {
-    this.#context.beforeUp();
-    if (connection !== this.#dialing) return;
-    this.#dialing = null;
+    this.#context.flushDisconnectEvents();
+    if (connection !== this.#dialingSocket) return;
+    this.#dialingSocket = null;
     this.#activate(connection);
   }
 
   #activate(connection: PeerSocket): void {
     this.#abandonDial();
     const { clock, local } = this.#context;
-    this.#current = connection;
-    this.#problem = NO_PROBLEM;
+    this.#establishedSocket = connection;
+    this.#lastProblem = NO_PROBLEM;
     this.#upSinceMs = clock.monotonicMs();
     // Do not count dials that failed before the peer was listening. The peer may soon reconnect to join a new cluster,
     // and that should not be delayed by backoff.
-    this.#failures = this.#shortLivedConnections;
+    this.#backoffExponent = this.#shortLivedConnections;
     this.#counters.links += 1;
     const { incarnation } = connection;
     const peer = this.#peerId;
-    this.#isProvisional = local.clusterId === '' || connection.peerClusterId === '';
-    this.#logChange({ peer, incarnation }, 'is up');
-    this.#incarnation = incarnation;
+    this.#wasOpenedWithoutClusterId = local.clusterId === '' || connection.peerClusterId === '';
+    this.#logStateChange({ peer, incarnation }, 'is up');
+    this.#peerIncarnation = incarnation;
     this.#owner.onUp(connection);
   }
 
   #handleClose(connection: PeerSocket, cause: Error | null): void {
-    this.#traffic = addTraffic(this.#traffic, connection.traffic);
-    const wasCurrent = connection === this.#current;
-    if (!wasCurrent && connection !== this.#dialing) return;
-    this.#current = null;
-    this.#dialing = null;
+    this.#closedSocketsTraffic = addTraffic(this.#closedSocketsTraffic, connection.traffic);
+    const wasCurrent = connection === this.#establishedSocket;
+    if (!wasCurrent && connection !== this.#dialingSocket) return;
+    this.#establishedSocket = null;
+    this.#dialingSocket = null;
     const { clock, limits } = this.#context;
     if (wasCurrent) {
       const wasShort = clock.monotonicMs() - this.#upSinceMs < limits.stableConnectionMs;
       this.#shortLivedConnections = wasShort ? this.#shortLivedConnections + 1 : 0;
-      if (!wasShort) this.#failures = 0;
+      if (!wasShort) this.#backoffExponent = 0;
     }
-    this.#report(cause, wasCurrent, connection.remoteRefusal?.code ?? null);
+    this.#recordAndLogClose(cause, wasCurrent, connection.remoteRefusal?.code ?? null);
     if (!wasCurrent) this.#owner.onDialFailed();
     if (this.#shouldReconnect) this.#scheduleRedial(isRefusal(cause));
     if (wasCurrent) this.#owner.onLost();
     if (connection.remoteRefusal !== null) this.#owner.onRefused(connection.remoteRefusal);
   }
 
-  #report(cause: Error | null, wasCurrent: boolean, remoteRefusalCode: RefusalCode | null): void {
+  #recordAndLogClose(cause: Error | null, wasCurrent: boolean, remoteRefusalCode: RefusalCode | null): void {
     const { rateLimitedLog } = this.#context;
     const address = this.#owner.address();
     const fields = { peer: this.#peerId, host: address.host, port: address.port };
@@ -295,16 +295,16 @@ export class PeerConnection {
     if (isPeerProtocolError(cause)) this.#counters.invalidFrames += 1;
     // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
-    if (isInformative) this.#problem = { refused: isRefusal(cause), problem: cause.message };
+    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: cause.message };
     // Do not log probes that fail or are refused for their direction, since both are expected.
     const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;
     if (cause instanceof RaftkvError) rateLimitedLog.warn(`peer ${this.#peerId} ${cause.code}`, cause, fields);
     if (wasCurrent) {
-      this.#logChange({ ...fields, why: cause?.message ?? 'closed by the peer' }, 'is lost');
+      this.#logStateChange({ ...fields, why: cause?.message ?? 'closed by the peer' }, 'is lost');
       return;
     }
-    if (cause instanceof RaftkvError || this.#failures < DIAL_FAILURES_BEFORE_WARNING) return;
+    if (cause instanceof RaftkvError || this.#backoffExponent < DIAL_FAILURES_BEFORE_WARNING) return;
     rateLimitedLog.warn(`peer ${this.#peerId} unreachable`, unreachableError(address, cause), fields);
   }
 
@@ -312,10 +312,10 @@ export class PeerConnection {
    * Logs a connect or disconnect. Snapshot connections and provisional connections use the debug level, because they
    * would flood the log when a cluster first starts.
    */
-  #logChange(fields: object, change: string): void {
+  #logStateChange(fields: object, change: string): void {
     const { logger } = this.#context;
     if (this.#channel === 'bulk') logger.debug(fields, `snapshot connection to peer ${change}`);
-    else logger[this.#isProvisional ? 'debug' : 'info'](fields, `connection to peer ${change}`);
+    else logger[this.#wasOpenedWithoutClusterId ? 'debug' : 'info'](fields, `connection to peer ${change}`);
   }
 }
 

@@ -31,7 +31,7 @@ import type { TransportEvents, TransportLimits } from './types.ts';
  * - `confirming`: the listener has accepted the dialer's hello and is waiting for the dialer to accept its own.
  * - `parting`: flushing queued frames before closing. Nothing new is sent, and input is ignored.
  */
-type State = 'opening' | 'greeting' | 'confirming' | 'up' | 'parting' | 'closed';
+type PeerSocketState = 'opening' | 'greeting' | 'confirming' | 'up' | 'parting' | 'closed';
 
 export interface PeerSocketOwner {
   onUp(connection: PeerSocket): void;
@@ -61,31 +61,31 @@ export class PeerSocket {
   readonly #socket: Socket;
   readonly #context: PeerSocketContext;
   /** The peer and channel that were dialed, or null for an incoming socket. */
-  readonly #dialed: DialTarget | null;
+  readonly #dialTarget: DialTarget | null;
   readonly #outbox: Outbox;
   readonly #decoder: FrameDecoder;
   #owner: PeerSocketOwner;
-  #state: State;
+  #state: PeerSocketState;
 
   #peerId: number;
   #channel: Channel;
   /** The remote hello, once it has been accepted. */
-  #hello: Hello | null = null;
+  #remoteHello: Hello | null = null;
   #remoteRefusal: Refusal | null = null;
   #localRefusal: Refusal | null = null;
   #closeError: Error | null = null;
 
   #framesIn = 0;
-  #framesInBefore = 0; // The value of `#framesIn` at the last keep-alive check.
+  #framesInAtLastKeepAlive = 0; // The value of `#framesIn` at the last keep-alive check.
   #bytesIn = 0;
 
   /** Whether any data has arrived since the last keep-alive check, and how many consecutive checks have found none. */
   #hasReceivedData = false;
-  #silentKeepAlives = 0;
+  #idleKeepAliveChecks = 0;
   /**
    * Whether frames have been sent since the last keep-alive check. An unused snapshot connection is checked less often.
    */
-  #isInUse = false;
+  #hasSentSinceKeepAlive = false;
   /** Cancels the active timer: the connect timeout, the handshake timeout or the next keep-alive check. */
   #cancelTimer: () => void;
 
@@ -94,7 +94,7 @@ export class PeerSocket {
     const { limits } = context;
     this.#socket = socket;
     this.#context = context;
-    this.#dialed = dialed;
+    this.#dialTarget = dialed;
     this.#owner = owner;
     this.#state = dialed === null ? 'greeting' : 'opening';
     this.#peerId = dialed?.id ?? 0;
@@ -139,25 +139,25 @@ export class PeerSocket {
   }
 
   get incarnation(): number {
-    return this.#hello?.incarnation ?? 0;
+    return this.#remoteHello?.incarnation ?? 0;
   }
 
   /** The cluster id in the peer's hello, or empty if the peer has none. */
   get peerClusterId(): string {
-    return this.#hello?.clusterId ?? '';
+    return this.#remoteHello?.clusterId ?? '';
   }
 
   /**
    * Rechecks the peer's hello against the current membership, cluster id and level. Returns why it would now be
    * refused, or null.
    */
-  get currentRefusal(): Refusal | null {
-    return this.#hello && checkHello(this.#hello, this.#context.local, this.#dialed);
+  get recheckedRefusal(): Refusal | null {
+    return this.#remoteHello && checkHello(this.#remoteHello, this.#context.local, this.#dialTarget);
   }
 
   /** The newest protocol version that the peer supports, or 0 before its hello arrives. */
-  get newestSpoken(): number {
-    return this.#hello?.newestSpoken ?? 0;
+  get protocolMax(): number {
+    return this.#remoteHello?.protocolMax ?? 0;
   }
 
   /** The traffic on this socket so far. */
@@ -171,13 +171,13 @@ export class PeerSocket {
   }
 
   /** Sends the hello. Must be called when an outgoing socket has connected. */
-  opened(): void {
-    if (this.#state !== 'opening' || this.#dialed === null) return;
+  onConnected(): void {
+    if (this.#state !== 'opening' || this.#dialTarget === null) return;
     const { local, limits } = this.#context;
     this.#state = 'greeting';
     this.#cancelTimer();
     this.#cancelTimer = this.#closeAfter(limits.handshakeMsMax, 'no handshake');
-    this.#outbox.send('hello', [encodeHello(local, this.#dialed.id, this.#channel)]);
+    this.#outbox.send('hello', [encodeHello(local, this.#dialTarget.id, this.#channel)]);
     this.#outbox.flush();
   }
 
@@ -185,7 +185,7 @@ export class PeerSocket {
   send(parts: readonly Buffer[]): boolean {
     if (this.#state !== 'up') return false;
     const wasIdle = this.#isIdle();
-    this.#isInUse = true;
+    this.#hasSentSinceKeepAlive = true;
     if (wasIdle) this.#scheduleKeepAlive();
     return this.#outbox.send('data', parts);
   }
@@ -263,22 +263,22 @@ export class PeerSocket {
   }
 
   #onHello(type: FrameType, payload: Buffer): void {
-    if (type === 'refuse' && this.#dialed !== null) {
+    if (type === 'refuse' && this.#dialTarget !== null) {
       this.#handleRefusal(payload);
       return;
     }
     if (type !== 'hello') throw unexpectedFrameError(type);
     const { local } = this.#context;
     const hello = decodeHello(payload);
-    const localRefusal = checkHello(hello, local, this.#dialed) ?? this.#checkCertificate(hello.fromId);
+    const localRefusal = checkHello(hello, local, this.#dialTarget) ?? this.#checkCertificate(hello.fromId);
     if (localRefusal !== null) {
       this.#refuse(localRefusal, hello.fromId);
       return;
     }
     this.#peerId = hello.fromId;
-    this.#hello = hello;
+    this.#remoteHello = hello;
     this.#channel = hello.channel ?? this.#channel;
-    if (this.#dialed !== null) {
+    if (this.#dialTarget !== null) {
       this.#establish('ping');
       return;
     }
@@ -291,14 +291,14 @@ export class PeerSocket {
     this.#outbox.send('refuse', [encodeRefusal(localRefusal)]);
     this.#flushAndClose(refusalError(localRefusal, 'us'));
     if (this.#checkCertificate(fromId) !== null) return;
-    if (this.#dialed === null) this.#peerId = fromId;
+    if (this.#dialTarget === null) this.#peerId = fromId;
     if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId);
     else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, localRefusal.text);
   }
 
   #handleRefusal(payload: Buffer): void {
     const localRefusal = decodeRefusal(payload);
-    if (this.#dialed !== null) this.#remoteRefusal = localRefusal;
+    if (this.#dialTarget !== null) this.#remoteRefusal = localRefusal;
     this.close(refusalError(localRefusal, 'peer'));
   }
 
@@ -313,9 +313,9 @@ export class PeerSocket {
       return;
     }
     if (type !== 'ping') throw unexpectedFrameError(type);
-    const { currentRefusal } = this;
-    if (currentRefusal === null) this.#establish('pong');
-    else this.#refuse(currentRefusal, this.#peerId);
+    const { recheckedRefusal } = this;
+    if (recheckedRefusal === null) this.#establish('pong');
+    else this.#refuse(recheckedRefusal, this.#peerId);
   }
 
   #establish(confirmation: 'ping' | 'pong'): void {
@@ -330,7 +330,7 @@ export class PeerSocket {
 
   /** Whether this is a snapshot connection with no transfer in progress and no unanswered ping. */
   #isIdle(): boolean {
-    return this.#channel === 'bulk' && !this.#isInUse && this.#silentKeepAlives === 0;
+    return this.#channel === 'bulk' && !this.#hasSentSinceKeepAlive && this.#idleKeepAliveChecks === 0;
   }
 
   /**
@@ -348,17 +348,17 @@ export class PeerSocket {
 
   readonly #keepAlive = (): void => {
     const { limits } = this.#context;
-    this.#silentKeepAlives = this.#hasReceivedData ? 0 : this.#silentKeepAlives + 1;
-    if (this.#silentKeepAlives >= limits.silentKeepAlivesMax) {
-      this.close(new Error(`no answer to ${this.#silentKeepAlives - 1} pings`));
+    this.#idleKeepAliveChecks = this.#hasReceivedData ? 0 : this.#idleKeepAliveChecks + 1;
+    if (this.#idleKeepAliveChecks >= limits.silentKeepAlivesMax) {
+      this.close(new Error(`no answer to ${this.#idleKeepAliveChecks - 1} pings`));
       return;
     }
     // Ping if no complete frame has arrived. While a large frame trickles in over a slow network, this is the sender's
     // only sign that we are alive.
-    if (this.#framesIn === this.#framesInBefore) this.#outbox.send('ping', []);
-    this.#framesInBefore = this.#framesIn;
+    if (this.#framesIn === this.#framesInAtLastKeepAlive) this.#outbox.send('ping', []);
+    this.#framesInAtLastKeepAlive = this.#framesIn;
     this.#hasReceivedData = false;
-    this.#isInUse = false;
+    this.#hasSentSinceKeepAlive = false;
     this.#scheduleKeepAlive();
   };
 

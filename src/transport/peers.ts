@@ -43,7 +43,7 @@ export class Peer {
         this.#usesFallback = !this.#usesFallback;
       },
       onUp: (socket) => {
-        events.onPeerConnected(id, socket.peerClusterId, socket.newestSpoken);
+        events.onPeerConnected(id, socket.peerClusterId, socket.protocolMax);
         if (this.main.isUp) this.bulk.open();
       },
       onLost: () => {
@@ -118,13 +118,13 @@ export class PeerSet {
   readonly #context: PeerContext;
   readonly #peers = new Map<number, Peer>();
   /** One promise per released peer whose last frames are still being flushed. */
-  readonly #closing = new Set<Promise<void>>();
+  readonly #closesInFlight = new Set<Promise<void>>();
   /** Peers whose main connection has been released but whose disconnect has not been reported yet, oldest first. */
-  #released: number[] = [];
+  #unreportedDisconnects: number[] = [];
   #isStopped = false;
 
-  constructor(base: Omit<PeerContext, 'beforeUp'>) {
-    this.#context = { ...base, beforeUp: () => this.#reportReleased() };
+  constructor(base: Omit<PeerContext, 'flushDisconnectEvents'>) {
+    this.#context = { ...base, flushDisconnectEvents: () => this.#reportPendingDisconnects() };
   }
 
   get(id: number): Peer | undefined {
@@ -156,9 +156,9 @@ export class PeerSet {
    * stay up while its snapshot connection is refused on every reconnect, leaving the peer waiting forever for a
    * snapshot.
    */
-  recheck(): void {
+  disconnectRefusedPeers(): void {
     for (const [id, peer] of this.#peers) {
-      const { currentRefusal } = peer.main;
+      const { recheckedRefusal: currentRefusal } = peer.main;
       if (currentRefusal === null) continue;
       this.#releasePeer(id, peer, currentRefusal);
       peer.main.open();
@@ -173,9 +173,9 @@ export class PeerSet {
   /** Closes all connections after flushing their queued frames. No further disconnects are reported. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#released = [];
+    this.#unreportedDisconnects = [];
     for (const [id, peer] of this.#peers) this.#releasePeer(id, peer, null);
-    await Promise.all(this.#closing);
+    await Promise.all(this.#closesInFlight);
   }
 
   stats(): PeerStats[] {
@@ -183,20 +183,21 @@ export class PeerSet {
   }
 
   /** Reports pending disconnects. Peers are dequeued one at a time, because a handler may release more peers. */
-  #reportReleased(): void {
-    for (let lost = this.#released.shift(); lost !== undefined; lost = this.#released.shift())
+  #reportPendingDisconnects(): void {
+    for (let lost = this.#unreportedDisconnects.shift(); lost !== undefined; lost = this.#unreportedDisconnects.shift())
       this.#context.events.onPeerDisconnected(lost);
   }
 
   /** Closes both connections to a peer. If it was connected, the disconnect is reported asynchronously. */
   #releasePeer(id: number, peer: Peer, reason: Refusal | null): void {
     if (peer.main.isUp && !this.#isStopped) {
-      if (this.#released.length === 0) this.#context.clock.endOfIteration(() => this.#reportReleased());
-      this.#released.push(id);
+      if (this.#unreportedDisconnects.length === 0)
+        this.#context.clock.endOfIteration(() => this.#reportPendingDisconnects());
+      this.#unreportedDisconnects.push(id);
     }
     const closed = peer.release(reason);
-    this.#closing.add(closed);
-    void closed.then(() => this.#closing.delete(closed));
+    this.#closesInFlight.add(closed);
+    void closed.then(() => this.#closesInFlight.delete(closed));
   }
 }
 

@@ -4,7 +4,7 @@ import { lookupHost } from '../base/names.ts';
 import { isNodeCertificate } from '../base/node-names.ts';
 import {
   contextOptions,
-  type HandshakeGuard,
+  type HandshakeGuardOptions,
   listenerOptions,
   NO_PORT_SECURITY,
   type PortSecurity,
@@ -39,7 +39,7 @@ export const plainSockets: Sockets = {
 export async function createTlsSockets(
   initial: TlsIdentity,
   clusterName: string,
-  guard: HandshakeGuard,
+  guard: HandshakeGuardOptions,
 ): Promise<Sockets> {
   const tls = await import('node:tls');
   let identity = initial;

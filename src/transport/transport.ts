@@ -84,7 +84,7 @@ interface TransportStats {
 export class TcpTransport implements Transport {
   readonly #options: TcpTransportOptions;
   readonly #limits: TransportLimits;
-  readonly #local: LocalIdentity & { clusterId: string; level: number };
+  readonly #localIdentity: LocalIdentity & { clusterId: string; level: number };
   readonly #rateLimitedLog: RateLimitedLog;
   #initialPeers: readonly PeerAddress[];
   #removedIds: ReadonlySet<number> = new Set();
@@ -95,8 +95,8 @@ export class TcpTransport implements Transport {
   #isStopping = false;
 
   /** Incoming sockets whose handshake is in progress, oldest first. Limited to `pendingHandshakesMax`. */
-  readonly #pending = new Set<PeerSocket>();
-  readonly #pendingOwner: PeerSocketOwner = {
+  readonly #handshakingSockets = new Set<PeerSocket>();
+  readonly #handshakeCallbacks: PeerSocketOwner = {
     onUp: (connection) => this.#handleHandshakeSuccess(connection),
     onData() {},
     onClosed: (connection, cause) => this.#handleHandshakeFailure(connection, cause),
@@ -109,7 +109,7 @@ export class TcpTransport implements Transport {
     this.#options = options;
     this.#limits = { ...DEFAULT_LIMITS, ...options.limits };
     this.#initialPeers = options.peers;
-    this.#local = {
+    this.#localIdentity = {
       selfId,
       clusterName,
       incarnation,
@@ -119,7 +119,7 @@ export class TcpTransport implements Transport {
       clusterId: options.clusterId,
       level: FIRST_LEVEL,
     };
-    encodeHello(this.#local, selfId);
+    encodeHello(this.#localIdentity, selfId);
     this.#rateLimitedLog = createRateLimitedLog(clock, logger, this.#limits.repeatedWarningMs);
   }
 
@@ -132,7 +132,7 @@ export class TcpTransport implements Transport {
       this.#sockets = await createTlsSockets(tls, clusterName, guard);
     }
     const sockets = this.#sockets;
-    const context = { local: this.#local, clock, limits, sockets, random, logger, rateLimitedLog, events };
+    const context = { local: this.#localIdentity, clock, limits, sockets, random, logger, rateLimitedLog, events };
     const listener = sockets.createListener((socket) => this.#accept(socket, context));
     const endpoint = { ...this.#options.listen, backlog: limits.backlog };
     await listen(listener, { ...endpoint, portName: 'peer port', setting: 'peerPort', clock, logger, signal });
@@ -165,19 +165,19 @@ export class TcpTransport implements Transport {
   }
 
   setClusterId(clusterId: string): void {
-    this.#local.clusterId = clusterId;
-    for (const connection of [...this.#pending]) connection.close(null);
+    this.#localIdentity.clusterId = clusterId;
+    for (const connection of [...this.#handshakingSockets]) connection.close(null);
     this.#peers?.reconnect(new Error('this node has joined a cluster and is reconnecting with the cluster id'));
   }
 
   setLevel(level: number): void {
-    this.#local.level = level;
-    this.#peers?.recheck();
+    this.#localIdentity.level = level;
+    this.#peers?.disconnectRefusedPeers();
   }
 
   async stop(): Promise<void> {
     this.#isStopping = true;
-    for (const connection of [...this.#pending]) connection.close(null);
+    for (const connection of [...this.#handshakingSockets]) connection.close(null);
     const closed = this.#listener === null ? null : closeServer(this.#listener);
     this.#listener = null;
     this.#sockets.abortHandshakes();
@@ -192,7 +192,7 @@ export class TcpTransport implements Transport {
   }
 
   stats(): TransportStats {
-    return { peers: this.#peers?.stats() ?? [], pendingHandshakes: this.#pending.size, ...this.#counters };
+    return { peers: this.#peers?.stats() ?? [], pendingHandshakes: this.#handshakingSockets.size, ...this.#counters };
   }
 
   /** Uses this certificate for new connections. Has no effect without TLS. */
@@ -201,22 +201,22 @@ export class TcpTransport implements Transport {
   }
 
   #accept(socket: Socket, context: PeerSocketContext): void {
-    const [oldest] = this.#pending;
-    if (oldest !== undefined && this.#pending.size >= this.#limits.pendingHandshakesMax) {
+    const [oldest] = this.#handshakingSockets;
+    if (oldest !== undefined && this.#handshakingSockets.size >= this.#limits.pendingHandshakesMax) {
       this.#counters.evictions += 1;
       oldest.close(new Error('too many unfinished handshakes at the peer port'));
     }
-    this.#pending.add(new PeerSocket(socket, null, this.#pendingOwner, context));
+    this.#handshakingSockets.add(new PeerSocket(socket, null, this.#handshakeCallbacks, context));
   }
 
   #handleHandshakeSuccess(connection: PeerSocket): void {
-    this.#pending.delete(connection);
+    this.#handshakingSockets.delete(connection);
     if (this.#peers?.get(connection.peerId)?.adopt(connection)) return;
     connection.close(new Error(`the connection of node ${connection.peerId} is no longer wanted`));
   }
 
   #handleHandshakeFailure(connection: PeerSocket, cause: Error | null): void {
-    this.#pending.delete(connection);
+    this.#handshakingSockets.delete(connection);
     if (this.#isStopping) return;
     this.#counters.rejected += 1;
     const code = cause instanceof RaftkvError ? cause.code : 'none';

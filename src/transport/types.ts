@@ -1,6 +1,6 @@
 // The transport's interface, events and limits. It is implemented by `TcpTransport` and by the simulator's network.
 
-import { REPEATED_WARNING_MS } from '../base/logger.ts';
+import { REPEATED_WARNING_INTERVAL_MS } from '../base/logger.ts';
 
 /**
  * The events that the transport reports: received frames, connects and disconnects. A frame is delivered whole, at most
@@ -17,9 +17,9 @@ export interface TransportEvents {
    * Called when both sides have accepted the handshake. Frames sent on earlier connections may have been lost.
    *
    * @param clusterId the peer's cluster id for the lifetime of this connection, or empty if it has none
-   * @param newestSpoken the newest protocol version that the peer supports (docs/internals/formats.md)
+   * @param protocolMax the newest protocol version that the peer supports (docs/internals/formats.md)
    */
-  onPeerConnected(peer: number, clusterId: string, newestSpoken: number): void;
+  onPeerConnected(peer: number, clusterId: string, protocolMax: number): void;
   /** Called when the connection is lost. If a new connection replaces it, this is called before `onPeerConnected`. */
   onPeerDisconnected(peer: number): void;
   /**
@@ -160,7 +160,7 @@ export const DEFAULT_LIMITS = {
   /** How long to wait for queued frames to be flushed when the node stops or a peer is removed. */
   stopMsMax: 1000,
   /** Minimum interval between repeated warnings of the same kind about the same peer. */
-  repeatedWarningMs: REPEATED_WARNING_MS,
+  repeatedWarningMs: REPEATED_WARNING_INTERVAL_MS,
 };
 
 export type TransportLimits = Readonly<typeof DEFAULT_LIMITS>;

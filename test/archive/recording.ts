@@ -5,7 +5,7 @@ import { ArchiveWriter } from '../../src/archive/writer.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { SnapshotLoader } from '../../src/kv/snapshot.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { configurationOf, encodeConfiguration } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../src/raft/state/configuration.ts';
 import { digestOf } from '../../src/raft/state/entry.ts';
 import type { Entry } from '../../src/raft/state/types.ts';
 import { applyEntry } from '../../src/replica/applying/apply-entry.ts';
@@ -51,7 +51,7 @@ export async function record(clusterId = CLUSTER_ID): Promise<Recording> {
     applyEntry(machine, entry);
     states.push({ digest: machine.hash(), timeMs: machine.timeMs });
     if (!BASE_INDEXES.includes(entry.index)) continue;
-    const configuration = encodeConfiguration(configurationOf([1], [], clusterId), 0);
+    const configuration = encodeConfiguration(createVoterConfiguration([1], [], clusterId), 0);
     const head = {
       index: entry.index,
       term: entry.term,

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { elect, type Leadership } from '../../src/client/election.ts';
+import { type Leadership, runForLeadership } from '../../src/client/election.ts';
 import { takeLock } from '../../src/client/lock.ts';
 import { waitForLock } from '../../src/client/lock-waiter.ts';
 import { connect, currentLeader, lead, lock, tryLock } from '../../src/client/main.ts';
@@ -195,7 +195,7 @@ describe('a leader', () => {
         replica.hold = true;
         if (when === 'while it works') stop.abort();
       };
-      const leading = elect(store, 'job', { ...TTL, signal: stop.signal }, work, time.clock);
+      const leading = runForLeadership(store, 'job', { ...TTL, signal: stop.signal }, work, time.clock);
       while (replica.pendingWrites === 0 || !replica.hold) await turn();
       stop.abort();
       await time.until(() => time.scheduled.includes(500));
@@ -226,7 +226,7 @@ describe('a leader', () => {
     const time = createManualClock();
     const terms: Leadership[] = [];
     const stop = new AbortController();
-    const leading = elect(
+    const leading = runForLeadership(
       store,
       'job',
       { ...TTL, signal: stop.signal },
@@ -269,7 +269,7 @@ describe('a leader', () => {
         return attempts > 1 ? store.getItem(key) : Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
       },
     };
-    const leading = elect(flaky, 'job', TTL, async () => {}, time.clock);
+    const leading = runForLeadership(flaky, 'job', TTL, async () => {}, time.clock);
     await time.until(() => time.scheduled.includes(POLL_MS));
     time.advance(POLL_MS);
     await leading;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Client } from '../../src/client/api.ts';
-import { elect } from '../../src/client/election.ts';
+import { runForLeadership } from '../../src/client/election.ts';
 import { holdItem } from '../../src/client/hold.ts';
 import { takeLock } from '../../src/client/lock.ts';
 import { connect } from '../../src/client/main.ts';
@@ -72,7 +72,7 @@ describe.each([
       reason = await aborted(signal);
       stop.abort();
     };
-    await elect(store, 'job', { ...TTL, signal: stop.signal }, lead, time.clock);
+    await runForLeadership(store, 'job', { ...TTL, signal: stop.signal }, lead, time.clock);
     expect(reason).toMatchObject({ code: 'LOCK_LOST' });
   });
 });

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { FIRST_LEVEL, highestLevel } from '../../src/base/versions.ts';
+import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, SetOptions } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { serveStore } from '../support/client-port.ts';
@@ -14,7 +14,7 @@ const STORE_BYTES_MAX = 1000;
 const LEVEL_WITHOUT_PUT = 5;
 
 /** A small store on a manual clock. */
-async function newStore(level = highestLevel()) {
+async function newStore(level = highestSupportedLevel()) {
   const { clock, advance } = createManualClock();
   advance(START_MS);
   const replica = new FakeReplica({ clock, level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
@@ -179,7 +179,7 @@ describe.each([FIRST_LEVEL, LEVEL_WITHOUT_PUT])('before an upgrade is finished, 
     const refusal = { code: 'NOT_DONE', remedy: expect.stringContaining('upgrade') };
     await expect(write(client, 'new', { keepTtl: true })).rejects.toMatchObject(refusal);
     expect(await client.get('k')).toBe('old');
-    replica.machine.raiseLevel(highestLevel());
+    replica.machine.raiseLevel(highestSupportedLevel());
     await write(client, 'new', { keepTtl: true });
     expect([await client.get('k'), expiry()]).toEqual([expect.stringContaining('new'), 100_000]);
   });

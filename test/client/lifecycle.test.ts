@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { describe, expect, it, vi } from 'vitest';
-import { elect } from '../../src/client/election.ts';
+import { runForLeadership } from '../../src/client/election.ts';
 import { holdItem } from '../../src/client/hold.ts';
 import { Lifecycle } from '../../src/client/lifecycle.ts';
 import { takeLock } from '../../src/client/lock.ts';
@@ -31,7 +31,7 @@ describe('close', () => {
       isLeading = true;
       await once(signal, 'abort');
     };
-    const leaders = [1, 2].map(() => elect(store, 'leader', TTL, work, clock));
+    const leaders = [1, 2].map(() => runForLeadership(store, 'leader', TTL, work, clock));
     const waiters = Promise.allSettled([1, 2].map(() => waitForLock(store, 'busy', TTL, clock)));
     await until(() => scheduled.includes(250));
     while (!isLeading) await turn();
@@ -115,12 +115,12 @@ describe('close with drain', () => {
     const time = createManualClock();
     const disconnect = vi.fn(async () => {});
     const lifecycle = new Lifecycle(time.clock, disconnect);
-    lifecycle.callStarted();
+    lifecycle.onCallStarted();
     const closed = lifecycle.close(1_000);
     expect([lifecycle.closing.aborted, lifecycle.closed.aborted]).toEqual([true, false]);
     time.advance(1_000);
     expect(lifecycle.closed.reason).toMatchObject(CLOSED);
-    lifecycle.callFinished();
+    lifecycle.onCallFinished();
     await Promise.all([closed, lifecycle.close(0)]);
     expect(disconnect).toHaveBeenCalledTimes(1);
   });

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
-import { FIRST_LEVEL, highestLevel } from '../../src/base/versions.ts';
+import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
@@ -279,7 +279,7 @@ describe('a session', () => {
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     const { nodes, client } = await newCluster(time.clock, replica);
     await client.set('a', 'x');
-    replica.machine.raiseLevel(highestLevel());
+    replica.machine.raiseLevel(highestSupportedLevel());
     time.advance(1_000);
     const results = Promise.all([client.incr('n'), client.get('n'), client.incr('n')]);
     expect(await results).toEqual([1n, '1', 2n]);

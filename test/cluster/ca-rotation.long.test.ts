@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
 import { afterEach, expect, it } from 'vitest';
 import { type Client, connect } from '../../src/client/main.ts';
-import { certificatesIn } from '../../src/config/pem.ts';
+import { parseCertificates } from '../../src/config/pem.ts';
 import { type Cluster, createCluster, showLogOfFailure, until, untilAllVote } from '../support/cluster.ts';
 import { connect as connectOnce } from '../support/memcached-client.ts';
 import { hasOpenssl, verifyStrictly } from '../support/openssl.ts';
@@ -147,7 +147,7 @@ it('rotates from a CA created by 0.1.0 to a new CA without a failed write', asyn
 
   await writers.progress();
   await certs('--new-authority');
-  expect(certificatesIn(readFileSync(join(made, 'ca.crt'), 'latin1'))).toHaveLength(2);
+  expect(parseCertificates(readFileSync(join(made, 'ca.crt'), 'latin1'))).toHaveLength(2);
   await deliver(IDS, () => ['ca.crt']);
   copy('client', 'ca.crt');
 

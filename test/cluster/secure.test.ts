@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../src/base/node-names.ts';
-import { issue } from '../../src/cli/commands/certificate-authority.ts';
+import { issueKeyPair } from '../../src/cli/commands/certificate-authority.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import { readOperatorTls } from '../../src/config/tls-files.ts';
 import type { ClusterView } from '../../src/server/feed/types.ts';
@@ -212,7 +212,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     const validity = { notBefore: new Date(Date.now() - 60_000), notAfter: new Date(Date.now() + 3_600_000) };
     const authority = { cert: readFileSync(file('ca.crt'), 'utf8'), key: readFileSync(file('ca.key'), 'utf8') };
     const request = { commonName: 'renewed', uris: [nodeUri('test', 1)], hosts: [HOST] };
-    const { cert, key } = await issue(authority, request, validity);
+    const { cert, key } = await issueKeyPair(authority, request, validity);
     writeFileSync(file('node-1.key'), key);
     writeFileSync(file('node-1.crt'), cert);
     const nameShown = async () => {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import type { connect } from '../../src/client/main.ts';
 import { buildNextRelease, NEXT_VERSION } from '../releases/next.ts';
 import { describeWriters, startWriters, type Writers } from '../releases/writers.ts';
@@ -168,16 +168,16 @@ it.each(runs)(
     await untilLevel(PREVIOUS.level);
     await upgrade('this');
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
-    await untilLevel(highestLevel());
+    await untilLevel(highestSupportedLevel());
     await expectEveryWriteOnce(writers);
     await allWell();
     // A release that adds no level can always be rolled back.
-    if (highestLevel() === PREVIOUS.level) return;
+    if (highestSupportedLevel() === PREVIOUS.level) return;
     await cluster.kill(3, 'SIGTERM');
     await expectRefusal(
       3,
       'previous',
-      `is of level ${highestLevel()}; this program knows levels up to ${PREVIOUS.level}`,
+      `is of level ${highestSupportedLevel()}; this program knows levels up to ${PREVIOUS.level}`,
     );
   },
 );
@@ -201,7 +201,7 @@ it('a cluster with logins can be rolled back until the level rises, and then rec
   await upgrade('previous', [1]);
   await upgrade('this', [1]);
   expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
-  await untilLevel(highestLevel());
+  await untilLevel(highestSupportedLevel());
   expect((await cluster.command('status')).stdout).not.toContain('unprotected');
 
   expect(await (await cluster.connect(1)).request(resume)).toBe(`OK ${oldSession} 0`);
@@ -217,7 +217,7 @@ it('a cluster with logins can be rolled back until the level rises, and then rec
 
   await cluster.kill(2, 'SIGTERM');
   const { stdout } = await runCommand(['log', 'dump', cluster.directory(2), '--json']);
-  const [before = '', after = ''] = stdout.split(new RegExp(`^.*"level":${highestLevel()}}$`, 'm'));
+  const [before = '', after = ''] = stdout.split(new RegExp(`^.*"level":${highestSupportedLevel()}}$`, 'm'));
   const commandsIn = (text: string) =>
     text.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line).commands ?? [])));
   const write = { op: 'cas', key: 'library.released.cas' };
@@ -258,7 +258,7 @@ async function expectNewOperation(id: number): Promise<void> {
 
 /** A node that was stopped can't come back with an older release, neither with its data nor with an empty disk. */
 async function expectNoWayBack(id: number): Promise<void> {
-  const known = `this binary supports levels up to ${highestLevel()}; nothing was changed`;
+  const known = `this binary supports levels up to ${highestSupportedLevel()}; nothing was changed`;
   await expectRefusal(id, 'this', `the log requires cluster level ${NEXT_VERSION}; ${known}`);
   releases.set(id, 'next');
   await cluster.start(id);

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { configOf, readEnvironment, VARIABLES } from '../../src/config/load.ts';
+import { ENV_VARIABLES, readEnvironment, validateConfigObject } from '../../src/config/load.ts';
 import { nodeSchema } from '../../src/config/schema.ts';
 
 const page = readFileSync(resolve(import.meta.dirname, '../../docs/reference/configuration.md'), 'utf8');
@@ -10,7 +10,7 @@ describe('docs/reference/configuration.md', () => {
   it('lists every setting', () => {
     const listed = [...page.matchAll(/^\| `([\w.[\]]+)` \|/gm)].map(([, name]) => name);
     const settings = [
-      ...VARIABLES.map(({ path }) => path.join('.')),
+      ...ENV_VARIABLES.map(({ path }) => path.join('.')),
       ...Object.keys(nodeSchema.shape).map((name) => `nodes[].${name}`),
     ];
     expect(settings.filter((name) => !listed.includes(name))).toEqual([]);
@@ -18,7 +18,7 @@ describe('docs/reference/configuration.md', () => {
 
   it('starts with a valid configuration', () => {
     const [, example = ''] = /^```json\n([\s\S]*?)^```$/m.exec(page) ?? [];
-    expect(configOf(JSON.parse(example)).warnings).toEqual([]);
+    expect(validateConfigObject(JSON.parse(example)).warnings).toEqual([]);
   });
 
   it('names only environment variables that exist', () => {

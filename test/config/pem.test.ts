@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { certificatesIn, readPem } from '../../src/config/pem.ts';
+import { parseCertificates, readPem } from '../../src/config/pem.ts';
 
 const released = resolve(import.meta.dirname, '../fixtures/tls-06fd9c8');
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-pem-'));
@@ -42,7 +42,7 @@ describe('a PEM file', () => {
     ],
   ])('%s is normalized to canonical blocks', (_how, content) => {
     expect(read(content)).toBe(both);
-    expect(certificatesIn(read(content))).toHaveLength(2);
+    expect(parseCertificates(read(content))).toHaveLength(2);
   });
 
   it.each<[how: string, content: string, message: RegExp]>([
@@ -66,6 +66,6 @@ describe('a PEM file', () => {
 
   it('yields no certificates if it contains none', () => {
     const key = read(readFileSync(join(released, 'ca.key')));
-    expect(() => certificatesIn(key)).toThrow('it has no certificate');
+    expect(() => parseCertificates(key)).toThrow('it has no certificate');
   });
 });

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { configOf } from '../../src/config/load.ts';
+import { validateConfigObject } from '../../src/config/load.ts';
 import { readPermissionsFile } from '../../src/config/permissions-file.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'raftkv-permissions-'));
@@ -13,7 +13,7 @@ const CLUSTER = { cluster: 'a', nodes: [{ id: 1, host: 'localhost', clientPort: 
 const TLS = { ca: 'a', cert: 'b', key: 'c' };
 const OPS = '"ops": { "admin": "full" }';
 
-function read(text: string, logins = ['ops'], config = configOf(CLUSTER).config) {
+function read(text: string, logins = ['ops'], config = validateConfigObject(CLUSTER).config) {
   writeFileSync(path, text);
   const credentials = logins.map((name) => ({ user: Buffer.from(name).toString('latin1') }));
   return readPermissionsFile(path, credentials, config);
@@ -63,7 +63,8 @@ describe('the permissions file', () => {
     for (const first of ['shop', 'unlisted']) {
       expect(() => read(text, [first, 'ops'])).toThrow(`line 2: users.${first}.admin: must be "full"`);
     }
-    const withTls = (admin: 'mutual' | 'encrypted') => configOf({ ...CLUSTER, tls: { ...TLS, admin } }).config;
+    const withTls = (admin: 'mutual' | 'encrypted') =>
+      validateConfigObject({ ...CLUSTER, tls: { ...TLS, admin } }).config;
     expect(() => read(text, ['shop', 'ops'], withTls('encrypted'))).toThrow('locked out');
     expect(read(text, ['shop', 'ops'], withTls('mutual')).permissions.enforce).toBe(false);
   });
@@ -85,14 +86,16 @@ describe('the permissions file', () => {
 
 describe('the setting permissionsFile', () => {
   it('requires authFile', () => {
-    expect(() => configOf({ ...CLUSTER, permissionsFile: 'p' })).toThrow('permissionsFile: requires authFile');
+    expect(() => validateConfigObject({ ...CLUSTER, permissionsFile: 'p' })).toThrow(
+      'permissionsFile: requires authFile',
+    );
   });
 
   it('causes a warning unless the peer port has TLS', () => {
     const settings = { ...CLUSTER, authFile: 'u', permissionsFile: 'p' };
     const warning = expect.stringContaining('can bypass the permissions');
-    expect(configOf(settings).warnings).toEqual([warning]);
-    expect(configOf({ ...settings, tls: { ...TLS, peers: 'plain' } }).warnings).toEqual([warning]);
-    expect(configOf({ ...settings, tls: TLS }).warnings).toEqual([]);
+    expect(validateConfigObject(settings).warnings).toEqual([warning]);
+    expect(validateConfigObject({ ...settings, tls: { ...TLS, peers: 'plain' } }).warnings).toEqual([warning]);
+    expect(validateConfigObject({ ...settings, tls: TLS }).warnings).toEqual([]);
   });
 });

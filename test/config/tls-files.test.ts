@@ -7,8 +7,8 @@ import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../src/base/node-names.ts';
 import { contextOptions, listenerOptions, type TlsIdentity } from '../../src/base/tls.ts';
-import { createAuthority, issue, type KeyPair } from '../../src/cli/commands/certificate-authority.ts';
-import { configOf } from '../../src/config/load.ts';
+import { createCa, issueKeyPair, type KeyPair } from '../../src/cli/commands/certificate-authority.ts';
+import { validateConfigObject } from '../../src/config/load.ts';
 import { readNodeTls, type TlsFiles } from '../../src/config/tls-files.ts';
 
 /** Compares a node's own validation of its TLS files with what TLS actually accepts. */
@@ -33,8 +33,8 @@ const authorities = new Map<Name, Signed>();
 beforeAll(async () => {
   const text = (name: string) => readFileSync(join(released, name), 'latin1');
   const made = async (name: string) => {
-    const authority = await createAuthority(name, VALIDITY);
-    return { ca: authority.cert, ...(await issue(authority, node1, VALIDITY)) };
+    const authority = await createCa(name, VALIDITY);
+    return { ca: authority.cert, ...(await issueKeyPair(authority, node1, VALIDITY)) };
   };
   authorities.set('released', { ca: text('ca.crt'), cert: text('node-1.crt'), key: text('node-1.key') });
   const other = { ca: text('other-ca.crt'), cert: text('other-node-1.crt'), key: text('other-node-1.key') };
@@ -56,7 +56,7 @@ function read(ca: string, { cert, key }: KeyPair): TlsFiles {
   for (const [name, content] of Object.entries(files)) writeFileSync(join(folder, name), content, { mode: 0o600 });
   const nodes = [1, 2].map((id) => ({ id, host: HOST, clientPort: id, peerPort: id + 2, adminPort: id + 4 }));
   const paths = { ca: join(folder, 'ca'), cert: join(folder, 'cert'), key: join(folder, 'key') };
-  const { config } = configOf({ cluster: 'test', nodes, tls: paths });
+  const { config } = validateConfigObject({ cluster: 'test', nodes, tls: paths });
   if (config.tls === undefined) throw new Error('no tls');
   return readNodeTls(config.tls, config, 1);
 }
@@ -132,12 +132,12 @@ describe('the certificate of a node', () => {
   it('can be issued by a CA that an earlier release created', async () => {
     const text = (name: string) => readFileSync(join(released, name), 'latin1');
     const authority = { cert: text('ca.crt'), key: text('ca.key') };
-    expect(read(authority.cert, await issue(authority, node1, VALIDITY)).warnings).toEqual([]);
+    expect(read(authority.cert, await issueKeyPair(authority, node1, VALIDITY)).warnings).toEqual([]);
   });
 
   it('is rejected unless it allows both client and server authentication', async () => {
-    const authority = await createAuthority('one', VALIDITY);
-    const forClients = await issue(authority, { ...node1, hosts: [] }, VALIDITY);
+    const authority = await createCa('one', VALIDITY);
+    const forClients = await issueKeyPair(authority, { ...node1, hosts: [] }, VALIDITY);
     expect(refusal(authority.cert, forClients)).toMatch(
       'would be rejected by every other node: its extended key usage lacks client or server authentication',
     );

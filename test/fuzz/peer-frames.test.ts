@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { CODES, decodeMessage } from '../../src/replica/peers/wire.ts';
+import { decodeMessage, MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import { isPeerProtocolError } from '../../src/transport/peer-socket.ts';
 import { Cluster, ELECTION_MS } from '../replica/cluster.ts';
 import { Random } from '../support/random.ts';
@@ -33,7 +33,7 @@ it(`forged frames are of every kind, and some of each are well-formed (RAFTKV_SE
   const frames = new PeerFrames(new Random(SEED));
   const target = { term: 5, lastIndex: 9, commitIndex: 8, clusterId: '', isFromLeader: false };
   const kinds = new Set<string>();
-  const all = Object.keys(CODES).sort();
+  const all = Object.keys(MESSAGE_KIND_CODES).sort();
   for (let i = 0; i < FRAMES_DECODED_MAX && kinds.size < all.length; i++) {
     try {
       kinds.add(decodeMessage(frames.next(target), 2, 1).kind);

@@ -1,8 +1,8 @@
-import { configurationOf, encodeConfiguration } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../src/raft/state/entry.ts';
 import type { EntryKind } from '../../src/raft/state/types.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
-import { CODES } from '../../src/replica/peers/wire.ts';
+import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import { batchOf } from '../replica/support.ts';
 import type { Random } from '../support/random.ts';
 
@@ -52,8 +52,8 @@ const SHAPES: Readonly<Record<PeerMessage['kind'], Shape>> = {
   sampleRequest: { fields: 0 },
   sampleReply: { fields: 0, payload: 'configuration' },
 };
-const KINDS = Object.keys(CODES) as PeerMessage['kind'][];
-const UNKNOWN_CODES = [0, 1 + Math.max(...Object.values(CODES)), 255];
+const KINDS = Object.keys(MESSAGE_KIND_CODES) as PeerMessage['kind'][];
+const UNKNOWN_CODES = [0, 1 + Math.max(...Object.values(MESSAGE_KIND_CODES)), 255];
 const UNKNOWN: Shape = { fields: 2 };
 
 /**
@@ -81,7 +81,7 @@ export class PeerFrames {
     const random = this.#random;
     const kind = random.chance(0.9) ? random.pick(KINDS) : null;
     const shape = kind === null ? UNKNOWN : SHAPES[kind];
-    const code = kind === null ? random.pick(UNKNOWN_CODES) : CODES[kind];
+    const code = kind === null ? random.pick(UNKNOWN_CODES) : MESSAGE_KIND_CODES[kind];
     const term = this.#term(shape, target);
     const fields = Array.from({ length: shape.fields }, () => this.#number(target));
     const payload = this.#payload(shape, target, Number(fields[0] ?? 0n), Number(term));
@@ -151,7 +151,10 @@ export class PeerFrames {
   #configuration({ clusterId }: Target): Buffer {
     const random = this.#random;
     const voters = Array.from({ length: 1 + random.below(4) }, (_, i) => i + 1);
-    const text = encodeConfiguration(configurationOf(voters, [], random.chance(0.5) ? clusterId : 'f'.repeat(32)), 0);
+    const text = encodeConfiguration(
+      createVoterConfiguration(voters, [], random.chance(0.5) ? clusterId : 'f'.repeat(32)),
+      0,
+    );
     if (random.chance(0.5)) text[random.below(text.length)] = random.pick([...'{}[]",:0123456789-ex']).charCodeAt(0);
     return random.chance(0.1) ? this.#noise() : text;
   }

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { describeAll } from '../../src/http/openapi.ts';
+import { buildOpenApiDocument } from '../../src/http/openapi.ts';
 
-const { paths } = describeAll();
+const { paths } = buildOpenApiDocument();
 
 it('declares the ETag header that compare-and-set needs', () => {
   const { get, head, put } = paths['/items/{key}'];

@@ -27,8 +27,8 @@ export function readRequests(chunks: readonly Buffer[]): string[] {
       if (next === 'reply') found.push(`${reader.reply.subarray(9, 12)}`);
       if (next !== 'request') continue;
       found.push(describeRequest(parser, reader.input.buffer));
-      reader.accept();
-      if (parser.isLast) return found;
+      reader.consumeRequest();
+      if (parser.isLastOnConnection) return found;
     }
     reader.input.shrink();
   }
@@ -38,7 +38,7 @@ export function readRequests(chunks: readonly Buffer[]): string[] {
 function describeRequest(parser: HttpParser, input: Buffer): string {
   const { command, reply, keyStart, keyEnd, valueStart, valueEnd, exptimeSeconds, argHigh, argLow, listing } = parser;
   const bytes = parser.source ?? input;
-  const end = parser.isLast ? ' last' : '';
+  const end = parser.isLastOnConnection ? ' last' : '';
   const key = bytes.toString('latin1', keyStart, keyEnd);
   switch (command) {
     case Command.reply:

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { addDelta, NUMBER_BYTES_MAX } from '../../src/kv/arithmetic.ts';
+import { addDelta, NUMERIC_VALUE_BYTES_MAX } from '../../src/kv/arithmetic.ts';
 
 const UINT64_MAX = 2n ** 64n - 1n;
 const add = (value: string, delta: bigint, direction: 'up' | 'down') =>
@@ -27,7 +27,7 @@ describe('addDelta', () => {
     });
   }
   it('accepts leading zeros and white space only up to the maximum length', () => {
-    const padded = (text: string, padding: string) => text.padStart(NUMBER_BYTES_MAX, padding);
+    const padded = (text: string, padding: string) => text.padStart(NUMERIC_VALUE_BYTES_MAX, padding);
     expect(add(padded('18446744073709551614', '0'), 1n, 'up')).toBe('18446744073709551615');
     expect(add(padded('7', ' '), 1n, 'up')).toBe('8');
     expect(add(`0${padded('7', '0')}`, 1n, 'up')).toBeNull();

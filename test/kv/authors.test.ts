@@ -85,7 +85,7 @@ describe('the authors in a batch', () => {
   it('cover the commands of a transaction and a command in parts', () => {
     const driver = driverAt();
     const changes: string[] = [];
-    driver.machine.observer = { changed: ({ key }) => changes.push(`${key} ${driver.machine.author}`) };
+    driver.machine.observer = { onChange: ({ key }) => changes.push(`${key} ${driver.machine.author}`) };
     const whole = encoded(set('large'));
     const part = (from: number, to: number): Command => {
       return { op: Op.part, value: whole.slice(from, to), arg: (BigInt(whole.length) << 32n) | BigInt(from) };

@@ -9,9 +9,16 @@ it.each<[string, Result]>([
   ['18446744073709551615', { code: 'number', text: '18446744073709551615', detail: null }],
   [
     '7,W,Infinity,30000',
-    { code: 'number', text: '7', detail: { kind: 'meta', won: true, beforeMs: NEVER, betweenMs: 30_000 } },
+    {
+      code: 'number',
+      text: '7',
+      detail: { kind: 'meta', won: true, previousExpiryMs: NEVER, intermediateExpiryMs: 30_000 },
+    },
   ],
-  ['7,,5,6', { code: 'number', text: '7', detail: { kind: 'meta', won: false, beforeMs: 5, betweenMs: 6 } }],
+  [
+    '7,,5,6',
+    { code: 'number', text: '7', detail: { kind: 'meta', won: false, previousExpiryMs: 5, intermediateExpiryMs: 6 } },
+  ],
   ['1102', { code: 'committed', text: '', detail: { kind: 'commit', cas: 1102, results: [] } }],
   ['2 exists', { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 2, reason: 'exists' } }],
 ])('caches a result in the released format "%s", and decodes it again', (text, result) => {

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import type { ChangeObserver } from '../../src/kv/changes.ts';
-import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
+import { createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { Op, type SessionPosition } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -20,8 +20,8 @@ class Store {
   #sequence = 0;
 
   constructor() {
-    this.machine.apply(registrationBatch(0, 1, 1), 0, 1, null);
-    this.machine.raiseLevel(highestLevel());
+    this.machine.apply(createRegistrationBatch(0, 1, 1), 0, 1, null);
+    this.machine.raiseLevel(highestSupportedLevel());
   }
 
   /** Returns the result code, followed by the number if there is one. */
@@ -135,7 +135,7 @@ describe('a client session', () => {
   it('notifies the change observer once per write', () => {
     const store = new Store();
     const seen: string[] = [];
-    store.machine.observer = { changed: ({ verb, key }) => seen.push(`${verb} ${key}`) } satisfies ChangeObserver;
+    store.machine.observer = { onChange: ({ verb, key }) => seen.push(`${verb} ${key}`) } satisfies ChangeObserver;
     const session = store.begin();
     for (const number of [1, 1, 3, 2]) store.run(Op.set, nth(session, number), `k${number}`, 'x');
     expect(seen).toEqual(['set k1', 'set k2']);
@@ -190,7 +190,7 @@ describe('a client session', () => {
     const session = store.begin();
     store.machine.resetForNewCluster(1000);
     // The proposer session is gone too, so the node must register again.
-    store.machine.apply(registrationBatch(0, 1, 2), 0, 1, null);
+    store.machine.apply(createRegistrationBatch(0, 1, 2), 0, 1, null);
     const next = new Store();
     next.machine = store.machine;
     expect(next.run(Op.set, nth(session, 1), 'a', 'x')).toBe('sessionEnded');

@@ -1,5 +1,10 @@
 import { encodeCachedText } from '../../src/kv/cached-results.ts';
-import { clockBatch, readBatchHeader, registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
+import {
+  createClockBatch,
+  createRegistrationBatch,
+  readBatchHeader,
+  stampBatchTime,
+} from '../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../src/kv/operations/command-list.ts';
 import { META_BLOCK_BYTES, MetaBlock } from '../../src/kv/operations/meta.ts';
 import {
@@ -82,14 +87,14 @@ export function batchOf(commands: readonly Command[], fields: BatchFields): Buff
 }
 
 export function clockBatchAt(timeMs: number): Buffer {
-  const bytes = clockBatch(HEADROOM_BYTES);
+  const bytes = createClockBatch(HEADROOM_BYTES);
   stampBatchTime(bytes, HEADROOM_BYTES, timeMs);
   return bytes;
 }
 
 /** Returns the registration batch that starts a proposer session for an incarnation. */
 export function registrationOf(proposer: number, incarnation: number, timeMs: number): Buffer {
-  const bytes = registrationBatch(HEADROOM_BYTES, proposer, incarnation);
+  const bytes = createRegistrationBatch(HEADROOM_BYTES, proposer, incarnation);
   stampBatchTime(bytes, HEADROOM_BYTES, timeMs);
   return bytes;
 }

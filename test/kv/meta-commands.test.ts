@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { META_BLOCK_BYTES, MetaFlag, MetaMode, STALE, WON } from '../../src/kv/operations/meta.ts';
+import { META_BLOCK_BYTES, MetaFlag, MetaMode, RECACHE_WON_FLAG, STALE_FLAG } from '../../src/kv/operations/meta.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { applyTo, batchOf, Driver, metaValue, START_MS } from './harness.ts';
 
@@ -33,10 +33,10 @@ describe('recache tokens', () => {
   it('are won by one reader of a stale item, and cleared by the next write', () => {
     const driver = filled();
     expect(driver.outcomeOf(invalidate('k', 30))).toBe('deleted');
-    expect(driver.machine.get('k')).toMatchObject({ tokens: STALE, cas: 2, expiresAtMs: START_MS + 30_000 });
+    expect(driver.machine.get('k')).toMatchObject({ tokens: STALE_FLAG, cas: 2, expiresAtMs: START_MS + 30_000 });
     expect(driver.run(get('k')).text).toBe(`,W,${START_MS + 30_000},${START_MS + 30_000}`);
     expect(driver.run(get('k')).text).toBe(`,,${START_MS + 30_000},${START_MS + 30_000}`);
-    expect(driver.machine.get('k')?.tokens).toBe(STALE | WON);
+    expect(driver.machine.get('k')?.tokens).toBe(STALE_FLAG | RECACHE_WON_FLAG);
     driver.run({ op: Op.append, key: 'k', value: '+' });
     expect(driver.machine.get('k')).toMatchObject({ tokens: 0, value: 'old+' });
   });
@@ -54,7 +54,7 @@ describe('recache tokens', () => {
     driver.run({ op: Op.set, key: 'n', value: '8' });
     driver.run(invalidate('n'));
     driver.run({ op: Op.incr, key: 'n', arg: 1n });
-    expect(driver.machine.get('n')?.tokens).toBe(STALE);
+    expect(driver.machine.get('n')?.tokens).toBe(STALE_FLAG);
     driver.run(count('n'));
     expect(driver.machine.get('n')).toMatchObject({ value: '10', tokens: 0 });
   });
@@ -100,7 +100,7 @@ describe('metaSet', () => {
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 100 });
     expect(driver.outcomeOf(set('k', 'late', late, 0n))).toBe('exists');
     expect(driver.outcomeOf(set('k', 'late', late, 1n))).toBe('stored');
-    const expected = { value: 'late', tokens: STALE, cas: 3, expiresAtMs: START_MS + 100_000 };
+    const expected = { value: 'late', tokens: STALE_FLAG, cas: 3, expiresAtMs: START_MS + 100_000 };
     expect(driver.machine.get('k')).toMatchObject(expected);
     expect(driver.outcomeOf(set('k', 'later', late, 9n))).toBe('exists');
   });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { isMetaOp, Op, opTraits } from '../../src/kv/operations/operations.ts';
 import { collectGarbage } from '../support/garbage.ts';
 import { type Command, Driver, plain, START_MS } from './harness.ts';
@@ -44,7 +44,7 @@ describe('the state machine', () => {
     const seen = new Set<string>();
     const agree = (steps: { passMs: number; commands: Command[] }[]) => {
       const driver = new Driver();
-      driver.machine.raiseLevel(highestLevel());
+      driver.machine.raiseLevel(highestSupportedLevel());
       driver.itemBytesMax = ITEM_BYTES_MAX;
       driver.storeBytesMax = STORE_BYTES_MAX;
       const model = new ReferenceStore();

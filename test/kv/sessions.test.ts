@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { MetaMode } from '../../src/kv/operations/meta.ts';
 import { type ApplyOutcome, isMetaOp, Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -149,7 +149,7 @@ describe('replicas', () => {
       steps: { proposer: number; restart: boolean; passMs: number; commands: Command[]; again: number[] }[],
     ) => {
       const [clean, replayed] = [new StateMachine(), new StateMachine()];
-      for (const machine of [clean, replayed]) machine.raiseLevel(highestLevel());
+      for (const machine of [clean, replayed]) machine.raiseLevel(highestSupportedLevel());
       const sessions = new Map<number, { sessionId: number; sequence: number }>();
       const sent: ((timeMs: number) => Buffer)[] = [];
       let timeMs = START_MS;

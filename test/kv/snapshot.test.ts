@@ -87,7 +87,7 @@ describe('a snapshot iterator', () => {
           iterator.close();
           const again = drain(machine.beginSnapshot(), 1000);
           expect(describeState(load(again))).toEqual(describeState(witness));
-          if (adopts) machine.adopt(load(again));
+          if (adopts) machine.replaceStateWith(load(again));
           expect(describeState(machine)).toEqual(describeState(witness));
         }
       }),
@@ -326,11 +326,11 @@ describe('adopting another state', () => {
 
     const driver = filled(30, 'of the target', 10);
     const observed: string[] = [];
-    driver.machine.observer = { changed: ({ key, code }) => observed.push(`${key} ${code}`) };
+    driver.machine.observer = { onChange: ({ key, code }) => observed.push(`${key} ${code}`) };
     const iterator = driver.machine.beginSnapshot();
     iterator.next(1000);
     iterator.next(1000);
-    driver.machine.adopt(load(chunks));
+    driver.machine.replaceStateWith(load(chunks));
     expect(iterator.isOpen).toBe(false);
     expect(() => iterator.next(1000)).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
     expect(describeState(driver.machine)).toEqual(describeState(source.machine));
@@ -353,16 +353,16 @@ describe('adopting another state', () => {
     expect(describeState(load(drain(next)))).toEqual(since);
     const other = load(chunks);
     other.beginSnapshot();
-    driver.machine.adopt(other);
+    driver.machine.replaceStateWith(other);
     expect(driver.machine.beginSnapshot().items).toBe(81);
   });
 
   it('drops the recent changes, so that mirrors start over', () => {
     const { machine } = filled(30, 'of the target', 10);
     const { end } = machine.store.changes;
-    expect(machine.store.changes.has(end)).toBe(true);
-    machine.adopt(load(drain(filled(80, 'of the source', 20).machine.beginSnapshot())));
-    expect(machine.store.changes.has(end)).toBe(false);
+    expect(machine.store.changes.hasChangesFrom(end)).toBe(true);
+    machine.replaceStateWith(load(drain(filled(80, 'of the source', 20).machine.beginSnapshot())));
+    expect(machine.store.changes.hasChangesFrom(end)).toBe(false);
     expect(machine.store.changes.offsetAfter(1_000_000)).toBeNull();
   });
 });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ITEM_OVERHEAD_BYTES, STORE_OVERHEAD_BYTES } from '../../src/kv/items/store.ts';
+import { ITEM_OVERHEAD_BYTES, STORE_OVERHEAD_BYTES_PER_ITEM } from '../../src/kv/items/store.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
@@ -156,7 +156,7 @@ describe('incr and decr', () => {
     const driver = driverWith('99');
     expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('100');
     expect(driver.value('k')).toBe('100');
-    expect(driver.machine.storeBytes).toBe(4 + STORE_OVERHEAD_BYTES);
+    expect(driver.machine.storeBytes).toBe(4 + STORE_OVERHEAD_BYTES_PER_ITEM);
   });
 
   it('wrap at 2^64 for incr, and stop at 0 for decr', () => {
@@ -272,7 +272,7 @@ describe('flush_all', () => {
     const driver = driverWith('old', 50);
     driver.runAll([{ op: Op.flushAll }, { op: Op.set, key: 'new', value: 'x' }]);
     expect([driver.value('k'), driver.value('new')]).toEqual([undefined, 'x']);
-    expect(driver.machine).toMatchObject({ items: 1, storeBytes: 4 + STORE_OVERHEAD_BYTES });
+    expect(driver.machine).toMatchObject({ items: 1, storeBytes: 4 + STORE_OVERHEAD_BYTES_PER_ITEM });
     expect(driver.machine.nextEventMs()).toBe(NEVER);
   });
 
@@ -367,9 +367,13 @@ describe('limits', () => {
     const driver = driverWith('12345');
     driver.run({ op: Op.append, key: 'k', value: '6' });
     driver.run({ op: Op.set, key: 'longer', value: 'x' });
-    expect(driver.machine).toMatchObject({ items: 2, totalItems: 3, storeBytes: 14 + 2 * STORE_OVERHEAD_BYTES });
+    expect(driver.machine).toMatchObject({
+      items: 2,
+      totalItems: 3,
+      storeBytes: 14 + 2 * STORE_OVERHEAD_BYTES_PER_ITEM,
+    });
     driver.run({ op: Op.delete, key: 'k' });
-    expect(driver.machine).toMatchObject({ items: 1, totalItems: 3, storeBytes: 7 + STORE_OVERHEAD_BYTES });
+    expect(driver.machine).toMatchObject({ items: 1, totalItems: 3, storeBytes: 7 + STORE_OVERHEAD_BYTES_PER_ITEM });
   });
 });
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { Op, opTraits } from '../../src/kv/operations/operations.ts';
 import { type Command, Driver, plain, START_MS, transactionOf } from './harness.ts';
 import { ReferenceStore } from './reference-store.ts';
@@ -37,8 +37,8 @@ describe('a transaction', () => {
   it('executes all of its commands or none, like the reference model', () => {
     const seen = new Set<string>();
     const agree = (steps: { passMs: number; commands: Command[]; fits: boolean }[]) => {
-      const driver = driverAt(highestLevel());
-      const replica = driverAt(highestLevel());
+      const driver = driverAt(highestSupportedLevel());
+      const replica = driverAt(highestSupportedLevel());
       for (const one of [driver, replica])
         Object.assign(one, { itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
       const model = new ReferenceStore();
@@ -67,7 +67,7 @@ describe('a transaction', () => {
   });
 
   it('checks the state before the transaction, even for an item that it writes', () => {
-    const driver = driverAt(highestLevel());
+    const driver = driverAt(highestSupportedLevel());
     const { item } = driver.run({ op: Op.set, key: 'a', value: '1' });
     const swap = transactionOf([
       { op: Op.set, key: 'a', value: '2' },
@@ -81,10 +81,10 @@ describe('a transaction', () => {
   });
 
   it('notifies the observer of each change, and of none if it is rejected', () => {
-    const driver = driverAt(highestLevel());
+    const driver = driverAt(highestSupportedLevel());
     const seen: string[] = [];
     driver.machine.observer = {
-      changed: ({ verb, key: name, valueBytes }) => void seen.push(`${verb} ${name} ${valueBytes}`),
+      onChange: ({ verb, key: name, valueBytes }) => void seen.push(`${verb} ${name} ${valueBytes}`),
     };
     const put = { op: Op.set, key: 'a', value: 'long' };
     driver.run(transactionOf([put, { op: Op.add, key: 'b', value: '1' }]));

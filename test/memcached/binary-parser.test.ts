@@ -1,6 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Opcode, opcodeTraits, PACKET_HEADER_BYTES, UNKNOWN } from '../../src/memcached/binary-packets.ts';
+import {
+  Opcode,
+  opcodeTraits,
+  PACKET_HEADER_BYTES,
+  UNKNOWN_OPCODE_TRAITS,
+} from '../../src/memcached/binary-packets.ts';
 import { BinaryParser } from '../../src/memcached/binary-parser.ts';
 import { Command } from '../../src/requests/commands.ts';
 import { arithmetic, NOOP, numbers, packet, storage } from '../support/binary-packets.ts';
@@ -25,7 +30,7 @@ function describeRequest(parser: BinaryParser, bytes: Buffer): string {
     case Command.metaSet:
     case Command.metaDelete:
     case Command.metaArithmetic: {
-      const { cas, delta, initial, vivifySeconds, mode } = meta;
+      const { cas, delta, initialValue: initial, vivifySeconds, mode } = meta;
       const key = text(parser.keyStart, parser.keyEnd);
       return JSON.stringify([...head, key, cas, delta, initial, vivifySeconds, mode]);
     }
@@ -156,7 +161,7 @@ describe('BinaryParser', () => {
 
   it('recognizes every memcached opcode', () => {
     const sasl: number[] = [Opcode.saslList, Opcode.saslAuth, Opcode.saslStep];
-    const unknown = Object.values(Opcode).filter((opcode) => opcodeTraits(opcode) === UNKNOWN);
+    const unknown = Object.values(Opcode).filter((opcode) => opcodeTraits(opcode) === UNKNOWN_OPCODE_TRAITS);
     expect(unknown).toEqual(sasl);
   });
 });

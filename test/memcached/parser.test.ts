@@ -4,7 +4,7 @@ import { LINE_BYTES_MAX, RequestParser } from '../../src/memcached/parser.ts';
 import { BAD_LINE, ERROR } from '../../src/memcached/replies.ts';
 import { Command } from '../../src/requests/commands.ts';
 import type { KeyList } from '../../src/requests/key-list.ts';
-import { ANY_LINE_END, NOTHING } from '../../src/requests/request.ts';
+import { EMPTY_REPLY, SKIP_CRLF_OR_LF } from '../../src/requests/request.ts';
 import { requestsOfStream } from '../support/request-stream.ts';
 import { sampleOf } from '../support/sweep.ts';
 
@@ -158,10 +158,10 @@ describe('RequestParser', () => {
     expect(parsed('set a x 0 10\r\n').parser).toMatchObject({ swallowBytes: 10, swallowEndBytes: 2 });
     expect(parsed('set a x 0 10\n').parser).toMatchObject({
       swallowBytes: 10,
-      swallowEndBytes: ANY_LINE_END,
+      swallowEndBytes: SKIP_CRLF_OR_LF,
       reply: BAD_LINE,
     });
-    expect(parsed('set a x 0 10 noreply\r\n').parser).toMatchObject({ swallowBytes: 10, reply: NOTHING });
+    expect(parsed('set a x 0 10 noreply\r\n').parser).toMatchObject({ swallowBytes: 10, reply: EMPTY_REPLY });
     expect(parsed('set a 0 0 -1\r\n').parser).toMatchObject({ swallowBytes: -1, reply: BAD_LINE });
     expect(parsed('set a 0\r\n').parser).toMatchObject({ swallowBytes: -1, reply: BAD_LINE });
   });

@@ -4,9 +4,9 @@ import { systemClock } from '../../src/base/clock.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { bootstrapCluster, buildDataDirectory } from '../../src/offline/bootstrap.ts';
-import { chooseCasStart } from '../../src/offline/cas-counter.ts';
+import { chooseInitialCasCounter } from '../../src/offline/cas-counter.ts';
 import { recoverState } from '../../src/offline/recovery.ts';
-import { configurationOf } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../src/raft/state/configuration.ts';
 import { applyTo, batchOf } from '../kv/harness.ts';
 import { drain, load } from '../kv/snapshot-harness.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
@@ -94,7 +94,7 @@ class Lineage {
 type Replace = (kind: 'restore' | 'recover', state: StateMachine, wallMs: number) => Promise<StateMachine>;
 
 const replaceInMemory: Replace = async (_kind, state, wallMs) => {
-  state.resetForNewCluster(chooseCasStart(state.casCounter, wallMs).casCounter);
+  state.resetForNewCluster(chooseInitialCasCounter(state.casCounter, wallMs).casCounter);
   return state;
 };
 
@@ -106,7 +106,7 @@ const replaceOnDisk: Replace = async (kind, state, wallMs) => {
   const before = { ...node, members: [], directory: '/before' };
   const after = { ...before, directory: '/after' };
   if (kind === 'recover')
-    await buildDataDirectory(before, { ...POSITION, state }, configurationOf([1], [], 'a'.repeat(32)), 7);
+    await buildDataDirectory(before, { ...POSITION, state }, createVoterConfiguration([1], [], 'a'.repeat(32)), 7);
   const beginning = kind === 'recover' ? await recoverState(before, disk, '/damaged') : { ...POSITION, state };
   expect((await bootstrapCluster(beginning, after)).warning).toBe('');
   return (await recoverState(after, disk, '/damaged')).state;
@@ -135,19 +135,21 @@ describe('CAS values', () => {
   it('start above those of 256 successive restores by version 0.2.0', () => {
     let counter = START_MS * 1024;
     for (let i = 0; i < 256; i++) counter = RELEASED_RULES['0.2.0'](counter, START_MS);
-    expect(chooseCasStart(0, START_MS + 1).casCounter).toBeGreaterThan(counter);
+    expect(chooseInitialCasCounter(0, START_MS + 1).casCounter).toBeGreaterThan(counter);
   });
 
   it('stay above those of the restored cluster when the clock is slow, and the slow clock is reported', () => {
-    const { casCounter } = chooseCasStart(0, START_MS);
-    expect(chooseCasStart(casCounter, START_MS - 1)).toEqual({
+    const { casCounter } = chooseInitialCasCounter(0, START_MS);
+    expect(chooseInitialCasCounter(casCounter, START_MS - 1)).toEqual({
       casCounter: casCounter + 2 ** 40,
       isAheadOfClock: true,
     });
   });
 
   it('are not derived from a clock that is beyond the year 2100', () => {
-    expect(chooseCasStart(0, Date.UTC(2100, 0, 1)).casCounter).toBeLessThan(2 ** 52);
-    expect(() => chooseCasStart(0, Date.UTC(2101, 0, 1))).toThrow(expect.objectContaining({ code: 'CLOCK_WRONG' }));
+    expect(chooseInitialCasCounter(0, Date.UTC(2100, 0, 1)).casCounter).toBeLessThan(2 ** 52);
+    expect(() => chooseInitialCasCounter(0, Date.UTC(2101, 0, 1))).toThrow(
+      expect.objectContaining({ code: 'CLOCK_WRONG' }),
+    );
   });
 });

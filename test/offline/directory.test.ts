@@ -7,7 +7,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import {
   checkEmpty,
   completeReplacement,
-  holderOf,
+  describeLiveLockHolder,
   replaceData,
   withNodeStopped,
 } from '../../src/offline/directory.ts';
@@ -120,11 +120,11 @@ describe('a directory', () => {
   it.skipIf(systemInfo().place === null)(
     'reports the process that holds its lock, while that process is alive',
     async () => {
-      expect(holderOf(directory)).toBeNull();
+      expect(describeLiveLockHolder(directory)).toBeNull();
       const lock = await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} });
-      expect(holderOf(directory)).toContain(`process ${process.pid} on host`);
+      expect(describeLiveLockHolder(directory)).toContain(`process ${process.pid} on host`);
       await lock.release();
-      expect(holderOf(directory)).toBeNull();
+      expect(describeLiveLockHolder(directory)).toBeNull();
     },
   );
 

@@ -5,7 +5,7 @@ import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { RaftkvError } from '../../src/base/errors.ts';
 import { describeVersion } from '../../src/base/package.ts';
-import { type FormatVersions, highestLevel } from '../../src/base/versions.ts';
+import { type FormatVersions, highestSupportedLevel } from '../../src/base/versions.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../src/raft/state/entry.ts';
 import { fileDisk } from '../../src/storage/disk/disk.ts';
 import { LOG_VERSIONS } from '../../src/storage/segments/format.ts';
@@ -68,7 +68,7 @@ async function raiseState(path: string): Promise<void> {
   const head = await readSnapshotFile(fileDisk, path, (chunk) => void chunks.push(Buffer.from(chunk)));
   const [first = Buffer.alloc(0)] = chunks;
   // The format version of a state is its cluster level.
-  first.writeUInt32LE(highestLevel() + 1, 4);
+  first.writeUInt32LE(highestSupportedLevel() + 1, 4);
   first.writeUInt32LE(crc32(first.subarray(4)), 0);
   rmSync(path);
   await writeSnapshotFile(fileDisk, path, head, async (write) => {

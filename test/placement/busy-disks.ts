@@ -1,6 +1,6 @@
 import { proposalCapacityBytes } from '../../src/raft/local-log.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
-import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/small-cluster.ts';
+import { configurationOfSize, coreOf, elect, smallCluster, stabilize, tick } from '../raft/small-cluster.ts';
 
 const IDS = [1, 2, 3];
 const ENTRY = 'x'.repeat(300);
@@ -13,7 +13,7 @@ type TicksOf = (id: NodeId) => number;
  * covering all entries that were pending when the write started.
  */
 export class BusyDisks {
-  readonly #cluster = smallCluster(votersOf(3), {
+  readonly #cluster = smallCluster(configurationOfSize(3), {
     flow: { inflightMessagesMax: 256, inflightBytesMax: 10_000 },
     appendBytesMax: 1 << 20,
   });
@@ -65,7 +65,7 @@ export class BusyDisks {
       this.#writes.delete(id);
       while (coreOf(this.#cluster, id).log.persistedIndex < write.lastIndex) {
         this.#cluster.persist(id);
-        this.#cluster.complete(id);
+        this.#cluster.notifyOldestDurableWrite(id);
       }
     }
   }

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type DiskHealth, shouldTransfer } from '../../src/placement/leader-placement.ts';
 import {
+  configurationOfSize,
   coreOf,
   crash,
   ELECTION_TIMEOUT_TICKS,
@@ -9,7 +10,6 @@ import {
   smallCluster,
   stabilize,
   tick,
-  votersOf,
 } from '../raft/small-cluster.ts';
 import { BusyDisks } from './busy-disks.ts';
 
@@ -93,7 +93,7 @@ describe('a leader transfers leadership', () => {
 });
 
 it('a leader with a stalled disk transfers leadership if the quorum needs entries from that disk', () => {
-  const cluster = smallCluster(votersOf(3));
+  const cluster = smallCluster(configurationOfSize(3));
   elect(cluster, 1);
   // Node 3 is sent nothing until the disk read completes.
   Object.assign(cluster.node(1).core?.leading?.progress.get(3) ?? {}, { readingBack: true });
@@ -130,7 +130,7 @@ describe('a leader whose disk causes backpressure', () => {
   });
 
   it('retries after ten election timeouts if the successor did not take over', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.propose(1, 'x'.repeat(coreOf(cluster, 1).options.flow.inflightBytesMax));
     const transfers = new Set<unknown>();
@@ -156,7 +156,7 @@ describe('a leader whose disk causes backpressure', () => {
   });
 
   it('keeps leadership among equal disks, even if the followers finish most of each burst sooner', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     for (let burst = 0; burst < 30; burst++) {
       for (let i = 0; i < 3; i++) cluster.propose(1, 'x');
@@ -184,7 +184,7 @@ describe('a leader whose disk causes backpressure', () => {
 
 describe('leadership does not move', () => {
   it('if an election would need the vote of the leader, whose disk has stalled', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     crash(cluster, 3);
     cluster.propose(1, 'x');
@@ -196,7 +196,7 @@ describe('leadership does not move', () => {
   });
 
   it('off a full disk while no quorum has free space, because the election would block reads', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const pass = (ticks: number, writes: (id: number) => boolean) => {
       for (let i = 0; i < ticks; i++) {
@@ -215,7 +215,7 @@ describe('leadership does not move', () => {
   });
 
   it('off a slow disk with a small backlog', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     for (let i = 0; i < 30 * T; i++) {
       if (i % 8 === 0) {
@@ -229,7 +229,7 @@ describe('leadership does not move', () => {
   });
 
   it('if all disks stall, even though the followers have written more', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
     stabilize(cluster, undefined, (id) => id !== 1);

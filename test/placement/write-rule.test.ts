@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { LeaderPlacement } from '../../src/placement/leader-placement.ts';
 import { NO_NODE, type NodeId } from '../../src/raft/state/types.ts';
 import { type CoreCluster, TICK_MS } from '../../src/scenario/core-cluster.ts';
-import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/small-cluster.ts';
+import { configurationOfSize, coreOf, elect, smallCluster, stabilize, tick } from '../raft/small-cluster.ts';
 
 describe('leadership follows the writes on a fast network', () => {
   let cluster: CoreCluster;
@@ -12,7 +12,7 @@ describe('leadership follows the writes on a fast network', () => {
   let diskWorks: (id: NodeId) => boolean;
 
   beforeEach(() => {
-    cluster = smallCluster(votersOf(3));
+    cluster = smallCluster(configurationOfSize(3));
     diskWorks = () => true;
     elect(cluster, 1);
     placement = new LeaderPlacement(coreOf(cluster, 1), TICK_MS, ({ to }) => {
@@ -124,7 +124,7 @@ class SlowNetwork {
 
   constructor(roundTripMs: number, writers: readonly Writer[]) {
     const electionTimeoutTicks = Math.max(300, 5 * roundTripMs) / TICK_MS;
-    this.#cluster = smallCluster(votersOf(3), {
+    this.#cluster = smallCluster(configurationOfSize(3), {
       electionTimeoutTicks,
       heartbeatIntervalTicks: electionTimeoutTicks / 3,
     });

@@ -3,6 +3,7 @@ import type { Message, NodeId } from '../../src/raft/state/types.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import type { SimulatedDisk } from '../../src/scenario/simulated-disk.ts';
 import {
+  configurationOfSize,
   crash,
   ELECTION_TIMEOUT_TICKS,
   elect,
@@ -10,7 +11,6 @@ import {
   smallCluster,
   stabilize,
   tick,
-  votersOf,
 } from './small-cluster.ts';
 
 const ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
@@ -38,7 +38,7 @@ const directoryIdOf = (cluster: CoreCluster, id: NodeId) =>
 
 /** Three voters, of which node 3 has recovered with a new disk. Also returns its old disk. */
 function healed(): { cluster: CoreCluster; old: SimulatedDisk } {
-  const cluster = smallCluster(votersOf(3));
+  const cluster = smallCluster(configurationOfSize(3));
   elect(cluster, 1);
   cluster.propose(1, 'first');
   stabilize(cluster);
@@ -112,7 +112,7 @@ describe('an old disk that is restored after a newer directory has superseded it
 
 describe('a directory listed in a committed configuration', () => {
   it('counts only after persisting its status, so that a crash cannot leave the cluster leaderless', () => {
-    const cluster = smallCluster(votersOf(1), { newcomers: [2] });
+    const cluster = smallCluster(configurationOfSize(1), { nonMemberIds: [2] });
     elect(cluster, 1);
     cluster.start(2);
     cluster.change(1, { op: 'add', id: 2, address: ADDRESS, joins: true, replaces: 0 });
@@ -132,7 +132,7 @@ describe('a directory listed in a committed configuration', () => {
 
   it('reports recovery once per incarnation, and never from an applied input, whose effects are ignored', () => {
     let reports = 0;
-    const cluster = smallCluster(votersOf(3), {
+    const cluster = smallCluster(configurationOfSize(3), {
       observe: (_core, _before, { recovered }) => {
         if (recovered) reports++;
       },

@@ -2,15 +2,15 @@ import { describe, expect, it } from 'vitest';
 import { Raft } from '../../src/raft/raft.ts';
 import { sealEntry } from '../../src/raft/state/entry.ts';
 import type { Entry, HardState, Message } from '../../src/raft/state/types.ts';
-import { batchOf } from '../../src/scenario/cluster-node.ts';
+import { createProposal } from '../../src/scenario/cluster-node.ts';
 import { SimulatedDisk } from '../../src/scenario/simulated-disk.ts';
-import { votersOf } from '../../src/scenario/small-cluster.ts';
+import { configurationOfSize } from '../../src/scenario/small-cluster.ts';
 
 /** Starts node 3 of a three-node cluster on `disk`, without any peers. */
 function startOn(disk: SimulatedDisk): Raft {
   return new Raft({
     id: 3,
-    configurations: [{ index: 0, configuration: votersOf(3) }],
+    configurations: [{ index: 0, configuration: configurationOfSize(3) }],
     snapshot: null,
     lifecycle: 'normal',
     directoryId: 0,
@@ -34,7 +34,7 @@ function append(from: number, term: number, entries: readonly Entry[], commitInd
 }
 
 const entriesOf = (term: number, ...payloads: readonly string[]) =>
-  payloads.map((payload, i) => sealEntry(batchOf(payload), 'data', term, i + 1));
+  payloads.map((payload, i) => sealEntry(createProposal(payload), 'data', term, i + 1));
 
 /** Persists all pending writes and notifies the core. */
 function persistAll(raft: Raft, disk: SimulatedDisk): void {

@@ -1,21 +1,21 @@
 import { describe, expect, it } from 'vitest';
 import { configurationWith } from '../../src/scenario/configurations.ts';
-import { ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { configurationOfSize, ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick } from './small-cluster.ts';
 
 describe('election', () => {
   it('completes even if disk writes take longer than the election timeout', () => {
-    const cluster = smallCluster(votersOf(1));
+    const cluster = smallCluster(configurationOfSize(1));
     for (let i = 0; i < 5; i++) {
       tick(cluster, 1, 3 * ELECTION_TIMEOUT_TICKS);
       cluster.persist(1);
-      cluster.complete(1);
+      cluster.notifyOldestDurableWrite(1);
     }
     expect(cluster.node(1).core?.role).toBe('leader');
     expect(cluster.node(1).core?.term).toBe(1);
   });
 
   it('gives voters a full timeout, starting when the vote requests are sent', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     while (cluster.wire.length > 0) cluster.deliver(0);
     expect(cluster.node(1).core?.role).toBe('candidate');
@@ -37,7 +37,7 @@ describe('election', () => {
   });
 
   it('makes a pre-candidate abandon its campaign when it grants a vote', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     cluster.partitions.add('2->1').add('3->1');
     while (cluster.wire.length > 0) cluster.deliver(0);

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { blocksOf } from '../../src/scenario/blocks.ts';
+import { parseBlocks } from '../../src/scenario/blocks.ts';
 import { loadPlayer, type Player, transcriptText } from '../page/lesson/player.ts';
 import { root } from '../sim/mutants/patched.ts';
 
@@ -23,7 +23,7 @@ const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
 
 /** Plays a transcript, and returns each command with its output. */
 function stepsOf(player: Player, transcript: string, without = 0): { command: string; lines: string[] }[] {
-  const commands = blocksOf(transcriptText(transcript)).flatMap((block) => block.commands);
+  const commands = parseBlocks(transcriptText(transcript)).flatMap((block) => block.commands);
   return player.play(commands, without).steps.map(({ command, lines }) => {
     return { command, lines: lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])) };
   });

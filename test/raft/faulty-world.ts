@@ -101,7 +101,7 @@ export class FaultyWorld {
     this.ids = [...first, ...newcomers.map((i) => highest + i)];
     const options: ClusterOptions = {
       configuration: this.configuration,
-      newcomers: this.ids.slice(first.length),
+      nonMemberIds: this.ids.slice(first.length),
       electionTimeoutTicks: ELECTION_TIMEOUT_TICKS,
       heartbeatIntervalTicks: 1 + random.below(3),
       appendBytesMax: random.pick([30, 80, 200, 4000]),
@@ -462,7 +462,7 @@ export class FaultyWorld {
         this.cluster.persist(id);
         return;
       case 1:
-        this.cluster.complete(id);
+        this.cluster.notifyOldestDurableWrite(id);
         return;
       case 2:
         this.cluster.flushDisk(id);

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { ENTRY_HEADER_BYTES, readEntry, sealEntry } from '../../src/raft/state/entry.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
-import { batchOf } from '../../src/scenario/cluster-node.ts';
+import { createProposal } from '../../src/scenario/cluster-node.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
-import { crash, elect, restart, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { configurationOfSize, crash, elect, restart, smallCluster, stabilize, tick } from './small-cluster.ts';
 
 /** A cluster whose logs are identical, except that the last entry on node `odd` has a different previous digest. */
 function withAnotherLog(voters: number, odd: NodeId): CoreCluster {
-  const cluster = smallCluster(votersOf(voters));
+  const cluster = smallCluster(configurationOfSize(voters));
   elect(cluster, 1);
   cluster.propose(1, 'x');
   stabilize(cluster);
@@ -35,7 +35,7 @@ const differenceOf = (cluster: CoreCluster, id: NodeId) => cluster.node(id).core
 function forgeDifference(cluster: CoreCluster, from: NodeId, term: number): void {
   const envelope = { from, to: 3, term };
   const append = { kind: 'append', ...envelope, prevIndex: 2, prevTerm: 1, commitIndex: 2 } as const;
-  const entries = [sealEntry(batchOf('forged'), 'data', term, 3, 12345)];
+  const entries = [sealEntry(createProposal('forged'), 'data', term, 3, 12345)];
   cluster.step(3, { kind: 'receive', message: { ...append, entries } });
 }
 
@@ -44,7 +44,7 @@ describe('a log divergence claimed by a forged message', () => {
     ['the leader', 1, 1],
     ['a leader of a later term', 2, 2],
   ] as const)('is cleared when the sender impersonating %s disconnects', (_, from, term) => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
     stabilize(cluster);
@@ -95,12 +95,12 @@ describe('a diverged log', () => {
   });
 
   it('is detected when an existing entry is received again with different content', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
     stabilize(cluster);
     cluster.checks.logsMayDiffer = true;
-    const other = sealEntry(batchOf('y'), 'data', 1, 2, cluster.node(1).core?.log.digestAt(1));
+    const other = sealEntry(createProposal('y'), 'data', 1, 2, cluster.node(1).core?.log.digestAt(1));
     const place = { prevIndex: 1, prevTerm: 1, commitIndex: 2 };
     const effects = cluster.step(3, {
       kind: 'receive',

@@ -1,5 +1,5 @@
 import { isIneligible } from '../../src/raft/eligibility.ts';
-import { detailOf, isMember, isVoter, members } from '../../src/raft/state/configuration.ts';
+import { findMemberDetail, isMember, isVoter, members } from '../../src/raft/state/configuration.ts';
 import { isQuorumOf } from '../../src/raft/state/core.ts';
 import type { Configuration, MemberChange, NodeId } from '../../src/raft/state/types.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
@@ -13,7 +13,7 @@ const NO_ADDRESS = { host: 'nowhere', clientPort: 1, peerPort: 2, adminPort: 3 }
 export function configurationsInForce(cluster: CoreCluster): Configuration[] {
   const nodes = [...cluster.nodes.values()];
   const newest = Math.max(0, ...nodes.map(({ core }) => core?.configurations.committed.index ?? 0));
-  return nodes.flatMap(({ core, disk, initial }) =>
+  return nodes.flatMap(({ core, disk, initialConfiguration: initial }) =>
     (core?.configurations.entries ?? disk.configurations(initial))
       .filter(({ index, configuration }) => index >= newest && configuration.voters.length > 0)
       .map(({ configuration }) => configuration),
@@ -37,7 +37,7 @@ export function survives(cluster: CoreCluster, agrees: (id: NodeId) => boolean):
     const { leading } = core;
     const configuration = core.configurations.current;
     const joining = configuration.learners.filter(
-      (id) => leading.progress.get(id)?.canVote === true && detailOf(configuration, id)?.joins === true,
+      (id) => leading.progress.get(id)?.canVote === true && findMemberDetail(configuration, id)?.joins === true,
     );
     return joining.map((id) => ({ ...configuration, voters: [...configuration.voters, id] }));
   });
@@ -61,7 +61,7 @@ export function mayRemove(cluster: CoreCluster, leader: NodeId, id: NodeId): boo
 
 function isEligible(cluster: CoreCluster, configuration: Configuration, id: NodeId): boolean {
   const node = cluster.nodes.get(id);
-  if (node === undefined || detailOf(configuration, id)?.directoryId !== node.disk.directoryId) return false;
+  if (node === undefined || findMemberDetail(configuration, id)?.directoryId !== node.disk.directoryId) return false;
   return node.core === null ? node.disk.lifecycle === 'normal' : !isIneligible(node.core);
 }
 
@@ -95,7 +95,7 @@ export function whyUnsettled(cluster: CoreCluster, isAlive: (id: NodeId) => bool
     const { core } = cluster.node(id);
     if (!isAlive(id) || core === null) continue;
     if (isIneligible(core)) return `node ${id} is ${core.eligibility.lifecycle} and has no vote`;
-    const detail = detailOf(configuration, id);
+    const detail = findMemberDetail(configuration, id);
     if (detail?.directoryId !== core.eligibility.directoryId)
       return `the directory of node ${id} is not the configured one`;
     if (detail?.joins !== true || isVoter(configuration, id)) continue;

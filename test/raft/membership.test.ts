@@ -4,13 +4,13 @@ import type { MemberChange, NodeId } from '../../src/raft/state/types.ts';
 import { configurationWith, detailWith } from '../../src/scenario/configurations.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import {
+  configurationOfSize,
   ELECTION_TIMEOUT_TICKS,
   elect,
   HEARTBEAT_INTERVAL_TICKS,
   smallCluster,
   stabilize,
   tick,
-  votersOf,
 } from './small-cluster.ts';
 
 const ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
@@ -28,7 +28,7 @@ function runHeartbeatInterval(cluster: CoreCluster, id: NodeId, times = 1): void
 }
 
 function clusterWithLeader(newcomers: readonly NodeId[] = []): CoreCluster {
-  const cluster = smallCluster(votersOf(3), { newcomers });
+  const cluster = smallCluster(configurationOfSize(3), { nonMemberIds: newcomers });
   elect(cluster, 1);
   runHeartbeatInterval(cluster, 1);
   return cluster;
@@ -38,7 +38,7 @@ const configurationOf = (cluster: CoreCluster, id: NodeId) => cluster.node(id).c
 
 describe('a membership change', () => {
   it('is rejected until the leader has committed an entry in its term (copycat 23)', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     stabilize(cluster, (message) => message.kind === 'appendReply');
     expect(cluster.node(1).core?.role).toBe('leader');
@@ -68,7 +68,7 @@ describe('a membership change', () => {
       text: 'the voters would be 1, 2, but 2 cannot be reached or has no vote',
     });
     expect(cluster.change(1, { op: 'remove', id: 2 })?.refusal).toBeNull();
-    const alone = smallCluster(votersOf(1));
+    const alone = smallCluster(configurationOfSize(1));
     elect(alone, 1);
     expect(alone.change(1, { op: 'remove', id: 1 })?.refusal).toBe('WOULD_LOSE_QUORUM');
   });
@@ -167,9 +167,9 @@ describe('a membership change', () => {
     elect(cluster, 2);
     cluster.partitions.clear();
     runHeartbeatInterval(cluster, 2);
-    expect(configurationOf(cluster, 1)).toEqual(votersOf(3));
+    expect(configurationOf(cluster, 1)).toEqual(configurationOfSize(3));
     const { core } = cluster.node(1);
-    expect(core === null ? null : core.configurations.asOf(core.log.lastIndex)).toEqual(votersOf(3));
+    expect(core === null ? null : core.configurations.asOf(core.log.lastIndex)).toEqual(configurationOfSize(3));
   });
 
   it('lets a promoted learner vote before it knows of its promotion (etcd 10998)', () => {
@@ -223,7 +223,7 @@ describe('a directory that may have lost data', () => {
     cluster.wipe(3, 'uninitialized');
     cluster.start(3);
     runHeartbeatInterval(cluster, 1, ELECTION_TIMEOUT_TICKS);
-    expect(configurationOf(cluster, 1)).toEqual(votersOf(3));
+    expect(configurationOf(cluster, 1)).toEqual(configurationOfSize(3));
     cluster.step(3, { kind: 'lifecycle', lifecycle: 'recovering', directoryId: 77 });
     stabilize(cluster);
     expect(configurationOf(cluster, 1)?.details[2]).toMatchObject({ id: 3, directoryId: 77, joins: true });
@@ -233,13 +233,13 @@ describe('a directory that may have lost data', () => {
   });
 
   it('is not registered if the change needs its own vote, even while the old directory responds', () => {
-    const cluster = smallCluster(votersOf(2));
+    const cluster = smallCluster(configurationOfSize(2));
     elect(cluster, 1);
     runHeartbeatInterval(cluster, 1);
     const term = cluster.node(1).core?.term ?? 0;
     cluster.step(1, { kind: 'receive', message: { kind: 'recovering', from: 2, to: 1, term, directoryId: 99 } });
     runHeartbeatInterval(cluster, 1);
-    expect(configurationOf(cluster, 1)).toEqual(votersOf(2));
+    expect(configurationOf(cluster, 1)).toEqual(configurationOfSize(2));
     cluster.propose(1, 'x');
     stabilize(cluster);
     expect(cluster.node(2).core?.log.commitIndex).toBe(cluster.node(1).core?.log.lastIndex);
@@ -294,7 +294,7 @@ describe('a full disk', () => {
   });
 
   it('makes the leader transfer leadership to a voter with free space', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     elect(cluster, 1);
     cluster.step(2, { kind: 'diskFull', full: true });
     runHeartbeatInterval(cluster, 1);

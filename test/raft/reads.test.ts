@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Message } from '../../src/raft/state/types.ts';
 import { configurationWith } from '../../src/scenario/configurations.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
-import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { configurationOfSize, elect, smallCluster, stabilize, tick } from './small-cluster.ts';
 
 const resultOf = (cluster: CoreCluster, id: number, read: number) => cluster.node(id).readResults.get(read);
 const sentOf = (cluster: CoreCluster, kind: string) => cluster.wire.filter((message) => message.kind === kind).length;
@@ -14,7 +14,7 @@ function deliverOnce(cluster: CoreCluster): void {
 
 describe('reads', () => {
   it.each([2, 3])('are confirmed by one of two followers while node %i is unreachable', (silent) => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const read = cluster.read(1);
     expect(sentOf(cluster, 'heartbeat')).toBe(2);
@@ -24,7 +24,7 @@ describe('reads', () => {
   });
 
   it('need no heartbeat round at a follower with three voters, because the request completes the quorum', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const read = cluster.read(2);
     deliverOnce(cluster);
@@ -34,7 +34,7 @@ describe('reads', () => {
   });
 
   it('need a heartbeat round at a follower with five voters', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     elect(cluster, 1);
     const read = cluster.read(2);
     deliverOnce(cluster);
@@ -45,7 +45,7 @@ describe('reads', () => {
   });
 
   it('need a heartbeat round at an ineligible follower, which may have forgotten a vote', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const read = cluster.read(2);
     for (const request of cluster.wire) Object.assign(request, { withoutRights: true });
@@ -66,7 +66,7 @@ describe('reads', () => {
   });
 
   it('are not served by a deposed leader in the minority of five nodes', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     elect(cluster, 1);
     for (const near of [1, 2])
       for (const far of [3, 4, 5]) cluster.partitions.add(`${near}->${far}`).add(`${far}->${near}`);
@@ -81,7 +81,7 @@ describe('reads', () => {
   });
 
   it('that were held for the no-op share one heartbeat round', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     tick(cluster, 1, 10);
     while (cluster.leader() === undefined) {
       cluster.flushDisk(1);
@@ -96,7 +96,7 @@ describe('reads', () => {
   });
 
   it('that arrive during a heartbeat round wait for the next round', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     elect(cluster, 1);
     const first = cluster.read(1);
     const second = cluster.read(1);
@@ -112,7 +112,7 @@ describe('reads', () => {
   });
 
   it('are served even if the response arrives after the reader has entered a later term', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const read = cluster.read(2);
     deliverOnce(cluster);
@@ -132,7 +132,7 @@ describe('reads', () => {
   });
 
   it('are rejected when the leader steps down, so that they can be retried', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.wire = [];
     const read = cluster.read(1);

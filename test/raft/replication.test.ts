@@ -1,11 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { sealEntry } from '../../src/raft/state/entry.ts';
-import { batchOf } from '../../src/scenario/cluster-node.ts';
-import { elect, HEARTBEAT_INTERVAL_TICKS, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { createProposal } from '../../src/scenario/cluster-node.ts';
+import {
+  configurationOfSize,
+  elect,
+  HEARTBEAT_INTERVAL_TICKS,
+  smallCluster,
+  stabilize,
+  tick,
+} from './small-cluster.ts';
 
 describe('replication', () => {
   it('recovers from a lost append even while reads keep starting heartbeat rounds', () => {
-    const cluster = smallCluster(votersOf(5));
+    const cluster = smallCluster(configurationOfSize(5));
     elect(cluster, 1);
     cluster.propose(1, 'x');
     stabilize(cluster, ({ kind, to }) => kind === 'append' && to === 5);
@@ -18,7 +25,7 @@ describe('replication', () => {
   });
 
   it('reads evicted entries from disk, one append at a time', () => {
-    const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0, appendBytesMax: 60 });
+    const cluster = smallCluster(configurationOfSize(3), { cacheBytesMax: 0, appendBytesMax: 60 });
     elect(cluster, 1);
     cluster.crash(3);
     for (const payload of ['a', 'b', 'c', 'd', 'e', 'f']) {
@@ -35,7 +42,7 @@ describe('replication', () => {
 
   it('caches entries that a connected follower lacks, and evicts most of those that all connected followers have', () => {
     const limits = { cacheBytesMax: 100_000_000, flow: { inflightMessagesMax: 8, inflightBytesMax: 100_000_000 } };
-    const cluster = smallCluster(votersOf(3), limits);
+    const cluster = smallCluster(configurationOfSize(3), limits);
     elect(cluster, 1);
     const firstCachedAfterWrites = () => {
       for (let i = 0; i < 5; i++) {
@@ -50,7 +57,7 @@ describe('replication', () => {
   });
 
   it('discards entries read from disk before a truncation, which may be from another leader', () => {
-    const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
+    const cluster = smallCluster(configurationOfSize(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     cluster.crash(3);
     cluster.propose(1, 'x');
@@ -59,7 +66,7 @@ describe('replication', () => {
     cluster.step(1, { kind: 'linkUp', peer: 3 });
     const [readBack] = cluster.node(1).readBacks.splice(0);
     expect(readBack).toMatchObject({ peer: 3, fromIndex: 2 });
-    const foreign = sealEntry(batchOf('foreign'), 'data', 0, 2);
+    const foreign = sealEntry(createProposal('foreign'), 'data', 0, 2);
     const effects = cluster.step(1, { kind: 'readBack', peer: 3, entries: [foreign] });
     expect(effects).toMatchObject({ sendNow: [], readBacks: [{ peer: 3, fromIndex: 2 }] });
     stabilize(cluster);
@@ -67,7 +74,9 @@ describe('replication', () => {
   });
 
   it('respects the limit on in-flight appends', () => {
-    const cluster = smallCluster(votersOf(3), { flow: { inflightMessagesMax: 2, inflightBytesMax: 10_000 } });
+    const cluster = smallCluster(configurationOfSize(3), {
+      flow: { inflightMessagesMax: 2, inflightBytesMax: 10_000 },
+    });
     elect(cluster, 1);
     for (const payload of ['a', 'b', 'c', 'd']) cluster.propose(1, payload);
     const sentTo2 = () => cluster.wire.filter(({ kind, to }) => kind === 'append' && to === 2).length;
@@ -77,7 +86,7 @@ describe('replication', () => {
   });
 
   it('limits the disk backlog of a follower to the in-flight limit, even across repeated reconnects', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     for (let i = 0; i < 200; i++) {
       cluster.propose(1, 'x'.repeat(500));

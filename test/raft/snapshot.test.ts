@@ -1,13 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { checkCore, checkStep, summarize } from '../../src/raft/invariants.ts';
 import { Raft } from '../../src/raft/raft.ts';
-import { configurationOf, encodeConfiguration, members } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration, members } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, NO_DIGEST, sealEntry } from '../../src/raft/state/entry.ts';
 import { RaftLog } from '../../src/raft/state/log.ts';
 import type { Effects, Entry, Input, Message, NodeId } from '../../src/raft/state/types.ts';
-import { batchOf } from '../../src/scenario/cluster-node.ts';
+import { createProposal } from '../../src/scenario/cluster-node.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import {
+  configurationOfSize,
   coreOf,
   crash,
   ELECTION_TIMEOUT_TICKS,
@@ -17,12 +18,11 @@ import {
   smallCluster,
   stabilize,
   tick,
-  votersOf,
 } from './small-cluster.ts';
 
 /** A cluster led by node 1, in which nodes 1 and 2 have `lastIndex` entries, and node 3 is down with only the first. */
 function withOneBehind(lastIndex: number): CoreCluster {
-  const cluster = smallCluster(votersOf(3));
+  const cluster = smallCluster(configurationOfSize(3));
   elect(cluster, 1);
   crash(cluster, 3);
   write(cluster, lastIndex - 1);
@@ -54,7 +54,8 @@ function step(cluster: CoreCluster, id: NodeId, input: Input): Effects {
   return effects;
 }
 
-const entryOf = (term: number, index: number): Entry => sealEntry(batchOf(`${index}of${term}`), 'data', term, index);
+const entryOf = (term: number, index: number): Entry =>
+  sealEntry(createProposal(`${index}of${term}`), 'data', term, index);
 
 function appendOf(prevIndex: number, prevTerm: number, entries: readonly Entry[], term = 1, commitIndex = 0): Message {
   return { kind: 'append', from: 1, to: 3, term, prevIndex, prevTerm, commitIndex, entries };
@@ -67,12 +68,12 @@ function appendOf(prevIndex: number, prevTerm: number, entries: readonly Entry[]
 function followerWith(terms: readonly number[], term: number, commitIndex = 0): Raft {
   const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax: 1_000_000 });
   for (const [i, entryTerm] of terms.entries()) log.append(entryOf(entryTerm, i + 1));
-  log.persistedTo(log.lastIndex);
+  log.markPersistedTo(log.lastIndex);
   const hardState = { term, vote: 0, commitIndex: 0 };
   const raft = new Raft({
     id: 3,
     log,
-    configurations: [{ index: 0, configuration: votersOf(3) }],
+    configurations: [{ index: 0, configuration: configurationOfSize(3) }],
     snapshot: null,
     hardState,
     lifecycle: 'normal',
@@ -100,7 +101,13 @@ const deliverMessage = (raft: Raft, message: Message): Effects => stepAlone(raft
 
 /** Reports a received snapshot whose configuration has the same three voters. */
 const receive = (raft: Raft, index: number, term: number): Effects =>
-  stepAlone(raft, { kind: 'snapshotReceived', index, term, configuration: votersOf(3), logDigest: NO_DIGEST });
+  stepAlone(raft, {
+    kind: 'snapshotReceived',
+    index,
+    term,
+    configuration: configurationOfSize(3),
+    logDigest: NO_DIGEST,
+  });
 
 const acknowledgements = ({ sendAfterPersist }: Effects) =>
   sendAfterPersist.flatMap((message) => (message.kind === 'appendReply' && message.success ? [message.index] : []));
@@ -120,7 +127,7 @@ describe('compaction', () => {
   });
 
   it('stops at the persisted index, and continues once more is persisted', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
     stabilize(
@@ -204,7 +211,7 @@ describe('compaction', () => {
 
   it('cancels sending entries that were being read from disk for a follower', () => {
     for (const beyond of [0, 1]) {
-      const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0, appendBytesMax: 30 });
+      const cluster = smallCluster(configurationOfSize(3), { cacheBytesMax: 0, appendBytesMax: 30 });
       elect(cluster, 1);
       crash(cluster, 3);
       write(cluster, 5);
@@ -219,7 +226,9 @@ describe('compaction', () => {
   });
 
   it('does not make the leader refer to compacted entries in messages to a lagging follower', () => {
-    const cluster = smallCluster(votersOf(3), { flow: { inflightMessagesMax: 1, inflightBytesMax: 10_000 } });
+    const cluster = smallCluster(configurationOfSize(3), {
+      flow: { inflightMessagesMax: 1, inflightBytesMax: 10_000 },
+    });
     elect(cluster, 1);
     cluster.partitions.add('1->3');
     for (let i = 0; i < 3; i++) write(cluster, 1);
@@ -253,7 +262,7 @@ describe('a follower that needs compacted entries', () => {
   });
 
   it('gets no snapshot if its log reaches the start of the leader’s log, even if the leader does not know that yet', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     write(cluster, 3);
     crash(cluster, 3);
@@ -505,28 +514,28 @@ describe('a received snapshot', () => {
   });
 
   it('never replaces a leader’s log', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const raft = cluster.node(1).raft;
-    const configuration = configurationOf([1, 2, 3]);
+    const configuration = createVoterConfiguration([1, 2, 3]);
     const input = { kind: 'snapshotReceived', index: 9, term: 1, configuration, logDigest: NO_DIGEST } as const;
     expect(() => raft?.step(input)).toThrow(/is leader but lacks the committed entry 9@1/);
   });
 
   it('brings its own configuration, and undoes changes from the discarded log (openraft 1808)', () => {
     const raft = followerWith([1, 1], 2, 2);
-    const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
+    const bytes = encodeConfiguration(createVoterConfiguration([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 3);
     deliverMessage(raft, appendOf(2, 1, [entry], 2));
     expect(members(raft.core.configurations.current)).toEqual([1, 2, 3, 4, 5]);
     const effects = receive(raft, 3, 2);
     expect(members(raft.core.configurations.current)).toEqual([1, 2, 3]);
-    expect(effects.configuration).toEqual(configurationOf([1, 2, 3]));
+    expect(effects.configuration).toEqual(createVoterConfiguration([1, 2, 3]));
   });
 
   it('keeps a later membership change if the log matches', () => {
     const raft = followerWith([1, 1, 1], 1, 1);
-    const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
+    const bytes = encodeConfiguration(createVoterConfiguration([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 4);
     deliverMessage(raft, appendOf(3, 1, [entry]));
     receive(raft, 3, 1);

@@ -20,7 +20,10 @@ const matching = (pattern: RegExp): string[] => codes.filter((code) => pattern.t
 const transcripts = matching(/^[\w-]+\.txt$/);
 const faults = matching(/^[a-z]+(-[a-z]+)+$/);
 const files = matching(/^[\w-]+(\/[\w-]+)*\.ts$/).filter((code) => !/^(src|test)\//.test(code));
-/** [file, name] pairs from mentions such as `election.ts: startElection, countVotes` and `state/core.ts: Core.term`. */
+/**
+ * [file, name] pairs from mentions such as `election.ts: startElection, concludeElectionIfDecided` and `state/core.ts:
+ * Core.term`.
+ */
 const inFiles = matching(/^[\w/-]+\.ts: \w/).flatMap((code) => {
   const [file = '', names = ''] = code.split(': ');
   return names.split(', ').map((name) => [file, name] as const);

@@ -3,6 +3,7 @@ import { proposalCapacityBytes } from '../../src/raft/local-log.ts';
 import type { Message, NodeId } from '../../src/raft/state/types.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import {
+  configurationOfSize,
   crash,
   ELECTION_TIMEOUT_TICKS,
   elect,
@@ -11,7 +12,6 @@ import {
   smallCluster,
   stabilize,
   tick,
-  votersOf,
 } from './small-cluster.ts';
 
 /** How long a leader takes to detect that its disk has stalled. The first tick still sees the previous write. */
@@ -22,7 +22,7 @@ const SLOW_DISK_TICKS = 10 * ELECTION_TIMEOUT_TICKS;
 describe('leadership transfer', () => {
   it('finds a target at any time, including right after CheckQuorum', () => {
     for (let ticks = 0; ticks < 2 * ELECTION_TIMEOUT_TICKS; ticks++) {
-      const cluster = smallCluster(votersOf(3));
+      const cluster = smallCluster(configurationOfSize(3));
       elect(cluster, 1);
       for (let i = 0; i < ticks; i++) {
         // The last tick's messages are still in flight when the transfer is requested.
@@ -36,7 +36,7 @@ describe('leadership transfer', () => {
   });
 
   it('prefers a connected node to a disconnected one with the same log', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.crash(2);
     cluster.step(1, { kind: 'linkLost', peer: 2 });
@@ -46,7 +46,7 @@ describe('leadership transfer', () => {
   });
 
   it('is rejected immediately, without blocking writes, if the requested target cannot take over', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const isTried = (to: number) => {
       cluster.step(1, { kind: 'transferLeadership', to, reason: 'requested' });
@@ -70,7 +70,7 @@ describe('leadership transfer', () => {
   });
 
   it('does not complete if the target turns out to be ineligible', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.crash(2);
     cluster.wipe(2, 'uninitialized');
@@ -91,7 +91,7 @@ describe('leadership transfer', () => {
   });
 
   it('is forced if the target needs entries that only the leader’s stalled disk has', () => {
-    const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
+    const cluster = smallCluster(configurationOfSize(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     for (const id of [2, 3]) crash(cluster, id);
     cluster.propose(1, 'x');
@@ -120,7 +120,7 @@ describe('leadership transfer', () => {
   });
 
   it('is not forced before the disk has stalled for an election timeout', () => {
-    const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
+    const cluster = smallCluster(configurationOfSize(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     for (const id of [2, 3]) crash(cluster, id);
     cluster.propose(1, 'x');
@@ -135,7 +135,7 @@ describe('leadership transfer', () => {
   });
 
   it('moves to a follower whose disk is consistently faster, even if the leader’s disk never stalls', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const ticks = writeWithSlowDisks(cluster, [1]);
     expect(cluster.leader()?.id).toBe(2);
@@ -143,14 +143,14 @@ describe('leadership transfer', () => {
   });
 
   it('does not move to a follower with an equally slow disk', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     writeWithSlowDisks(cluster, [1, 2, 3]);
     expect(cluster.leader()).toMatchObject({ id: 1, term: 1 });
   });
 
   it('is aborted after one election timeout, and writes resume', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     expect(cluster.propose(1, 'x')).toBe(false);
@@ -163,7 +163,7 @@ describe('leadership transfer', () => {
   });
 
   it('is aborted immediately if the target crashes, and writes resume', () => {
-    const cluster = smallCluster(votersOf(3));
+    const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     expect(cluster.propose(1, 'x')).toBe(false);
@@ -192,7 +192,7 @@ function writeWithSlowDisks(cluster: CoreCluster, slow: readonly NodeId[]): numb
     if (ticks % 2 === 0) {
       for (const id of slow) {
         cluster.persist(id);
-        cluster.complete(id);
+        cluster.notifyOldestDurableWrite(id);
       }
     }
     stabilize(cluster, undefined, (id) => !slow.includes(id));
@@ -203,7 +203,7 @@ function writeWithSlowDisks(cluster: CoreCluster, slow: readonly NodeId[]): numb
 
 /** Transfers leadership to a lagging follower, dropping message number `lost`. Returns how many messages were sent. */
 function transferWithout(lost: number): number {
-  const cluster = smallCluster(votersOf(3));
+  const cluster = smallCluster(configurationOfSize(3));
   elect(cluster, 1);
   cluster.propose(1, 'x');
   stabilize(cluster, ({ to, kind }) => to === 2 && kind === 'append');

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createProgram } from '../../src/cli/program.ts';
-import { VARIABLES } from '../../src/config/load.ts';
+import { ENV_VARIABLES } from '../../src/config/load.ts';
 import { namesOfCommands } from './command-names.ts';
 import { namesInJson } from './json-names.ts';
 import { lostNames, type Names } from './names.ts';
@@ -16,7 +16,7 @@ const SCHEMA = resolve(import.meta.dirname, '../../cluster.schema.json');
 
 describe('every name of a release is still there', () => {
   it('on the command line, in cluster.json and in the environment', () => {
-    const settings = namesOfSettings(JSON.parse(readFileSync(SCHEMA, 'utf8')), VARIABLES);
+    const settings = namesOfSettings(JSON.parse(readFileSync(SCHEMA, 'utf8')), ENV_VARIABLES);
     const names = { ...namesOfCommands(createProgram()), 'cluster.json': settings };
     expect(lostSinceReleases('commands', names)).toEqual([]);
   });

@@ -20,8 +20,8 @@ const PROGRAM_VERSION = '0.4.0';
 const version: readonly Change[] = [
   {
     file: 'base/versions.ts',
-    find: 'oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6]',
-    replace: `oldestSpoken: 5, newestSpoken: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, ${NEXT_VERSION}]`,
+    find: 'protocolMin: 5, protocolMax: 6, logLevels: [FIRST_LEVEL, 5, 6]',
+    replace: `protocolMin: 5, protocolMax: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, ${NEXT_VERSION}]`,
   },
 ];
 
@@ -29,8 +29,8 @@ const operation: readonly Change[] = [
   { file: 'kv/operations/operations.ts', find: 'part: 24', replace: 'part: 24, count: 99' },
   {
     file: 'kv/operations/operations.ts',
-    find: '[Op.metaArithmetic]: META',
-    replace: `[Op.metaArithmetic]: META, [Op.count]: { ...KEY_ONLY, level: ${NEXT_VERSION} }`,
+    find: '[Op.metaArithmetic]: META_TRAITS',
+    replace: `[Op.metaArithmetic]: META_TRAITS, [Op.count]: { ...KEY_ONLY_TRAITS, level: ${NEXT_VERSION} }`,
   },
   {
     file: 'kv/classic-commands.ts',
@@ -99,7 +99,7 @@ const message: readonly Change[] = [
   {
     file: 'replica/assembly/peer-events.ts',
     find: "this.#loop.step({ kind: 'linkUp', peer });",
-    replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#context, peer, { kind: 'greeting' });
+    replace: `if (protocolMax >= ${NEXT_VERSION}) sendMessage(this.#context, peer, { kind: 'greeting' });
       this.#loop.step({ kind: 'linkUp', peer });`,
   },
   {

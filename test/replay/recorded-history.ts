@@ -1,10 +1,10 @@
 import { join } from 'node:path';
-import { highestLevel } from '../../src/base/versions.ts';
-import { clockBatch, registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
+import { createClockBatch, createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { configurationOf, encodeConfiguration } from '../../src/raft/state/configuration.ts';
-import { digestOf, ENTRY_HEADER_BYTES, levelPayload, NO_DIGEST, sealEntry } from '../../src/raft/state/entry.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../src/raft/state/configuration.ts';
+import { digestOf, ENTRY_HEADER_BYTES, encodeLevelPayload, NO_DIGEST, sealEntry } from '../../src/raft/state/entry.ts';
 import type { Entry, EntryKind } from '../../src/raft/state/types.ts';
 import type { Base, History, Moment, RestorableRange } from '../../src/replay/history.ts';
 import { applyEntry } from '../../src/replica/applying/apply-entry.ts';
@@ -26,15 +26,15 @@ export class RecordedHistory implements History {
   timeMs = START_MS;
   itemBytesMax = 1024 * 1024;
   storeBytesMax = 1024 * 1024 * 1024;
-  readonly #configuration = configurationOf([PROPOSER], [], CLUSTER_ID);
+  readonly #configuration = createVoterConfiguration([PROPOSER], [], CLUSTER_ID);
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   readonly #sessionId: number;
   #sequence = 0;
 
   constructor() {
     this.append('configuration', encodeConfiguration(this.#configuration, ENTRY_HEADER_BYTES));
-    this.append('level', levelPayload(highestLevel()));
-    this.#sessionId = this.append('data', registrationBatch(ENTRY_HEADER_BYTES, PROPOSER, 1));
+    this.append('level', encodeLevelPayload(highestSupportedLevel()));
+    this.#sessionId = this.append('data', createRegistrationBatch(ENTRY_HEADER_BYTES, PROPOSER, 1));
   }
 
   /** Appends and applies an entry. Returns its index. */
@@ -62,7 +62,7 @@ export class RecordedHistory implements History {
 
   advance(ms: number): void {
     this.timeMs += ms;
-    this.append('data', clockBatch(ENTRY_HEADER_BYTES));
+    this.append('data', createClockBatch(ENTRY_HEADER_BYTES));
   }
 
   async takeBase(directory: string): Promise<void> {

@@ -60,18 +60,18 @@ const copyOf = (entry: Entry): Entry => ({ ...entry, bytes: Buffer.from(entry.by
 async function record(seed: number): Promise<Recording> {
   const recording = new Recording();
   const { prototype } = ObservedReplica;
-  const { writing, applied, snapshotStarting } = prototype;
-  vi.spyOn(prototype, 'writing').mockImplementation(function (this: ObservedReplica, reset, hardState, entries) {
+  const { onWalWrite: writing, onEntryApplied: applied, beforeSnapshot: snapshotStarting } = prototype;
+  vi.spyOn(prototype, 'onWalWrite').mockImplementation(function (this: ObservedReplica, reset, hardState, entries) {
     writing.call(this, reset, hardState, entries);
     for (const entry of entries) recording.written.set(`${entry.index} ${digestOf(entry)}`, copyOf(entry));
   });
-  vi.spyOn(prototype, 'applied').mockImplementation(function (this: ObservedReplica, entry) {
+  vi.spyOn(prototype, 'onEntryApplied').mockImplementation(function (this: ObservedReplica, entry) {
     applied.call(this, entry);
     if (!recording.includes(this) || entry.index <= (recording.lastApplied?.index ?? 0)) return;
     recording.lastApplied = copyOf(entry);
     recording.digests.set(entry.index, this.view.stateMachine.hash());
   });
-  vi.spyOn(prototype, 'snapshotStarting').mockImplementation(function (this: ObservedReplica, index) {
+  vi.spyOn(prototype, 'beforeSnapshot').mockImplementation(function (this: ObservedReplica, index) {
     snapshotStarting.call(this, index);
     if (!recording.includes(this) || recording.snapshots.has(index)) return;
     const { core, stateMachine } = this.view;

@@ -1,12 +1,12 @@
 import { type Logger, silentLogger } from '../../src/base/logger.ts';
-import { thisProgram } from '../../src/base/versions.ts';
+import { supportedVersions } from '../../src/base/versions.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { NodeAddress } from '../../src/raft/state/types.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
 import { openReplica } from '../../src/replica/assembly/open-replica.ts';
 import type { ReplicaLimits } from '../../src/replica/limits.ts';
 import type { ReplicaMetrics } from '../../src/replica/metrics.ts';
-import { CODES } from '../../src/replica/peers/wire.ts';
+import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import type { Replica } from '../../src/replica/replica.ts';
 import { attachTracers, type Tracers } from '../../src/server/feed/tracers.ts';
 import type { WalLimits } from '../../src/storage/wal/wal.ts';
@@ -43,7 +43,7 @@ export function addressOf(id: number): NodeAddress {
 }
 
 /** The first byte of each kind of frame. */
-export const FRAME_KIND = CODES;
+export const FRAME_KIND = MESSAGE_KIND_CODES;
 
 interface Frame {
   readonly parts: readonly Buffer[];
@@ -91,7 +91,7 @@ class MemoryNetwork {
   /**
    * The newest protocol version of each node that runs an older release, and the cluster level that each node has set.
    */
-  readonly newestSpoken = new Map<number, number>();
+  readonly protocolMax = new Map<number, number>();
   readonly levels = new Map<number, number>();
   /** The reason that every node reports for a missing connection. */
   problem = NO_PROBLEM;
@@ -243,8 +243,8 @@ class MemoryNetwork {
       return;
     }
     this.links.add(linkName(a, b));
-    handlerA.onPeerConnected(b, idB, this.newestSpoken.get(b) ?? thisProgram.newestSpoken);
-    handlerB.onPeerConnected(a, idA, this.newestSpoken.get(a) ?? thisProgram.newestSpoken);
+    handlerA.onPeerConnected(b, idB, this.protocolMax.get(b) ?? supportedVersions.protocolMax);
+    handlerB.onPeerConnected(a, idA, this.protocolMax.get(a) ?? supportedVersions.protocolMax);
     this.joinBulk(a, b);
   }
 

@@ -1,5 +1,5 @@
 import { Raft } from '../../src/raft/raft.ts';
-import { configurationOf } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../src/raft/state/configuration.ts';
 import type { Core } from '../../src/raft/state/core.ts';
 import { RaftLog } from '../../src/raft/state/log.ts';
 import { type Configuration, type LifecycleStatus, NO_NODE } from '../../src/raft/state/types.ts';
@@ -11,7 +11,7 @@ export function coreOf(id: number, start: Partial<CoreStart> = {}): Core {
 
 export function raftOf(
   id: number,
-  { configuration = configurationOf([1, 2, 3]), lifecycle = 'normal', term = 4 }: Partial<CoreStart> = {},
+  { configuration = createVoterConfiguration([1, 2, 3]), lifecycle = 'normal', term = 4 }: Partial<CoreStart> = {},
 ): Raft {
   const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax: 1000 });
   return new Raft({

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { emptyEffects } from '../../src/raft/state/core.ts';
-import { LeaderEntry } from '../../src/replica/leader-entry.ts';
+import { LeaderEntryTracker } from '../../src/replica/leader-entry.ts';
 import { coreOf } from './cores.ts';
 import { contextOf, loopOf } from './support.ts';
 
@@ -12,7 +12,7 @@ function appended(proposalRefused = false) {
     core.log.lastIndex = 7;
     return { ...emptyEffects(), proposalRefused };
   };
-  const entry = new LeaderEntry(context, loopOf(core, { step }));
+  const entry = new LeaderEntryTracker(context, loopOf(core, { step }));
   entry.append({ kind: 'raiseLevel', level: 5 });
   return { core, state: context.stateMachine, entry };
 }

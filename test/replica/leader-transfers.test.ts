@@ -37,7 +37,7 @@ describe('a leadership transfer logs its reason and target in one line', () => {
   });
 
   it('when the disk is full', async () => {
-    cluster.replica(1).diskFull(true);
+    cluster.replica(1).setDiskFull(true);
     await expectOneLine('fullDisk', 'the disk of this node is full');
   });
 

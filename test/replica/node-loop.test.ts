@@ -82,7 +82,7 @@ describe('the node loop', () => {
       failAll: ({ kind }: StopReason) => events.push(`refuse all: ${kind}`),
     };
     loop = new NodeLoop(raftOf(2), context, () => handler);
-    loop.observers.push({ stepped: (input) => stepped.push(input) });
+    loop.observers.push({ afterStep: (input) => stepped.push(input) });
   });
 
   it('steps the core and executes the effects', () => {

@@ -25,14 +25,14 @@ describe('a pending request', () => {
 
   it('resolves immediately or on a later poll', async () => {
     await ask();
-    outcomes.settle();
+    outcomes.pollAll();
     await microtasks();
     expect(settled).toEqual([]);
     found = 'done';
     await ask();
     expect(settled).toEqual(['done']);
-    outcomes.settle();
-    outcomes.settle();
+    outcomes.pollAll();
+    outcomes.pollAll();
     await microtasks();
     expect(settled).toEqual(['done', 'done']);
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
@@ -52,12 +52,12 @@ describe('a pending request', () => {
     await ask();
     await ask(() => (found === undefined ? undefined : 'known'));
     found = 'known';
-    outcomes.end();
+    outcomes.abortAll();
     await microtasks();
     expect(settled).toEqual(['given up', 'known', 'known']);
     found = undefined;
     await ask();
-    outcomes.end();
+    outcomes.abortAll();
     await microtasks();
     expect(settled.at(-1)).toBe('given up');
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);

@@ -2,7 +2,7 @@ import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { DurationHistogram } from '../../src/base/metrics.ts';
-import { registrationBatch } from '../../src/kv/operations/batch.ts';
+import { createRegistrationBatch } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { type Item, Op, type ResultCode } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -169,19 +169,19 @@ export class Request implements WriteCompletion, ReadCompletion {
     this.onReadable = onReadable;
   }
 
-  written(code: ResultCode, _item: Item | null, text: string): void {
+  onWriteResult(code: ResultCode, _item: Item | null, text: string): void {
     this.outcomes.push(code === 'number' ? text : code);
   }
 
-  writeFailed(failure: Failure): void {
+  onWriteFailed(failure: Failure): void {
     this.outcomes.push(`failed: ${failure}`);
   }
 
-  readable(): void {
+  onReadReady(): void {
     this.outcomes.push(this.onReadable());
   }
 
-  readFailed(failure: Failure): void {
+  onReadFailed(failure: Failure): void {
     this.outcomes.push(`failed: ${failure}`);
   }
 }
@@ -205,7 +205,12 @@ export function beginSession(
   incarnation = INCARNATION,
 ): void {
   const { appliedIndex } = machine;
-  machine.apply(registrationBatch(ENTRY_HEADER_BYTES, proposer, incarnation), ENTRY_HEADER_BYTES, sessionId, null);
+  machine.apply(
+    createRegistrationBatch(ENTRY_HEADER_BYTES, proposer, incarnation),
+    ENTRY_HEADER_BYTES,
+    sessionId,
+    null,
+  );
   machine.appliedIndex = appliedIndex;
 }
 

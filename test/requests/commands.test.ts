@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import { opTraits } from '../../src/kv/operations/operations.ts';
-import { Command, specOf } from '../../src/requests/commands.ts';
+import { Command, commandSpecOf } from '../../src/requests/commands.ts';
 
-const rows = Object.entries(Command).map(([name, command]) => ({ name, ...specOf(command) }));
+const rows = Object.entries(Command).map(([name, command]) => ({ name, ...commandSpecOf(command) }));
 const namesWhere = (matches: (row: (typeof rows)[number]) => boolean) => rows.filter(matches).map(({ name }) => name);
 
 describe('the command table', () => {
@@ -18,13 +18,16 @@ describe('the command table', () => {
   });
 
   it('skips the level check only for commands that follow an admitted begin', () => {
-    expect(namesWhere(({ level }) => level.min > FIRST_LEVEL && level.below === 'admit')).toEqual(['commit', 'check']);
+    expect(namesWhere(({ level }) => level.min > FIRST_LEVEL && level.whenBelowMin === 'admit')).toEqual([
+      'commit',
+      'check',
+    ]);
   });
 
   it('falls back only to a command that every cluster has, with the same keys and reply', () => {
     for (const { name, level, kind, keys, reply } of rows) {
-      if (typeof level.below !== 'number') continue;
-      expect(specOf(level.below), name).toMatchObject({ kind, keys, reply, level: { min: FIRST_LEVEL } });
+      if (typeof level.whenBelowMin !== 'number') continue;
+      expect(commandSpecOf(level.whenBelowMin), name).toMatchObject({ kind, keys, reply, level: { min: FIRST_LEVEL } });
     }
   });
 

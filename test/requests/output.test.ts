@@ -10,7 +10,7 @@ const itemWith = (value: string | Buffer, changes: Partial<ReplyItem>): ReplyIte
   accessedAtSeconds: 0,
   ...changes,
 });
-const textOf = (output: Output) => output.gathered().toString('latin1');
+const textOf = (output: Output) => output.bufferedBytes().toString('latin1');
 
 describe('Output', () => {
   it('writes any whole number in decimal', () => {
@@ -18,7 +18,7 @@ describe('Output', () => {
     const output = new Output();
     const check = (value: number) => {
       output.clear();
-      output.spaceAndNumber(value);
+      output.writeSpaceAndNumber(value);
       expect(textOf(output)).toBe(` ${value}`);
     };
     for (const value of edges) check(value);
@@ -44,8 +44,8 @@ describe('Output', () => {
   it('uses a new buffer after detach', () => {
     const output = new Output();
     output.bytes(STORED);
-    const given = output.gathered();
-    output.detach();
+    const given = output.bufferedBytes();
+    output.detachBuffer();
     output.latin1('overwritten?');
     expect(given.toString()).toBe('STORED\r\n');
   });
@@ -53,26 +53,26 @@ describe('Output', () => {
   it('writes into the same memory once it was cleared', () => {
     const output = new Output();
     output.bytes(STORED);
-    const { buffer } = output.gathered();
+    const { buffer } = output.bufferedBytes();
     output.clear();
     output.bytes(STORED);
-    expect(output.gathered().buffer).toBe(buffer);
+    expect(output.bufferedBytes().buffer).toBe(buffer);
   });
 
   it('hands over a large value without copying it, with the output after it', () => {
     const output = new Output();
-    const capacity = output.memory.length;
+    const capacity = output.underlyingBuffer.length;
     const value = Buffer.alloc(1_000_000, 'x');
     writeValue(output, 'k', itemWith(value, { cas: 1 }), true);
     output.bytes(END);
-    expect([output.isFull, output.memory.length]).toEqual([true, capacity]);
-    expect(output.takeLarge()).toEqual({
+    expect([output.isFull, output.underlyingBuffer.length]).toEqual([true, capacity]);
+    expect(output.takeLargeValue()).toEqual({
       key: 'k',
       value,
       rest: Buffer.from('\r\nEND\r\n'),
     });
     expect(textOf(output)).toBe('VALUE k 0 1000000 1\r\n');
-    expect([output.isFull, output.takeLarge()]).toEqual([false, null]);
+    expect([output.isFull, output.takeLargeValue()]).toEqual([false, null]);
   });
 
   it('writes a value directly from where it is stored', () => {

@@ -39,9 +39,9 @@ export class CheckedReads implements Replica {
         const message = `node ${nodeId} serves at ${appliedIndex} a read that came after ${committed} was committed`;
         this.#world.fail('reads are not stale', message);
       }
-      completion.readable();
+      completion.onReadReady();
     };
-    this.#replica.read({ readable, readFailed: (failure) => completion.readFailed(failure) });
+    this.#replica.read({ onReadReady: readable, onReadFailed: (failure) => completion.onReadFailed(failure) });
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
@@ -60,16 +60,16 @@ export class CheckedReads implements Replica {
     return this.#replica.mayPropose(op);
   }
 
-  accepting(): boolean {
-    return this.#replica.accepting();
+  canAcceptWrites(): boolean {
+    return this.#replica.canAcceptWrites();
   }
 
-  onceAccepting(callback: () => void): void {
-    this.#replica.onceAccepting(callback);
+  whenAcceptingWrites(callback: () => void): void {
+    this.#replica.whenAcceptingWrites(callback);
   }
 
-  clientConnected(): void {
-    this.#replica.clientConnected();
+  onClientConnected(): void {
+    this.#replica.onClientConnected();
   }
 
   status(): ReplicaStatus {

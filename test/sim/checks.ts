@@ -1,10 +1,10 @@
 import { crc32 } from 'node:zlib';
-import { CLOCK_PROPOSER, readBatchHeader } from '../../src/kv/operations/batch.ts';
+import { CLOCK_BATCH_PROPOSER_ID, readBatchHeader } from '../../src/kv/operations/batch.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { type CoreSummary, checkCore, checkStep, summarize } from '../../src/raft/invariants.ts';
 import type { Core, PendingRead } from '../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
-import { entryCost } from '../../src/raft/state/log.ts';
+import { entryMemoryBytes } from '../../src/raft/state/log.ts';
 import type { Progress } from '../../src/raft/state/progress.ts';
 import {
   type Effects,
@@ -15,7 +15,7 @@ import {
   type NodeId,
 } from '../../src/raft/state/types.ts';
 import type { ReplicaView } from '../../src/replica/observer.ts';
-import { truncatedFrom } from '../../src/scenario/truncation.ts';
+import { findTruncationIndex } from '../../src/scenario/truncation.ts';
 import { AuthorChecks } from './author-checks.ts';
 import { BatchChecks } from './batch-checks.ts';
 import { CopyChecks } from './copy-checks.ts';
@@ -172,7 +172,7 @@ export class ClusterChecks {
       if (input.kind === 'propose') this.#checkBacklog(core, effects, unpersistedBytes);
       this.time.appended(incarnation, core, effects.append);
     }
-    const truncated = truncatedFrom(before, effects);
+    const truncated = findTruncationIndex(before, effects);
     if (truncated > 0) this.truncations++;
     for (const entry of effects.append) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     if (effects.difference !== null && this.flippedNode === NO_NODE)
@@ -222,13 +222,13 @@ export class ClusterChecks {
   #checkBacklog({ id, options }: Core, { append }: Effects, unpersistedBefore: number): void {
     let unpersistedBytes = unpersistedBefore;
     for (const { bytes } of append) {
-      const isOwn = readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer === CLOCK_PROPOSER;
+      const isOwn = readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer === CLOCK_BATCH_PROPOSER_ID;
       if (!isOwn && unpersistedBytes >= options.flow.inflightBytesMax)
         this.#world.fail(
           'bounded queues',
           `leader ${id} takes a batch, though ${unpersistedBytes} bytes wait for its disk`,
         );
-      unpersistedBytes += entryCost(bytes);
+      unpersistedBytes += entryMemoryBytes(bytes);
     }
   }
 
@@ -348,11 +348,11 @@ export class ClusterChecks {
   #checkRecovered(incarnation: Incarnation, core: Core, machine: StateMachine): void {
     const { log } = core;
     for (let index = Math.max(1, log.firstCachedIndex); index <= log.lastIndex; index++) {
-      const entry = log.cached(index);
+      const entry = log.cachedEntryAt(index);
       if (entry !== undefined) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     }
     this.#checkCommitted(core, 0);
-    const last = log.cached(log.appliedIndex);
+    const last = log.cachedEntryAt(log.appliedIndex);
     const known = this.#states[log.appliedIndex];
     if (last === undefined || last.kind !== 'data' || known === undefined) return;
     const { proposer } = readBatchHeader(last.bytes, ENTRY_HEADER_BYTES);

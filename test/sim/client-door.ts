@@ -3,7 +3,7 @@ import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
 import { type Credential, createCredentials } from '../../src/server/access/credentials.ts';
-import { createHost } from '../../src/server/clients/client-port.ts';
+import { createConnectionHost } from '../../src/server/clients/client-port.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
 import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
@@ -31,7 +31,7 @@ export function openClientDoor(
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...differing };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
-  const host = createHost(
+  const host = createConnectionHost(
     { ...port, clock, replica, ...(logins && { credentials: createCredentials(logins) }) },
     limits,
     clients,
@@ -39,9 +39,9 @@ export function openClientDoor(
   return {
     accept(socket) {
       clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));
-      replica.clientConnected();
+      replica.onClientConnected();
     },
-    leave: (isLeaving) => clients.leave(isLeaving),
-    stop: (giveUp) => clients.end(clock, limits, giveUp, false),
+    leave: (isLeaving) => clients.setLeaving(isLeaving),
+    stop: (giveUp) => clients.drainAndCloseAll(clock, limits, giveUp, false),
   };
 }

@@ -10,7 +10,7 @@ import {
   NO_NODE,
   type NodeId,
 } from '../../src/raft/state/types.ts';
-import { truncatedFrom } from '../../src/scenario/truncation.ts';
+import { findTruncationIndex } from '../../src/scenario/truncation.ts';
 import type { LogBase } from '../../src/storage/wal/types.ts';
 import type { World } from './world.ts';
 
@@ -123,7 +123,7 @@ export class Durability {
     if (input.kind === 'snapshotReceived' && input.term > written.term) {
       this.#fail(`node ${core.id} stores a snapshot of term ${input.term}; its disk knows term ${written.term}`);
     }
-    const truncated = truncatedFrom(before, effects);
+    const truncated = findTruncationIndex(before, effects);
     if (truncated > 0) written.index = Math.min(written.index, truncated - 1);
     // The snapshot is durable, and so is what it stands for.
     const { install } = effects;

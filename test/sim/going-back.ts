@@ -1,5 +1,5 @@
 import type { CoreView } from '../../src/raft/state/core-view.ts';
-import { levelIn } from '../../src/raft/state/entry.ts';
+import { readClusterLevel } from '../../src/raft/state/entry.ts';
 import { older } from './programs.ts';
 import { type Scene, wait } from './scene.ts';
 import type { Upgrades } from './upgrades.ts';
@@ -15,10 +15,10 @@ const SOME_STAY_SHARE = 0.3;
 export function goBackAtRaise(scene: Scene, upgrades: Upgrades): boolean {
   const { world, plan, random, nodes } = scene;
   if (nodes.length < 3 || older === null) return false;
-  const known = older.highestLevel();
+  const known = older.highestSupportedLevel();
   const isRaising = ({ role, log }: CoreView) => {
-    const last = log.cached(log.lastIndex);
-    return role === 'leader' && last?.kind === 'level' && levelIn(last) > known;
+    const last = log.cachedEntryAt(log.lastIndex);
+    return role === 'leader' && last?.kind === 'level' && readClusterLevel(last) > known;
   };
   if (nodes.some(({ running }) => (running?.replica.status().level ?? 0) > known)) return false;
   const raising = () => nodes.find(({ running }) => running !== null && isRaising(running.replica.core));

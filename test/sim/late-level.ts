@@ -11,12 +11,12 @@ import type { World } from './world.ts';
  */
 export function holdLevelBack(world: World, plan: Plan, network: Network): () => void {
   if (plan.authorsFromMs === 0) return () => {};
-  const versions = [newer, ...(older === null ? [] : [older])].map(({ thisProgram }) => thisProgram);
-  let originals = versions.map((version) => ({ version, newestSpoken: version.newestSpoken }));
-  for (const version of versions) Object.assign(version, { newestSpoken: AUTHOR_LEVEL - 1 });
+  const versions = [newer, ...(older === null ? [] : [older])].map(({ supportedVersions }) => supportedVersions);
+  let originals = versions.map((version) => ({ version, protocolMax: version.protocolMax }));
+  for (const version of versions) Object.assign(version, { protocolMax: AUTHOR_LEVEL - 1 });
   const release = () => {
     if (originals.length === 0) return;
-    for (const { version, newestSpoken } of originals) Object.assign(version, { newestSpoken });
+    for (const { version, protocolMax } of originals) Object.assign(version, { protocolMax });
     originals = [];
     // Nodes learn each other's versions only in the handshake.
     const ids = [...plan.nodeIds, ...plan.spareIds];

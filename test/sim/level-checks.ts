@@ -2,7 +2,7 @@ import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import { validateBatch } from '../../src/kv/operations/batch-validation.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Core } from '../../src/raft/state/core.ts';
-import { ENTRY_HEADER_BYTES, levelIn } from '../../src/raft/state/entry.ts';
+import { ENTRY_HEADER_BYTES, readClusterLevel } from '../../src/raft/state/entry.ts';
 import type { Effects, Entry, NodeId } from '../../src/raft/state/types.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Incarnation } from './incarnation.ts';
@@ -20,7 +20,7 @@ import type { World } from './world.ts';
 
 /** What the hellos of another node have said to an incarnation. */
 interface Heard {
-  readonly newestSpoken: number;
+  readonly protocolMax: number;
   /** Since when, by its own clock. */
   readonly sinceMs: number;
 }
@@ -55,8 +55,8 @@ export class LevelChecks {
     this.#machines.set(incarnation, machine);
     this.#checkKnown(incarnation, machine.level, 'a state');
     for (let index = log.firstCachedIndex; index <= log.lastIndex; index++) {
-      const entry = log.cached(index);
-      if (entry?.kind === 'level') this.#checkKnown(incarnation, levelIn(entry), `entry ${index}`);
+      const entry = log.cachedEntryAt(index);
+      if (entry?.kind === 'level') this.#checkKnown(incarnation, readClusterLevel(entry), `entry ${index}`);
     }
   }
 
@@ -65,9 +65,9 @@ export class LevelChecks {
     if (machine !== undefined) this.#checkKnown(incarnation, machine.level, 'a state');
     for (const entry of append) {
       if (entry.kind !== 'level') continue;
-      this.#checkKnown(incarnation, levelIn(entry), `entry ${entry.index}`);
+      this.#checkKnown(incarnation, readClusterLevel(entry), `entry ${entry.index}`);
       if (core.role !== 'leader') continue;
-      this.#checkRaise(incarnation, core, levelIn(entry));
+      this.#checkRaise(incarnation, core, readClusterLevel(entry));
       this.#entries.push(entry);
     }
   }
@@ -90,7 +90,7 @@ export class LevelChecks {
 
   /** Whether the disk may hold something of a level that this program does not know, so that it does not start. */
   mayRefuse({ nodeId, program }: Incarnation): boolean {
-    return (this.#onDisk.get(nodeId) ?? FIRST_LEVEL) > program.highestLevel();
+    return (this.#onDisk.get(nodeId) ?? FIRST_LEVEL) > program.highestSupportedLevel();
   }
 
   /** Nothing may have changed on the disk of a program that did not start because of a level. */
@@ -102,24 +102,24 @@ export class LevelChecks {
   /** `what` the node has is of this level. */
   #checkKnown({ nodeId, program }: Incarnation, level: number, what: string): void {
     if (level > (this.#onDisk.get(nodeId) ?? FIRST_LEVEL)) this.#onDisk.set(nodeId, level);
-    if (level <= program.highestLevel()) return;
+    if (level <= program.highestSupportedLevel()) return;
     this.#fail(`node ${nodeId} has ${what} of level ${level}, which it does not know`);
   }
 
   #checkLink(from: Incarnation, to: Incarnation): void {
     const level = this.#machines.get(from)?.level ?? FIRST_LEVEL;
-    if (level <= to.program.thisProgram.newestSpoken) return;
+    if (level <= to.program.supportedVersions.protocolMax) return;
     this.#fail(`node ${from.nodeId}, of level ${level}, has a new link to node ${to.nodeId}, which does not know that`);
   }
 
   #hear(incarnation: Incarnation, peer: NodeId, program: Program): void {
     const heard = this.#heard.get(incarnation) ?? new Map<NodeId, Heard>();
     this.#heard.set(incarnation, heard);
-    const { newestSpoken } = program.thisProgram;
-    const before = heard.get(peer)?.newestSpoken;
-    if (before === newestSpoken) return;
+    const { protocolMax } = program.supportedVersions;
+    const before = heard.get(peer)?.protocolMax;
+    if (before === protocolMax) return;
     if (before !== undefined) this.#sawUpgrade.add(incarnation);
-    heard.set(peer, { newestSpoken, sinceMs: incarnation.clock.monotonicMs() });
+    heard.set(peer, { protocolMax, sinceMs: incarnation.clock.monotonicMs() });
   }
 
   /** What a leader must know of each member when it appends a level entry. */
@@ -130,7 +130,7 @@ export class LevelChecks {
     const others = inForce.flatMap(({ details }) => details.map(({ id }) => id)).filter((id) => id !== core.id);
     for (const id of others) {
       const program = this.#network.programAt(core.id, id);
-      if (program !== null && program.highestLevel() >= level) continue;
+      if (program !== null && program.highestSupportedLevel() >= level) continue;
       const why = program === null ? 'is away' : 'does not know it';
       this.#fail(`leader ${core.id} raises the level to ${level}, though member ${id} ${why}`);
     }
@@ -147,7 +147,7 @@ export class LevelChecks {
   #isRising({ log }: Core, level: number): boolean {
     return this.#entries.some((entry) => {
       const isOpen = entry.index > log.appliedIndex && entry.index < log.lastIndex;
-      return isOpen && levelIn(entry) >= level && log.termAt(entry.index) === entry.term;
+      return isOpen && readClusterLevel(entry) >= level && log.termAt(entry.index) === entry.term;
     });
   }
 

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { createSender, type Effect, type Sender } from '../../src/client/nodes/failover.ts';
+import { createSender, type RequestEffect, type Sender } from '../../src/client/nodes/failover.ts';
 import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import {
@@ -162,7 +162,7 @@ export class LibraryClient {
     const shape = isTransaction ? { lastLine: COMMITTED, numberAt: request.length - 'commit\r\n'.length } : {};
     // Without a session, a repeatable write is allowed to take effect twice, which the history could not explain.
     const isRepeatable = isInSession && !isTransaction && REPEATABLE.test(line);
-    const writeEffect: Effect = isRepeatable ? 'repeatable' : 'once';
+    const writeEffect: RequestEffect = isRepeatable ? 'repeatable' : 'once';
     const output = await this.#sender.send([key], request, isRead ? 'read' : writeEffect, shape).then(
       (reply) => (isTransaction ? committedOf(reply) : outputOf(input, reply)),
       (error: unknown) => this.#failed(error, isInSession),

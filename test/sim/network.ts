@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../src/base/errors.ts';
-import { CODES } from '../../src/replica/peers/wire.ts';
+import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import type { Refusal } from '../../src/transport/handshake.ts';
 import { NO_PROBLEM, type PeerAddress, type Transport, type TransportEvents } from '../../src/transport/types.ts';
 import type { Random } from '../support/random.ts';
@@ -283,7 +283,7 @@ export class Network {
     if (side.bytesUnderWay > this.#habits.bufferBytesMax) return false;
     side.bytesUnderWay += bytes.length;
     const frame = { bytes, parts };
-    const isExact = channel === 'main' && bytes[0] === CODES.proposal;
+    const isExact = channel === 'main' && bytes[0] === MESSAGE_KIND_CODES.proposal;
     const last = open.get(peer);
     if (last !== undefined && last.event === this.#world.events && last.chunk.isExact === isExact) {
       last.chunk.frames.push(frame);
@@ -465,7 +465,7 @@ export class Network {
         this.#dial('bulk', port.id, peer);
         const { clusterId, incarnation } = link.otherThan(port).port;
         this.onUp(port.incarnation, peer, incarnation.program);
-        port.events.onPeerConnected(peer, clusterId, incarnation.program.thisProgram.newestSpoken);
+        port.events.onPeerConnected(peer, clusterId, incarnation.program.supportedVersions.protocolMax);
       });
     }
   }

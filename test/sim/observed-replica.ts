@@ -37,37 +37,37 @@ export class ObservedReplica implements ReplicaObserver {
     return this.#view;
   }
 
-  opened(view: ReplicaView): void {
+  onOpened(view: ReplicaView): void {
     this.#view = view;
     this.#onOpened(view);
     this.#checks?.opened(this.#incarnation, view, this.isJudged);
   }
 
-  stepping(input: Input): void {
+  beforeStep(input: Input): void {
     const { core } = this.view;
     this.#checks?.durability.wrote(core, input);
     this.#before = (this.#incarnation.alive ? this.#checks?.stepping(core, input) : null) ?? null;
   }
 
-  stepped(input: Input, effects: Effects): void {
+  afterStep(input: Input, effects: Effects): void {
     if (this.#before === null) return;
     this.#checks?.stepped(this.#incarnation, this.#disk, this.view.core, input, effects, this.#before);
   }
 
-  writing(reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void {
+  onWalWrite(reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void {
     this.#checks?.durability.writing(this.view.core, reset, hardState, entries);
   }
 
-  applied(entry: Entry): void {
+  onEntryApplied(entry: Entry): void {
     if (this.#incarnation.alive && this.isJudged)
       this.#checks?.applied(this.#incarnation, this.view.stateMachine, entry);
   }
 
-  snapshotStarting(index: number): void {
+  beforeSnapshot(index: number): void {
     if (this.isJudged) this.#checks?.snapshots.begins(this.#incarnation, this.view.stateMachine, index);
   }
 
-  installed(index: number): void {
+  onSnapshotInstalled(index: number): void {
     if (this.isJudged) this.#checks?.snapshots.replaced(this.#incarnation, this.view.stateMachine, index);
   }
 }

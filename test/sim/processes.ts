@@ -182,14 +182,14 @@ export class SimNode {
   flipEntry(): (() => boolean) | null {
     const { incarnation, running } = this;
     const log = running?.view.core.log;
-    const entry = log?.cached(log.lastIndex);
+    const entry = log?.cachedEntryAt(log.lastIndex);
     if (log === undefined || entry === undefined || log.appliedIndex < entry.index) return null;
     const bytes = Buffer.from(entry.bytes);
     bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1);
     Object.assign(entry, { bytes });
     this.#corrupted();
     // Entries leave memory when there are many.
-    return () => this.incarnation === incarnation && log.cached(entry.index) === entry;
+    return () => this.incarnation === incarnation && log.cachedEntryAt(entry.index) === entry;
   }
 
   /**

@@ -250,7 +250,7 @@ function waitForLevel(world: World, plan: Plan, nodes: readonly SimNode[]): void
   if (world.violation !== null) return;
   const { electionTimeoutMs } = plan.timing;
   const levels = () => nodes.map(({ running }) => running?.replica.status().level);
-  const isRisen = () => levels().every((level) => level === newer.highestLevel());
+  const isRisen = () => levels().every((level) => level === newer.highestSupportedLevel());
   world.stabilize(world.nowMs + 1.2 * plan.levelDelayMs + 20 * electionTimeoutMs, isRisen);
   if (!isRisen()) world.fail('liveness', `the level stays: ${levels().join(', ')}`);
 }

@@ -1,8 +1,8 @@
 import { systemClock } from '../../src/base/clock.ts';
-import { REGISTRATION_SEQUENCE, registrationBatch } from '../../src/kv/operations/batch.ts';
+import { createRegistrationBatch, REGISTRATION_SEQUENCE } from '../../src/kv/operations/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { buildDataDirectory } from '../../src/offline/bootstrap.ts';
-import { configurationOf } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import { newClusterId } from '../../src/replica/membership/new-ids.ts';
 import { encodeMessage } from '../../src/replica/peers/wire.ts';
@@ -184,7 +184,7 @@ function lateRegistration(scene: Scene): boolean {
 function register({ core, incarnation, running }: SimNode, proposer: number, registered: number): void {
   if (core === null || running === null) return;
   const numbers = { sessionId: registered, sequence: REGISTRATION_SEQUENCE, oldestSequence: REGISTRATION_SEQUENCE };
-  const bytes = registrationBatch(ENTRY_HEADER_BYTES, proposer, registered);
+  const bytes = createRegistrationBatch(ENTRY_HEADER_BYTES, proposer, registered);
   const frame = Buffer.concat(encodeMessage({ kind: 'proposal', term: core.term, ...numbers, bytes }));
   incarnation?.call(() => running.replica.peerEvents.onFrame(proposer, frame));
 }
@@ -257,7 +257,7 @@ const FLIPPED_KEY = `${KEY}-flipped`;
 function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): MemoryDisk {
   const disk = new MemoryDisk();
   const state = new StateMachine();
-  state.apply(registrationBatch(ENTRY_HEADER_BYTES, id, 1), ENTRY_HEADER_BYTES, 1, null);
+  state.apply(createRegistrationBatch(ENTRY_HEADER_BYTES, id, 1), ENTRY_HEADER_BYTES, 1, null);
   const details = nodes.map((each) => {
     const address = addressOf(each.id);
     return { id: each.id, address, directoryId: 900 + each.id, joins: false, replaces: 0 };
@@ -273,7 +273,7 @@ function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): Mem
     walSegmentBytes: 32 * 1024 * 1024,
   };
   const voters = nodes.map((each) => each.id);
-  const configuration = configurationOf(
+  const configuration = createVoterConfiguration(
     voters,
     details,
     newClusterId(() => random.next()),

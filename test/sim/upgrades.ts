@@ -128,7 +128,7 @@ export class Upgrades {
     if (incarnation === null || running === null) return;
     this.#world.say(() => `${id}: is asked to raise the level`);
     this.#checks.levels.asked(incarnation, this.#plan.timing.requestTimeoutMs);
-    const expected = (older ?? newer).highestLevel();
+    const expected = (older ?? newer).highestSupportedLevel();
     incarnation.call(() => {
       running.replica.raiseLevel().then(
         () => {

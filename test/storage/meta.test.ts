@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { RaftkvError } from '../../src/base/errors.ts';
-import { configurationOf } from '../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../src/raft/state/configuration.ts';
 import { type MetaOptions, openMeta } from '../../src/storage/meta.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { seededRandom } from '../support/random.ts';
@@ -44,7 +44,7 @@ describe('meta', () => {
     const disk = new MemoryDisk();
     const meta = await openNode(disk);
     expect([meta.lifecycle, meta.clusterId, meta.first, meta.onlyVoter]).toEqual(['uninitialized', '', null, null]);
-    const first = configurationOf([1, 2, 5], [], '0123456789abcdef0123456789abcdef');
+    const first = createVoterConfiguration([1, 2, 5], [], '0123456789abcdef0123456789abcdef');
     await meta.persist({ lifecycle: 'normal', clusterId: first.clusterId, first });
     await meta.persist({ onlyVoter: false });
     const next = await openNode(disk);

@@ -2,10 +2,10 @@ import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { AdminPortOptions } from '../../src/server/admin/admin-port.ts';
 import { fixedReadiness } from '../../src/server/admin/readiness.ts';
-import type { Reading } from '../../src/server/feed/reading.ts';
+import type { NodeMetricsReading } from '../../src/server/feed/reading.ts';
 
 /** What a node knows of itself that is ready, but for `changes`. */
-export function readingWith(changes: Partial<Reading>): Reading {
+export function readingWith(changes: Partial<NodeMetricsReading>): NodeMetricsReading {
   return {
     ...{ version: '1.2.3', build: '1.2.3 (0123456789ab)', uptimeSeconds: 0, ready: true, reason: '' },
     ...{ storeBytesMax: 1000, status: null, replica: null, members: null, transport: null, clients: null },

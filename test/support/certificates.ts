@@ -2,8 +2,8 @@ import { nodeUri } from '../../src/base/node-names.ts';
 import type { TlsIdentity } from '../../src/base/tls.ts';
 import {
   type CertificateRequest,
-  createAuthority,
-  issue as issueCertificate,
+  createCa,
+  issueKeyPair as issueCertificate,
   type Validity,
 } from '../../src/cli/commands/certificate-authority.ts';
 
@@ -26,7 +26,7 @@ export interface TestAuthority {
 export async function newAuthority(name = 'test CA'): Promise<TestAuthority> {
   const now = Date.now();
   const validity = { notBefore: new Date(now - DAY_MS), notAfter: new Date(now + DAY_MS) };
-  const authority = await createAuthority(name, validity);
+  const authority = await createCa(name, validity);
   const issue = async (request: TestRequest): Promise<TlsIdentity> => {
     const { cert, key } = await issueCertificate(authority, request, request.validity ?? validity);
     return { ca: Buffer.from(authority.cert), cert: Buffer.from(cert), key: Buffer.from(key) };

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach } from 'vitest';
-import { highestLevel } from '../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { reservePorts } from '../../src/library/ports.ts';
 import type { ReplicaStatus } from '../../src/replica/replica.ts';
 import type { StatusBody } from '../../src/server/admin/admin-port.ts';
@@ -179,7 +179,10 @@ export async function untilAllVote(cluster: Cluster): Promise<void> {
 
 /** A new cluster has sessions and transactions soon after it has begun to serve. */
 export async function untilHighestLevel(cluster: Cluster): Promise<void> {
-  await until('the highest level', async () => (await cluster.status(1))?.level === highestLevel() || undefined);
+  await until(
+    'the highest level',
+    async () => (await cluster.status(1))?.level === highestSupportedLevel() || undefined,
+  );
 }
 
 /** As `startCluster`, with no process started yet. */

@@ -6,6 +6,6 @@ import type { Item } from '../../src/kv/operations/operations.ts';
  */
 export function flipBitOfValue(item: Item | undefined): void {
   if (item === undefined) throw new Error('there is no such item');
-  const { segment, valueAt } = item as StoredItem;
+  const { segment, valueOffset: valueAt } = item as StoredItem;
   segment.bytes.writeUInt8(segment.bytes.readUInt8(valueAt) ^ 1, valueAt);
 }

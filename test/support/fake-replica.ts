@@ -1,8 +1,8 @@
 import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { highestLevel } from '../../src/base/versions.ts';
-import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
+import { createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import {
   AUTHOR_LEVEL,
@@ -73,12 +73,12 @@ export class FakeReplica implements Replica {
       storeBytesMax: 1024 ** 3,
       longWorkMs: 0.5,
       longWorkClock: systemClock,
-      level: highestLevel(),
+      level: highestSupportedLevel(),
       ...options,
     };
     const { longWorkClock, longWorkMs } = this.#options;
     this.scheduler = new BackgroundScheduler(longWorkClock, longWorkMs, () => false);
-    this.machine.apply(registrationBatch(0, PROPOSER, 1), 0, SESSION, null);
+    this.machine.apply(createRegistrationBatch(0, PROPOSER, 1), 0, SESSION, null);
     this.machine.raiseLevel(this.#options.level);
   }
 
@@ -109,16 +109,16 @@ export class FakeReplica implements Replica {
     return this.machine.get(key);
   }
 
-  accepting(): boolean {
+  canAcceptWrites(): boolean {
     return this.#accepting;
   }
 
-  clientConnected(): void {
+  onClientConnected(): void {
     this.connections++;
     this.scheduler.noteAcceptedConnection();
   }
 
-  onceAccepting(callback: () => void): void {
+  whenAcceptingWrites(callback: () => void): void {
     this.#waiting.push(callback);
   }
 
@@ -152,17 +152,17 @@ export class FakeReplica implements Replica {
     this.machine.apply(payload, 0, this.#sequence, {
       result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null) {
         unanswered.delete(position);
-        completions[position]?.written(code, item, text, detail);
+        completions[position]?.onWriteResult(code, item, text, detail);
       },
     });
     // The state machine skips an invalid batch. A real node would let its writes time out; this one does not wait.
-    for (const position of unanswered) completions[position]?.writeFailed('timeout');
+    for (const position of unanswered) completions[position]?.onWriteFailed('timeout');
     this.view.onApplied?.();
   }
 
   /** Confirms the oldest reads. */
   deliverReads(count = this.#readers.length): void {
-    for (const completion of this.#readers.splice(0, count)) completion.readable();
+    for (const completion of this.#readers.splice(0, count)) completion.onReadReady();
   }
 
   /** Fails what is held; the writes take no effect. */
@@ -172,8 +172,8 @@ export class FakeReplica implements Replica {
     this.#writers = [];
     this.#readers = [];
     if (writers.length > 0) this.#builder.seal(PROPOSER, SESSION, 0, 0, 0);
-    for (const completion of writers) completion.writeFailed(failure);
-    for (const completion of readers) completion.readFailed(failure);
+    for (const completion of writers) completion.onWriteFailed(failure);
+    for (const completion of readers) completion.onReadFailed(failure);
   }
 
   status(): ReplicaStatus {

@@ -1,9 +1,9 @@
 import { onTestFinished } from 'vitest';
-import { thisProgram } from '../../src/base/versions.ts';
+import { supportedVersions } from '../../src/base/versions.ts';
 
 /** Until the end of this test, the code speaks and knows what another program does. */
-export function playProgram(other: typeof thisProgram): void {
-  const own = { ...thisProgram };
-  Object.assign(thisProgram, other);
-  onTestFinished(() => void Object.assign(thisProgram, own));
+export function playProgram(other: typeof supportedVersions): void {
+  const own = { ...supportedVersions };
+  Object.assign(supportedVersions, other);
+  onTestFinished(() => void Object.assign(supportedVersions, own));
 }

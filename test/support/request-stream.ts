@@ -1,6 +1,6 @@
 import { Command } from '../../src/requests/commands.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { SwallowedBlock } from '../../src/requests/swallowed-block.ts';
+import { SkippedDataBlock } from '../../src/requests/swallowed-block.ts';
 
 export interface StreamOptions<Parser extends Request> {
   readonly parser: Parser;
@@ -25,7 +25,7 @@ export function requestsOfStream<Parser extends Request>(
   let left: Buffer = Buffer.alloc(0);
   let scanned = 0;
   let needBytes = 0;
-  let swallowed: SwallowedBlock | null = null;
+  let swallowed: SkippedDataBlock | null = null;
   for (const piece of pieces) {
     const margin = (left.length % 3) + 1;
     const bytes = Buffer.concat([around.subarray(-margin), left, piece, around]);
@@ -33,8 +33,8 @@ export function requestsOfStream<Parser extends Request>(
     let start = margin;
     while (start < end) {
       if (swallowed !== null) {
-        start += swallowed.take(bytes, start, end);
-        if (swallowed.done) swallowed = null;
+        start += swallowed.skip(bytes, start, end);
+        if (swallowed.isDone) swallowed = null;
         continue;
       }
       if (end - start < needBytes) break;
@@ -51,7 +51,7 @@ export function requestsOfStream<Parser extends Request>(
       if (start > end) throw new Error(`the parser has read ${start - end} bytes beyond the end`);
       requests.push(describe(parser, bytes));
       if (parser.command === Command.hangUp || parser.command === Command.lastReply) return requests;
-      if (parser.swallowBytes >= 0) swallowed = new SwallowedBlock(parser.swallowBytes, parser.swallowEndBytes);
+      if (parser.swallowBytes >= 0) swallowed = new SkippedDataBlock(parser.swallowBytes, parser.swallowEndBytes);
     }
     left = bytes.subarray(start, end);
   }

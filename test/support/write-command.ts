@@ -11,5 +11,5 @@ export function commandOf(
   const source = Buffer.from(`<${key}|${value}>`, 'latin1');
   const valueStart = key.length + 2;
   const command = new WriteCommand().begin(op, source, 1, 1 + key.length);
-  return command.store(flags, exptimeSeconds, valueStart, valueStart + value.length).arg(high, low);
+  return command.setStorageFields(flags, exptimeSeconds, valueStart, valueStart + value.length).setArg(high, low);
 }

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { NODE_ID_MAX } from '../../src/base/node-names.ts';
-import { FIRST_LEVEL, thisProgram } from '../../src/base/versions.ts';
+import { FIRST_LEVEL, supportedVersions } from '../../src/base/versions.ts';
 import {
   type Channel,
   checkHello,
@@ -32,8 +32,8 @@ const node2: LocalIdentity = {
   level: FIRST_LEVEL,
 };
 const fromNode3: Hello = {
-  oldestSpoken: thisProgram.oldestSpoken,
-  newestSpoken: thisProgram.newestSpoken,
+  protocolMin: supportedVersions.protocolMin,
+  protocolMax: supportedVersions.protocolMax,
   clusterName: 'demo',
   clusterId: '',
   fromId: 3,
@@ -43,8 +43,8 @@ const fromNode3: Hello = {
 };
 const tooNew: Hello = {
   ...fromNode3,
-  oldestSpoken: thisProgram.newestSpoken + 1,
-  newestSpoken: thisProgram.newestSpoken + 2,
+  protocolMin: supportedVersions.protocolMax + 1,
+  protocolMax: supportedVersions.protocolMax + 2,
 };
 const node1: DialTarget = { id: 1, channel: 'main' };
 const fromNode1: Hello = { ...fromNode3, fromId: 1 };
@@ -65,8 +65,8 @@ describe('hello', () => {
         (clusterName, selfId, toId, incarnation, channel, clusterId) => {
           const payload = encodeHello({ selfId, clusterName, clusterId, incarnation }, toId, channel);
           const hello = {
-            oldestSpoken: thisProgram.oldestSpoken,
-            newestSpoken: thisProgram.newestSpoken,
+            protocolMin: supportedVersions.protocolMin,
+            protocolMax: supportedVersions.protocolMax,
             clusterName,
             clusterId,
             fromId: selfId,
@@ -93,7 +93,7 @@ describe('hello', () => {
       expect(() => decodeHello(encodeHello({ ...node2, selfId }, 1))).toThrow(RaftkvError);
     // A version 4 hello ends with the channel and supports only that version.
     const ofVersion4 = decodeHello(whole.subarray(0, -2));
-    expect([ofVersion4.channel, ofVersion4.oldestSpoken]).toEqual(['main', thisProgram.newestSpoken]);
+    expect([ofVersion4.channel, ofVersion4.protocolMin]).toEqual(['main', supportedVersions.protocolMax]);
     for (let length = 0; length < whole.length - 3; length++) {
       expect(() => decodeHello(whole.subarray(0, length))).toThrow(expect.objectContaining({ code: 'FRAME_INVALID' }));
     }
@@ -144,7 +144,7 @@ describe('checking a hello', () => {
 
   const refused: [RefusalCode, Hello, DialTarget | null][] = [
     ['version', tooNew, null],
-    ['version', { ...fromNode3, oldestSpoken: 4, newestSpoken: thisProgram.oldestSpoken - 1 }, null],
+    ['version', { ...fromNode3, protocolMin: 4, protocolMax: supportedVersions.protocolMin - 1 }, null],
     ['cluster', { ...fromNode3, clusterName: 'other' }, null],
     ['self', { ...fromNode3, fromId: 2 }, null],
     ['wrongAddressee', { ...fromNode3, toId: 5 }, null],

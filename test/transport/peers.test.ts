@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { thisProgram } from '../../src/base/versions.ts';
+import { supportedVersions } from '../../src/base/versions.ts';
 import { decodeRefusal, encodeRefusal, removedRefusal } from '../../src/transport/handshake.ts';
 import { DEFAULT_LIMITS, NO_PROBLEM, type PeerAddress } from '../../src/transport/types.ts';
 import { createManualClock } from '../support/manual-clock.ts';
@@ -272,7 +272,7 @@ describe('a peer whose address changes', () => {
   it('is reported as refused on both sides, whichever refuses or dials, until it is gone', async () => {
     const limits = { ...TALKATIVE, probeMs: 20, refusedRedialMs: 20 };
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits });
-    one.transport.setLevel(thisProgram.newestSpoken + 1);
+    one.transport.setLevel(supportedVersions.protocolMax + 1);
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, limits });
     one.transport.setPeers([nodeAt(2, two)], []);
     const isRefused = (node: TestNode, id: number) => node.transport.problemOf(id).refused;
@@ -349,7 +349,7 @@ describe('a peer that runs as two processes', () => {
 });
 
 describe('a peer that does not support the cluster level', () => {
-  const level = thisProgram.newestSpoken + 1;
+  const level = supportedVersions.protocolMax + 1;
 
   for (const [older, other] of [
     [1, 2],
@@ -358,7 +358,7 @@ describe('a peer that does not support the cluster level', () => {
     it(`is disconnected with a reason when the level is raised, as node ${older} of two`, async () => {
       const { one, two } = await startPair();
       const [behind, ahead] = older === 1 ? [one, two] : [two, one];
-      ahead.transport.setLevel(thisProgram.newestSpoken);
+      ahead.transport.setLevel(supportedVersions.protocolMax);
       expect(ahead.transport.isUp(older)).toBe(true);
       ahead.transport.setLevel(level);
       expect(ahead.transport.isUp(older)).toBe(false);

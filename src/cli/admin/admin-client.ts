@@ -11,7 +11,7 @@ import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
 import type { CheckBody, KnownLeader, MembersBody, NotLeaderBody, UpgradeBody } from '../../server/admin/members.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
-import { withRemedy } from '../terminal/output.ts';
+import { rethrowWithRemedy } from '../terminal/output.ts';
 
 /**
  * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
@@ -68,7 +68,7 @@ export async function loadOperatorAccess(config: Config): Promise<OperatorAccess
 export function readOperatorLogin(authFile: string): Promise<Login> {
   const remedy =
     'The nodes require a user and password. Set RAFTKV_AUTH_FILE to a readable file containing one line, user:password.';
-  return readLogin(authFile).catch(withRemedy('AUTH_FILE_INVALID', remedy));
+  return readLogin(authFile).catch(rethrowWithRemedy('AUTH_FILE_INVALID', remedy));
 }
 
 /** Returns the first login in an auth file. @throws RaftkvError AUTH_FILE_INVALID */
@@ -204,16 +204,16 @@ export function explainFailure(error: unknown, msMax: number): string {
  * that is tried receives the password.
  */
 
-const VIEW_MS_MAX = 5_000;
+const MEMBER_LIST_TIMEOUT_MS = 5_000;
 /** Added to the cluster's own request timeout when waiting for the response to a membership change. */
-const CHANGE_MS_EXTRA = 2_000;
+const MEMBER_CHANGE_TIMEOUT_MARGIN_MS = 2_000;
 /** Timeout for a consistency check. Longer than the leader waits for the digests of the largest possible store. */
-const CHECK_MS_MAX = 3_600_000;
+const STATE_CHECK_TIMEOUT_MS = 3_600_000;
 /** Nodes tried in one pass, including redirect targets. Larger than the maximum cluster size. */
 const NODES_TRIED_MAX = 32;
 /** How long a command keeps retrying while no leader is known. Long enough for several elections. */
 const RETRY_WINDOW_MS = 10_000;
-const RETRY_MS = 250;
+const RETRY_DELAY_MS = 250;
 
 export type MembersClient = ReturnType<typeof createMembersClient>;
 
@@ -221,7 +221,7 @@ export type MembersClient = ReturnType<typeof createMembersClient>;
  * The result of one request. `down`: no node of this cluster listens at the address. `away`: the node is temporarily
  * unavailable, so a retry may succeed. `notLeader`: the node did nothing and redirected to the leader.
  */
-type Attempt =
+type RequestAttemptResult =
   | { readonly kind: 'answered'; readonly body: unknown }
   | { readonly kind: 'refused'; readonly error: RaftkvError }
   | { readonly kind: 'down' | 'away'; readonly reason: string }
@@ -255,7 +255,7 @@ export function createMembersClient(
   let isOutcomeUnknown = false;
 
   /** Tries every node and every redirect target once, so two nodes that redirect to each other cannot cause a loop. */
-  const tryAllNodes = async (adminRequest: JsonRequest): Promise<Attempt> => {
+  const tryAllNodes = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
     const failures: string[] = [];
     const tried = new Set<string>();
     let isRetryable = false;
@@ -278,12 +278,12 @@ export function createMembersClient(
     return { kind: isRetryable ? 'away' : 'down', reason: failures.join('\n') };
   };
 
-  const tryWithRetries = async (adminRequest: JsonRequest): Promise<Attempt> => {
+  const tryWithRetries = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
     const untilMs = performance.now() + retryWindowMs;
     for (;;) {
       const attempt = await tryAllNodes(adminRequest);
       if (attempt.kind !== 'away' || performance.now() >= untilMs) return attempt;
-      await pause(RETRY_MS);
+      await pause(RETRY_DELAY_MS);
     }
   };
 
@@ -296,8 +296,9 @@ export function createMembersClient(
     throw new RaftkvError('PEER_UNREACHABLE', 'the server at the admin port is not a raftkv node');
   };
 
-  const changeMsMax = config.requestTimeoutMs + CHANGE_MS_EXTRA;
-  const view = () => requestBody<MembersBody>({ path: '/members', msMax: VIEW_MS_MAX }, 'members', 'lastIndex');
+  const changeMsMax = config.requestTimeoutMs + MEMBER_CHANGE_TIMEOUT_MARGIN_MS;
+  const view = () =>
+    requestBody<MembersBody>({ path: '/members', msMax: MEMBER_LIST_TIMEOUT_MS }, 'members', 'lastIndex');
   return {
     /** Fetches the leader's view of the members. @throws RaftkvError QUORUM_LOST, PEER_UNREACHABLE, ACCESS_REFUSED */
     view,
@@ -311,7 +312,7 @@ export function createMembersClient(
       bodyOrThrow(attempt);
     },
     /** Has the leader compare the state digests of all replicas. @throws RaftkvError see `view` */
-    check: () => requestBody<CheckBody>({ path: '/check', post: '', msMax: CHECK_MS_MAX }, 'nodes', 'digest'),
+    check: () => requestBody<CheckBody>({ path: '/check', post: '', msMax: STATE_CHECK_TIMEOUT_MS }, 'nodes', 'digest'),
     /** Raises the cluster level (its feature version). @throws RaftkvError UPGRADE_REFUSED, or any error of `view` */
     finishUpgrade: () =>
       requestBody<UpgradeBody>(
@@ -346,8 +347,12 @@ export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, chang
   return member.joins === change.joins && member.replaces === change.replaces;
 }
 
-async function tryNode(access: OperatorAccess, node: AdminAddress, adminRequest: JsonRequest): Promise<Attempt> {
-  let msMax = VIEW_MS_MAX;
+async function tryNode(
+  access: OperatorAccess,
+  node: AdminAddress,
+  adminRequest: JsonRequest,
+): Promise<RequestAttemptResult> {
+  let msMax = MEMBER_LIST_TIMEOUT_MS;
   let response: Awaited<ReturnType<typeof requestAdminJson>>;
   try {
     const mismatch = adminRequest.post === undefined ? null : await fetchClusterMismatch(access, node, msMax);
@@ -389,7 +394,7 @@ export function accessDeniedError(failures: readonly string[]): RaftkvError {
   );
 }
 
-function bodyOrThrow(attempt: Attempt): unknown {
+function bodyOrThrow(attempt: RequestAttemptResult): unknown {
   switch (attempt.kind) {
     case 'answered':
       return attempt.body;

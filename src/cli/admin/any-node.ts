@@ -1,13 +1,13 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
-import { keyText, withRemedy } from '../terminal/output.ts';
+import { keyText, rethrowWithRemedy } from '../terminal/output.ts';
 import { connectServer, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */
 
 /** How long a frozen node may delay a command. Long enough to verify the cluster of an older node. */
-const CONNECT_MS_MAX = 5_000;
+const CONNECT_TIMEOUT_MS = 5_000;
 const LOGIN_REMEDY = 'Set RAFTKV_AUTH_FILE to a file containing one line, user:password.';
 
 /**
@@ -42,13 +42,13 @@ export async function withAnyNode<T>(
 /** Connects to a configured node. @throws RaftkvError see `connectServer` */
 export async function connectNode(node: ServerAccess): Promise<TextConnection> {
   const timeout = new AbortController();
-  const timer = setTimeout(() => timeout.abort(), CONNECT_MS_MAX);
+  const timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
   try {
-    return await connectServer(node, timeout.signal).catch(withRemedy('ACCESS_REFUSED', LOGIN_REMEDY));
+    return await connectServer(node, timeout.signal).catch(rethrowWithRemedy('ACCESS_REFUSED', LOGIN_REMEDY));
   } catch (error) {
     if (!timeout.signal.aborted) throw error;
     const endpoint = hostAndPort(node.address.host, node.address.port);
-    throw new RaftkvError('PEER_UNREACHABLE', `${endpoint} did not respond within ${CONNECT_MS_MAX / 1000} s`);
+    throw new RaftkvError('PEER_UNREACHABLE', `${endpoint} did not respond within ${CONNECT_TIMEOUT_MS / 1000} s`);
   } finally {
     clearTimeout(timer);
   }

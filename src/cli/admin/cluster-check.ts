@@ -29,11 +29,11 @@ import {
  */
 
 /** Admin request timeout. New client library connections wait for this check and time out after 3 s, so stay below. */
-const ADMIN_MS_MAX = 2_000;
+const ADMIN_REQUEST_TIMEOUT_MS = 2_000;
 /** How long an unresponsive node may delay the start of a command. */
 const START_MS_MAX = 3_000;
 /** How long an unresponsive node may delay the start of a command once another node has been verified. */
-const STRAGGLER_MS_MAX = 250;
+const STRAGGLER_WAIT_MS_MAX = 250;
 
 /** Returns a factory for per-node cluster checks. Together, the checks print at most one warning. */
 export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextConnection) => Promise<void> {
@@ -66,7 +66,9 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
  * @param clusterId the id prefix reported on the client port; empty for version 0.1.0
  */
 async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (reason: string) => void) {
-  const status = await readStatus(config, node).catch((error: unknown) => explainFailure(error, ADMIN_MS_MAX));
+  const status = await readStatus(config, node).catch((error: unknown) =>
+    explainFailure(error, ADMIN_REQUEST_TIMEOUT_MS),
+  );
   if (typeof status === 'string') {
     const endpoint = hostAndPort(node.host, node.adminPort);
     warn(
@@ -88,7 +90,7 @@ async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: st
 /** Fetches `/status`, sending the password only if the admin port requires one. */
 async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody> {
   const access = await loadOperatorAccess(config);
-  const request = { path: '/status', msMax: ADMIN_MS_MAX };
+  const request = { path: '/status', msMax: ADMIN_REQUEST_TIMEOUT_MS };
   const anonymous = await requestAdminJson({ ...access, login: null }, node, request);
   const { body } = anonymous.status === 401 ? await requestAdminJson(access, node, request) : anonymous;
   if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return body;
@@ -115,7 +117,7 @@ export async function verifyCluster(nodes: readonly ServerAccess[]): Promise<voi
   const check = async (node: ServerAccess) => {
     try {
       (await connectServer(node, stop.signal)).close();
-      stopAfter(STRAGGLER_MS_MAX);
+      stopAfter(STRAGGLER_WAIT_MS_MAX);
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code === 'WRONG_CLUSTER') throw error;
     }

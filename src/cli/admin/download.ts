@@ -24,8 +24,8 @@ import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
  */
 
 /** A node that shows no activity for this long is considered dead. */
-const IDLE_MS_MAX = 60_000;
-const LIVE_CHECK_MS = 10_000;
+const IDLE_TIMEOUT_MS = 60_000;
+const LIVENESS_CHECK_MS = 10_000;
 
 /** The connection broke before the download was complete. The message gives the offset and the cause. */
 export class InterruptedDownloadError extends Error {}
@@ -36,14 +36,14 @@ async function requestDownload(
   node: AdminAddress,
   path: string,
 ): Promise<AsyncIterable<Buffer> | { readonly reason: string; readonly isDenied: boolean }> {
-  const idleTimeout = createIdleTimeout(IDLE_MS_MAX);
+  const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
   const liveChecks = setInterval(() => {
     void isAlive(access, node).then((alive) => {
       if (alive) idleTimeout.reset();
     });
-  }, LIVE_CHECK_MS);
+  }, LIVENESS_CHECK_MS);
   try {
-    const mismatch = await fetchClusterMismatch(access, node, IDLE_MS_MAX);
+    const mismatch = await fetchClusterMismatch(access, node, IDLE_TIMEOUT_MS);
     if (mismatch !== null) throw new Error(mismatch);
     const response = await requestAdmin(access, node, { path, signal: idleTimeout.signal });
     if (response.statusCode === 200) return readChunks(response, idleTimeout);
@@ -52,7 +52,7 @@ async function requestDownload(
     return { reason, isDenied: isDenial(response.statusCode) };
   } catch (error) {
     idleTimeout.end();
-    return { reason: explainFailure(error, IDLE_MS_MAX), isDenied: false };
+    return { reason: explainFailure(error, IDLE_TIMEOUT_MS), isDenied: false };
   } finally {
     clearInterval(liveChecks);
   }
@@ -60,7 +60,10 @@ async function requestDownload(
 
 async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<boolean> {
   try {
-    const response = await requestAdmin(access, node, { path: '/livez', signal: AbortSignal.timeout(LIVE_CHECK_MS) });
+    const response = await requestAdmin(access, node, {
+      path: '/livez',
+      signal: AbortSignal.timeout(LIVENESS_CHECK_MS),
+    });
     response.resume();
     return response.statusCode === 200;
   } catch {
@@ -91,8 +94,8 @@ async function* readChunks(response: IncomingMessage, idleTimeout: IdleTimeout):
     }
   } catch (error) {
     const reason =
-      longestPauseMs < IDLE_MS_MAX
-        ? explainFailure(error, IDLE_MS_MAX)
+      longestPauseMs < IDLE_TIMEOUT_MS
+        ? explainFailure(error, IDLE_TIMEOUT_MS)
         : `the output was blocked for ${Math.round(longestPauseMs / 1000)} s, so the node closed the connection`;
     throw new InterruptedDownloadError(`${reason}, after ${receivedBytes} of ${byteLength} bytes`, { cause: error });
   } finally {

@@ -26,9 +26,9 @@ export type FeedEvent =
   | { readonly kind: 'lost'; readonly node: number; readonly reason: string; readonly hasUntriedNodes: boolean };
 
 /** Idle time after which the client fails over to the next node. Nodes send an event every second. */
-const IDLE_MS_MAX = 3_000;
+const IDLE_TIMEOUT_MS = 3_000;
 /** Pause before starting over once every node has failed. */
-const RETRY_MS = 500;
+const RETRY_DELAY_MS = 500;
 /** Larger than the serialized view of the largest possible cluster. */
 const EVENT_LENGTH_MAX = 8 * 1024 * 1024;
 
@@ -47,7 +47,7 @@ export async function* subscribeToFeed(
   for (let attempt = 0; !signal.aborted; attempt++) {
     const node = nodes[attempt % nodes.length];
     if (node === undefined) return;
-    const idleTimeout = createIdleTimeout(IDLE_MS_MAX, clock);
+    const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS, clock);
     let reason = 'it closed the connection';
     try {
       const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
@@ -63,14 +63,14 @@ export async function* subscribeToFeed(
     } catch (error) {
       if (error instanceof RaftkvError) throw error;
       // The error from an aborted request does not include the abort reason.
-      reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_MS_MAX);
+      reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_TIMEOUT_MS);
     } finally {
       idleTimeout.end();
     }
     if (signal.aborted) return;
     failures++;
     yield { kind: 'lost', node: node.id, reason, hasUntriedNodes: failures < nodes.length };
-    if (failures % nodes.length === 0) await pause(RETRY_MS);
+    if (failures % nodes.length === 0) await pause(RETRY_DELAY_MS);
   }
 }
 

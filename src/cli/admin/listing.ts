@@ -1,4 +1,4 @@
-import { wordsOf } from '../../client/items.ts';
+import { parseMetaFlags } from '../../client/items.ts';
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { UsageError } from '../terminal/output.ts';
 import type { TextConnection } from './text-connection.ts';
@@ -49,7 +49,7 @@ export async function listPage(
 
 /** Parses a line of a listing that was requested with the flag `b`. */
 export function parseListingLine(line: string): ListingEntry {
-  const words = wordsOf(line);
+  const words = parseMetaFlags(line);
   const time = words.get('e') ?? words.get('t');
   const expiresAtMs = words.has('e') ? Number(time) : Date.now() + Number(time) * 1000;
   return {

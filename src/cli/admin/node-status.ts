@@ -14,7 +14,7 @@ import {
 /** Fetches the nodes' statuses from their admin ports, and determines which cluster id they have. */
 
 /** Status request timeout. A slower node is effectively unreachable, and a user is waiting. */
-const RESPONSE_MS_MAX = 2_000;
+const RESPONSE_TIMEOUT_MS = 2_000;
 
 /** A node to query. Its address comes from `cluster.json` or from the cluster's membership. */
 export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
@@ -37,7 +37,7 @@ export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusT
 export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
   const failed = (failure: string): NodeReport => ({ node, response: null, failure });
   try {
-    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
+    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_TIMEOUT_MS });
     if (status !== 200 && isFailureBody(body)) return { ...failed(body.error), isDenied: isDenial(status) };
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
       return failed('the server is not a raftkv node');
@@ -45,7 +45,7 @@ export async function fetchStatus(access: OperatorAccess, node: StatusTarget): P
       return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
     return { node, response: body, failure: '' };
   } catch (error) {
-    return failed(explainFailure(error, RESPONSE_MS_MAX));
+    return failed(explainFailure(error, RESPONSE_TIMEOUT_MS));
   }
 }
 

@@ -37,12 +37,12 @@ export interface TextConnection {
    */
   send(request: string, onLine: OnLine): Promise<void>;
   /** Turns off the reply timeout, for a stream that is silent while nothing happens. */
-  allowSilence(): void;
+  disableIdleTimeout(): void;
   close(): void;
 }
 
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
-const IDLE_MS_MAX = 15_000;
+const IDLE_TIMEOUT_MS = 15_000;
 const PROTOCOL_REMEDY =
   'The server must be memcached or raftkv and accept the text protocol, which rules out SASL (-S). ' +
   'If it uses TLS, pass --from-tls with its CA file.';
@@ -145,9 +145,9 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
   });
 
   socket.setNoDelay(true);
-  socket.setTimeout(IDLE_MS_MAX, () => {
+  socket.setTimeout(IDLE_TIMEOUT_MS, () => {
     if (pending === null) return;
-    closeReason = `it sent nothing for ${IDLE_MS_MAX / 1000} s`;
+    closeReason = `it sent nothing for ${IDLE_TIMEOUT_MS / 1000} s`;
     socket.destroy();
   });
   socket.on('data', (chunk) => {
@@ -176,7 +176,7 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
         socket.write(request, 'latin1');
       });
     },
-    allowSilence: () => void socket.setTimeout(0),
+    disableIdleTimeout: () => void socket.setTimeout(0),
     close: () => socket.destroy(),
   };
 }

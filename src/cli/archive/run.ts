@@ -7,11 +7,11 @@ import { loadConfig } from '../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config } from '../../config/schema.ts';
 import { onParentExit } from '../../node/messages.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
-import { guardedDisk, lockDataDir } from '../../storage/lock/lock.ts';
+import { lockDataDir, lockGuardedDisk } from '../../storage/lock/lock.ts';
 import { loadOperatorAccess } from '../admin/admin-client.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import type { CommonOptions } from '../terminal/options.ts';
-import { EXIT_FAILURE, EXIT_OK, UsageError, withRemedy } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, rethrowWithRemedy, UsageError } from '../terminal/output.ts';
 import { installSignalHandlers } from '../terminal/signals.ts';
 import { createClusterSource } from './cluster-source.ts';
 import { type ArchiveOptions, requireArchiveDirectory } from './locate.ts';
@@ -45,7 +45,7 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
   try {
     const { keepDays, bytesMax, metricsListenHost } = config.archive ?? ARCHIVE_DEFAULTS;
     const archiver = new Archiver({
-      disk: guardedDisk(fileDisk, () => lock.check(), directory),
+      disk: lockGuardedDisk(fileDisk, () => lock.check(), directory),
       source: createClusterSource(config, credentials.current),
       ...{ directory, clusterName: config.cluster, retention: { keepDays, bytesMax }, clock: systemClock, logger },
     });
@@ -85,7 +85,10 @@ async function lockArchive(directory: string, logger: Logger) {
     process.exit(EXIT_FAILURE);
   };
   return lockDataDir(directory, { clock: systemClock, logger, onLost }).catch(
-    withRemedy('DATA_DIR_LOCKED', 'Only one archiver can write to a directory. Stop the other one, or use --archive.'),
+    rethrowWithRemedy(
+      'DATA_DIR_LOCKED',
+      'Only one archiver can write to a directory. Stop the other one, or use --archive.',
+    ),
   );
 }
 

@@ -25,7 +25,7 @@ export interface LoadConnection {
 }
 
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
-const IDLE_MS_MAX = 15_000;
+const IDLE_TIMEOUT_MS = 15_000;
 
 /**
  * Shared by all connections, which is safe because each read is fully consumed before its callback returns. Allocating
@@ -82,9 +82,9 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     reason = error.message;
   });
   socket.on('close', () => events.onClosed(reason, isLoginRejected));
-  socket.setTimeout(IDLE_MS_MAX, () => {
+  socket.setTimeout(IDLE_TIMEOUT_MS, () => {
     if (isReady && !events.hasPendingRequests()) return;
-    reason = `no reply within ${IDLE_MS_MAX / 1000} s`;
+    reason = `no reply within ${IDLE_TIMEOUT_MS / 1000} s`;
     socket.destroy();
   });
   // A server at its connection limit accepts and then closes. A reply to the probe proves this connection is usable.

@@ -8,9 +8,9 @@ import type { Request } from './workload.ts';
 /** The load generator: keeps a pool of connections open, fills their pipelines, and matches replies to requests. */
 
 /** One stage of a benchmark run. It supplies the requests and handles their replies. */
-interface Phase {
+interface LoadPhase {
   /** The maximum number of in-flight requests per connection. */
-  readonly depth: number;
+  readonly pipelineDepth: number;
   /** Returns the next request, the `performance.now()` time at which it will be due, or null if there are no more. */
   nextRequest(nowMs: number): Request | number | null;
   /** Called with the reply to a request, or with `error` and the reason if its connection broke. */
@@ -19,7 +19,7 @@ interface Phase {
 
 export interface LoadGenerator {
   /** Runs a phase. Resolves once the phase has ended and no requests are in flight. */
-  run(phase: Phase): Promise<void>;
+  run(phase: LoadPhase): Promise<void>;
   /** Ends the current phase, so that no more requests are sent. */
   stop(): void;
   close(): void;
@@ -33,7 +33,7 @@ interface ConnectionState {
 }
 
 const RECONNECT_DELAY_MS = 100;
-const IDLE: Phase = { depth: 0, nextRequest: () => null, onReply() {} };
+const IDLE_PHASE: LoadPhase = { pipelineDepth: 0, nextRequest: () => null, onReply() {} };
 
 /**
  * Opens `count` connections, spread across the servers. A connection that breaks later reconnects to the next server,
@@ -43,7 +43,7 @@ const IDLE: Phase = { depth: 0, nextRequest: () => null, onReply() {} };
 export async function createGenerator(servers: readonly ServerAccess[], count: number): Promise<LoadGenerator> {
   const states: ConnectionState[] = Array.from({ length: count }, () => ({ connection: null, requests: [] }));
   const open = new Set<LoadConnection>();
-  let phase: Phase = IDLE;
+  let phase: LoadPhase = IDLE_PHASE;
   let isPhaseOver = true;
   let inFlight = 0;
   let finish = () => {};
@@ -63,7 +63,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   const fillPipeline = (state: ConnectionState, limit: number, nowMs: number): boolean => {
     const { connection, requests } = state;
     if (connection === null) return true;
-    const lengthMax = Math.min(phase.depth, requests.length + limit);
+    const lengthMax = Math.min(phase.pipelineDepth, requests.length + limit);
     let text = '';
     let hasMore = true;
     while (!isPhaseOver && hasMore && requests.length < lengthMax) {
@@ -85,7 +85,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   const sendDueRequests = () => {
     wakeTimer = undefined;
     const nowMs = performance.now();
-    for (let passes = 0; passes < phase.depth; passes++) {
+    for (let passes = 0; passes < phase.pipelineDepth; passes++) {
       for (let i = 0; i < states.length; i++) {
         const state = states[cursor++ % states.length];
         if (state !== undefined && !fillPipeline(state, 1, nowMs)) return;
@@ -101,7 +101,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
       onReady() {
         state.connection = connection;
         onConnectResult(null);
-        fillPipeline(state, phase.depth, performance.now());
+        fillPipeline(state, phase.pipelineDepth, performance.now());
       },
       onReply(outcome, line) {
         const request = state.requests.shift();
@@ -112,7 +112,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
         phase.onReply(request, outcome, line, nowMs);
       },
       onRead() {
-        fillPipeline(state, phase.depth, nowMs === 0 ? performance.now() : nowMs);
+        fillPipeline(state, phase.pipelineDepth, nowMs === 0 ? performance.now() : nowMs);
         nowMs = 0;
         finishIfDone();
       },
@@ -150,7 +150,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
       return new Promise((resolve) => {
         finish = () => {
           finish = () => {};
-          phase = IDLE;
+          phase = IDLE_PHASE;
           resolve();
         };
         phase = next;

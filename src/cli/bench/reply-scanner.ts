@@ -7,12 +7,12 @@ export type Outcome = 'done' | 'miss' | 'error';
 const LINE_FEED = 0x0a;
 const SPACE = 0x20;
 const LINE_END_BYTES = '\r\n'.length;
-const MISSES = ['END', 'NOT_FOUND', 'NOT_STORED'];
-const ERROR = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
+const MISS_REPLIES = ['END', 'NOT_FOUND', 'NOT_STORED'];
+const ERROR_REPLY_PATTERN = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 /** The first two bytes of the most common reply lines, which are recognized without decoding them. */
-const VALUE = Buffer.from('VA').readUInt16BE();
-const STORED = Buffer.from('ST').readUInt16BE();
-const END = Buffer.from('EN').readUInt16BE();
+const VALUE_FIRST_TWO_BYTES = Buffer.from('VA').readUInt16BE();
+const STORED_FIRST_TWO_BYTES = Buffer.from('ST').readUInt16BE();
+const END_FIRST_TWO_BYTES = Buffer.from('EN').readUInt16BE();
 
 /**
  * Returns an incremental parser that consumes a connection's bytes and reports each complete reply, including the reply
@@ -34,19 +34,19 @@ export function createReplyScanner(onReply: (outcome: Outcome, line: string) => 
       hasValue = true;
       return;
     }
-    if (ERROR.test(line)) onReply('error', line);
-    else onReply(!hasValue && MISSES.includes(line) ? 'miss' : 'done', '');
+    if (ERROR_REPLY_PATTERN.test(line)) onReply('error', line);
+    else onReply(!hasValue && MISS_REPLIES.includes(line) ? 'miss' : 'done', '');
     hasValue = false;
   };
   /** Fast path of `readLine` for the most common lines. Returns false for any other line. */
   const readKnownLine = (chunk: Buffer, start: number, end: number): boolean => {
     if (end - start < 4) return false;
     const kind = ((chunk[start] ?? 0) << 8) | (chunk[start + 1] ?? 0);
-    if (kind === STORED) onReply('done', '');
-    else if (kind === END) {
+    if (kind === STORED_FIRST_TWO_BYTES) onReply('done', '');
+    else if (kind === END_FIRST_TWO_BYTES) {
       onReply(hasValue ? 'done' : 'miss', '');
       hasValue = false;
-    } else if (kind === VALUE) {
+    } else if (kind === VALUE_FIRST_TWO_BYTES) {
       let length = 0;
       let unit = 1;
       for (let i = end - LINE_END_BYTES; chunk[i] !== SPACE && i > start; i--) {

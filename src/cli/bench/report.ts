@@ -6,7 +6,7 @@ import { emptyStats, type Measurement, type OperationStats, type Progress } from
 /** Formats the output of `raftkv bench`: the progress line, and the result as text or JSON. */
 
 /** Above this event loop utilization, the load generator rather than the servers may have been the bottleneck. */
-const BUSY_SHARE_MAX = 0.9;
+const GENERATOR_BUSY_FRACTION_MAX = 0.9;
 const BAR_WIDTH = 40;
 /** Bucket boundaries of the printed histogram, repeated for each power of ten. */
 const BUCKET_STEPS = [1, 1.6, 2.5, 4, 6.3];
@@ -16,18 +16,18 @@ const DRAWN_PERCENTILES = [0.1, 99.9] as const;
 /** Builds the result object that `--json` prints. */
 export function summarize(measurement: Measurement) {
   const { seconds, operations, errors, generator } = measurement;
-  const entries = [...operations].map(([name, measured]) => [name, summaryOf(measured, seconds)] as const);
+  const entries = [...operations].map(([name, measured]) => [name, summarizeOperation(measured, seconds)] as const);
   return {
     seconds,
     operations: Object.fromEntries(entries),
-    total: summaryOf(sumOperations(measurement), seconds),
+    total: summarizeOperation(sumOperations(measurement), seconds),
     errors: Object.fromEntries(errors),
     generator,
     warnings: collectWarnings(measurement),
   };
 }
 
-function summaryOf({ latencies, misses, errors }: OperationStats, seconds: number) {
+function summarizeOperation({ latencies, misses, errors }: OperationStats, seconds: number) {
   const percentile = (percent: number) => latencies.percentile(percent) / 1000;
   return {
     count: latencies.count,
@@ -57,7 +57,7 @@ function sumOperations({ operations }: Measurement): OperationStats {
 
 function collectWarnings({ generator, unsent, isCleanedUp }: Measurement): string[] {
   const warnings = [];
-  if (generator.busyShare > BUSY_SHARE_MAX) {
+  if (generator.busyShare > GENERATOR_BUSY_FRACTION_MAX) {
     const percent = Math.round(generator.busyShare * 100);
     warnings.push(
       `The load generator was busy for ${percent}% of the time, so it may be the bottleneck. ` +
@@ -137,7 +137,12 @@ function fractionAtOrBelow(latencies: Histogram, value: number): number {
   return low / 100;
 }
 
-export function describeProgress({ stage, share, replies, elapsedMs }: Progress): string {
+export function describeProgress({
+  stage,
+  completedFraction: share,
+  replyCount: replies,
+  elapsedMs,
+}: Progress): string {
   const filled = Math.round(Math.min(1, share) * BAR_WIDTH);
   const bar = `${'█'.repeat(filled)}${'░'.repeat(BAR_WIDTH - filled)}`;
   const rate = elapsedMs === 0 ? 0 : (replies * 1000) / elapsedMs;

@@ -22,9 +22,9 @@ export interface RunOptions {
 export interface Progress {
   readonly stage: 'storing the items' | 'warming up' | 'measuring' | 'removing the items';
   /** The completed fraction of the stage, from 0 to 1. */
-  readonly share: number;
+  readonly completedFraction: number;
   /** Replies received since the stage started. */
-  readonly replies: number;
+  readonly replyCount: number;
   readonly elapsedMs: number;
 }
 
@@ -72,12 +72,12 @@ type TimedResult = Omit<Measurement, 'isCleanedUp'>;
 export async function runBenchmark(generator: LoadGenerator, options: RunOptions): Promise<Measurement> {
   const { workload, warmupSeconds, seconds, signal } = options;
   let measured: TimedResult | null = null;
-  const storeFailure = await runSequence(generator, 'storing the items', workload.prepare(), options, signal);
+  const storeFailure = await runSequence(generator, 'storing the items', workload.setupRequests(), options, signal);
   if (storeFailure === null) {
-    if (warmupSeconds > 0 && !signal.aborted) await runTimed(generator, 'warming up', warmupSeconds, options);
-    if (!signal.aborted) measured = await runTimed(generator, 'measuring', seconds, options);
+    if (warmupSeconds > 0 && !signal.aborted) await runTimedPhase(generator, 'warming up', warmupSeconds, options);
+    if (!signal.aborted) measured = await runTimedPhase(generator, 'measuring', seconds, options);
   }
-  const removeFailure = await runSequence(generator, 'removing the items', workload.remove(), options, null);
+  const removeFailure = await runSequence(generator, 'removing the items', workload.cleanupRequests(), options, null);
   if (measured !== null) return { ...measured, isCleanedUp: removeFailure === null };
   if (storeFailure === null || signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before the measurement');
   const remedy = 'The store must have capacity for all items. Reduce --keys or --value-bytes.';
@@ -100,7 +100,12 @@ async function runSequence(
   const startMs = performance.now();
   const stop = () => generator.stop();
   const progress = setInterval(() => {
-    onProgress({ stage, share: replies / workload.items, replies, elapsedMs: performance.now() - startMs });
+    onProgress({
+      stage,
+      completedFraction: replies / workload.itemCount,
+      replyCount: replies,
+      elapsedMs: performance.now() - startMs,
+    });
   }, PROGRESS_INTERVAL_MS);
   let repliesBefore = 0;
   // With no open connection, no request can fail, so detect the stall separately.
@@ -113,7 +118,7 @@ async function runSequence(
   }, STALL_MS_MAX);
   signal?.addEventListener('abort', stop);
   await generator.run({
-    depth: Math.max(1, Math.min(SEQUENCE_DEPTH_MAX, Math.floor(SEQUENCE_BYTES_MAX / workload.valueBytes))),
+    pipelineDepth: Math.max(1, Math.min(SEQUENCE_DEPTH_MAX, Math.floor(SEQUENCE_BYTES_MAX / workload.valueBytes))),
     nextRequest() {
       const { value, done } = requests.next();
       return done || signal?.aborted ? null : value;
@@ -132,7 +137,7 @@ async function runSequence(
 }
 
 /** Runs the workload for `seconds` and records the latencies. */
-async function runTimed(
+async function runTimedPhase(
   generator: LoadGenerator,
   stage: Progress['stage'],
   seconds: number,
@@ -161,11 +166,11 @@ async function runTimed(
   const end = setTimeout(stop, seconds * 1000);
   const progress = setInterval(() => {
     const elapsedMs = performance.now() - startMs;
-    onProgress({ stage, share: elapsedMs / 1000 / seconds, replies, elapsedMs });
+    onProgress({ stage, completedFraction: elapsedMs / 1000 / seconds, replyCount: replies, elapsedMs });
   }, PROGRESS_INTERVAL_MS);
   signal.addEventListener('abort', stop);
   await generator.run({
-    depth: pipeline,
+    pipelineDepth: pipeline,
     nextRequest(nowMs) {
       const dueMs = schedule === null ? nowMs : schedule.claimNext(nowMs);
       return dueMs === null ? (schedule?.dueMs() ?? nowMs) : workload.next(dueMs);

@@ -32,12 +32,12 @@ export interface Workload {
   /** Returns a request for a random operation from the mix and a random key. */
   next(startMs: number): Request;
   /** Requests that store every item before the measurement, so that each `get` is a hit. */
-  prepare(): Generator<Request>;
+  setupRequests(): Generator<Request>;
   /** Requests that remove every item. */
-  remove(): Generator<Request>;
+  cleanupRequests(): Generator<Request>;
   readonly operations: readonly Operation[];
   /** The total number of items, including counters. Every item except a counter has a value of `valueBytes`. */
-  readonly items: number;
+  readonly itemCount: number;
   readonly valueBytes: number;
 }
 
@@ -76,22 +76,22 @@ export function createWorkload(options: WorkloadOptions): Workload {
       const operation = choose();
       return { operation, text: textOf(operation, Math.floor(random() * keys)), startMs };
     },
-    *prepare() {
-      for (let i = 0; i < keys; i++) yield unmeasured('set', textOf('set', i));
+    *setupRequests() {
+      for (let i = 0; i < keys; i++) yield unmeasuredRequest('set', textOf('set', i));
       if (!hasCounters) return;
-      for (let i = 0; i < keys; i++) yield unmeasured('set', `set ${prefix}n${i} 0 ${ttlSeconds} 1\r\n0\r\n`);
+      for (let i = 0; i < keys; i++) yield unmeasuredRequest('set', `set ${prefix}n${i} 0 ${ttlSeconds} 1\r\n0\r\n`);
     },
-    *remove() {
-      for (let i = 0; i < keys; i++) yield unmeasured('delete', textOf('delete', i));
+    *cleanupRequests() {
+      for (let i = 0; i < keys; i++) yield unmeasuredRequest('delete', textOf('delete', i));
       if (!hasCounters) return;
-      for (let i = 0; i < keys; i++) yield unmeasured('delete', `delete ${prefix}n${i}\r\n`);
+      for (let i = 0; i < keys; i++) yield unmeasuredRequest('delete', `delete ${prefix}n${i}\r\n`);
     },
     operations: mix.map(({ operation }) => operation),
-    items: hasCounters ? 2 * keys : keys,
+    itemCount: hasCounters ? 2 * keys : keys,
     valueBytes,
   };
 }
 
-function unmeasured(operation: Operation, text: string): Request {
+function unmeasuredRequest(operation: Operation, text: string): Request {
   return { operation, text, startMs: 0 };
 }

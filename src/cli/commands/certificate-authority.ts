@@ -42,7 +42,7 @@ export interface CertificateRequest {
 }
 
 const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256' } as const;
-const HASH = 'SHA-256';
+const SIGNATURE_HASH = 'SHA-256';
 const SERIAL_BYTES = 16;
 /** The length of a SHA-1 digest, which key identifiers were based on before RFC 7093. */
 const KEY_ID_BYTES = 20;
@@ -78,17 +78,21 @@ interface Issuer {
  * @param commonName must be unique among the CAs that the nodes trust, because TLS looks up a certificate's issuer by
  * name and tries only one match
  */
-export function createAuthority(commonName: string, validity: Validity): Promise<KeyPair> {
-  const constraints = extension(OID.basicConstraints, true, new BasicConstraints({ cA: true }));
+export function createCa(commonName: string, validity: Validity): Promise<KeyPair> {
+  const constraints = createExtension(OID.basicConstraints, true, new BasicConstraints({ cA: true }));
   return createKeyPair(commonName, validity, [constraints, keyUsage('authority')], null);
 }
 
-/** Generates a key and issues its certificate. @param authority a CA from `createAuthority` */
-export async function issue(authority: KeyPair, request: CertificateRequest, validity: Validity): Promise<KeyPair> {
-  return createKeyPair(request.commonName, validity, extensionsOf(request), await issuerOf(authority));
+/** Generates a key and issues its certificate. @param authority a CA from `createCa` */
+export async function issueKeyPair(
+  authority: KeyPair,
+  request: CertificateRequest,
+  validity: Validity,
+): Promise<KeyPair> {
+  return createKeyPair(request.commonName, validity, buildExtensions(request), await loadIssuer(authority));
 }
 
-async function issuerOf({ cert, key }: KeyPair): Promise<Issuer> {
+async function loadIssuer({ cert, key }: KeyPair): Promise<Issuer> {
   const certificate = Certificate.fromBER(new X509Certificate(cert).raw);
   const der = createPrivateKey(key).export({ type: 'pkcs8', format: 'der' });
   return {
@@ -98,24 +102,24 @@ async function issuerOf({ cert, key }: KeyPair): Promise<Issuer> {
   };
 }
 
-function extensionsOf({ uris = [], hosts = [] }: CertificateRequest): Extension[] {
+function buildExtensions({ uris = [], hosts = [] }: CertificateRequest): Extension[] {
   const names = [...uris.map((uri) => new GeneralName({ type: NAME_KIND.uri, value: uri })), ...hosts.map(hostName)];
   const purposes = hosts.length > 0 ? [OID.serverAuthentication, OID.clientAuthentication] : [OID.clientAuthentication];
   const extensions = [
-    extension(OID.basicConstraints, true, new BasicConstraints({ cA: false })),
+    createExtension(OID.basicConstraints, true, new BasicConstraints({ cA: false })),
     keyUsage('other'),
-    extension(OID.extendedKeyUsage, false, new ExtKeyUsage({ keyPurposes: [...purposes] })),
+    createExtension(OID.extendedKeyUsage, false, new ExtKeyUsage({ keyPurposes: [...purposes] })),
   ];
-  if (names.length > 0) extensions.push(extension(OID.alternativeNames, false, new GeneralNames({ names })));
+  if (names.length > 0) extensions.push(createExtension(OID.alternativeNames, false, new GeneralNames({ names })));
   return extensions;
 }
 
 function hostName(host: string): GeneralName {
   if (isIP(host) === 0) return new GeneralName({ type: NAME_KIND.dns, value: host });
-  return new GeneralName({ type: NAME_KIND.address, value: new OctetString({ valueHex: addressBytes(host) }) });
+  return new GeneralName({ type: NAME_KIND.address, value: new OctetString({ valueHex: encodeIpAddress(host) }) });
 }
 
-function addressBytes(host: string): ArrayBuffer {
+function encodeIpAddress(host: string): ArrayBuffer {
   if (isIP(host) === 4) return Uint8Array.from(host.split('.'), Number).buffer;
   // URL parsing normalizes the IPv6 address to its shortest form, without an embedded dotted IPv4 address.
   const shortest = new URL(`http://[${host}]`).hostname.slice(1, -1);
@@ -145,23 +149,23 @@ async function createKeyPair(
   certificate.serialNumber = new Integer({ valueHex: serialNumber() });
   certificate.issuer = signer.name;
   certificate.subject = name;
-  certificate.notBefore = timeOf(validity.notBefore);
-  certificate.notAfter = timeOf(validity.notAfter);
+  certificate.notBefore = toAsn1Time(validity.notBefore);
+  certificate.notAfter = toAsn1Time(validity.notAfter);
   const authorityKeyId = new AuthorityKeyIdentifier({ keyIdentifier: new OctetString({ valueHex: signer.keyId }) });
   certificate.extensions = [
     ...extensions,
     new Extension({ extnID: OID.subjectKeyId, extnValue: new OctetString({ valueHex: keyId }).toBER(false) }),
-    extension(OID.authorityKeyId, false, authorityKeyId),
+    createExtension(OID.authorityKeyId, false, authorityKeyId),
   ];
   await certificate.subjectPublicKeyInfo.importKey(publicKey);
-  await certificate.sign(signer.key, HASH);
+  await certificate.sign(signer.key, SIGNATURE_HASH);
   return {
     cert: new X509Certificate(Buffer.from(certificate.toSchema(true).toBER(false))).toString(),
     key: KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 }
 
-function timeOf(date: Date): Time {
+function toAsn1Time(date: Date): Time {
   // RFC 5280 does not allow fractional seconds.
   const value = new Date(Math.floor(date.getTime() / 1000) * 1000);
   return new Time({
@@ -173,7 +177,7 @@ function timeOf(date: Date): Time {
 /** Derives a key identifier as in RFC 7093, method 1. */
 async function computeKeyId(publicKey: webcrypto.CryptoKey): Promise<ArrayBuffer> {
   const bits = await crypto.subtle.exportKey('raw', publicKey);
-  return (await crypto.subtle.digest(HASH, bits)).slice(0, KEY_ID_BYTES);
+  return (await crypto.subtle.digest(SIGNATURE_HASH, bits)).slice(0, KEY_ID_BYTES);
 }
 
 /** Returns the subject key identifier. CAs created by older raftkv versions have none. */
@@ -205,7 +209,7 @@ function distinguishedName(commonName: string): RelativeDistinguishedNames {
   });
 }
 
-function extension(
+function createExtension(
   extnID: string,
   critical: boolean,
   content: BasicConstraints | ExtKeyUsage | GeneralNames | AuthorityKeyIdentifier,

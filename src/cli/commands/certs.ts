@@ -3,15 +3,15 @@ import { chmodSync, chownSync, existsSync, mkdirSync, renameSync, statSync, writ
 import { join, relative, resolve } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import { nodeUri, operatorUri } from '../../base/node-names.ts';
-import { certificatesIn, readPem } from '../../config/pem.ts';
+import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
 import { withTlsFileError } from '../../config/tls-files.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { print } from '../terminal/output.ts';
 import {
   type CertificateRequest,
-  createAuthority,
-  issue,
+  createCa,
+  issueKeyPair,
   type KeyPair,
   type Validity,
 } from './certificate-authority.ts';
@@ -55,24 +55,24 @@ export async function certsCommand(options: CertsOptions): Promise<void> {
   const directory = resolve(options.out);
   if (options.missing) return issueMissing(config, directory, options);
   if (options.renew) return renew(config, directory, options);
-  if (options.newAuthority) return addAuthority(config, directory, options);
+  if (options.newAuthority) return addNewCa(config, directory, options);
   if (options.dropOldAuthority) return dropOldAuthority(config, directory);
-  const names = ['ca', ...requestsFor(config).keys()];
+  const names = ['ca', ...certificateRequestsFor(config).keys()];
   for (const file of names.flatMap((name) => [`${name}.crt`, `${name}.key`])) requireAbsent(join(directory, file));
 
-  const pairs = await makeCertificates(config, validityOf(options));
+  const pairs = await makeCertificates(config, validityPeriodOf(options));
   mkdirSync(directory, { recursive: true, mode: DIRECTORY_MODE });
-  for (const [name, pair] of pairs) writePair(directory, name, pair);
+  for (const [name, pair] of pairs) writeKeyPair(directory, name, pair);
   const isListed = config.tls?.ca === join(directory, 'ca.crt');
-  print(isListed ? `${summary(directory, names, options)}\n` : describe(directory, names, options));
+  print(isListed ? `${summarizeCreated(directory, names, options)}\n` : describeNextSteps(directory, names, options));
 }
 
-function validityOf({ days }: CertsOptions): Validity {
+function validityPeriodOf({ days }: CertsOptions): Validity {
   const now = Date.now();
   return { notBefore: new Date(now - CLOCK_SKEW_MS), notAfter: new Date(now + days * DAY_MS) };
 }
 
-function writePair(directory: string, name: string, { cert, key }: KeyPair): void {
+function writeKeyPair(directory: string, name: string, { cert, key }: KeyPair): void {
   replaceFile(join(directory, `${name}.key`), key, KEY_MODE);
   replaceFile(join(directory, `${name}.crt`), cert, CERT_MODE);
 }
@@ -93,29 +93,29 @@ function replaceFile(path: string, content: string, mode: number): void {
 }
 
 async function issueMissing(config: Config, directory: string, options: CertsOptions): Promise<void> {
-  const { authority } = readAuthority(directory);
-  const missing = [...requestsFor(config)].filter(([name]) => !existsSync(join(directory, `${name}.crt`)));
+  const { authority } = readCa(directory);
+  const missing = [...certificateRequestsFor(config)].filter(([name]) => !existsSync(join(directory, `${name}.crt`)));
   for (const [name] of missing) requireAbsent(join(directory, `${name}.key`));
   for (const [name, request] of missing)
-    writePair(directory, name, await issue(authority, request, validityOf(options)));
+    writeKeyPair(directory, name, await issueKeyPair(authority, request, validityPeriodOf(options)));
   const outcome = missing.length === 0 ? 'Nothing was missing' : `Created ${missing.map(([name]) => name).join(', ')}`;
   print(`${outcome} in ${directory}, signed by the existing CA.\n${caExpiryWarning(authority, options)}`);
 }
 
 async function renew(config: Config, directory: string, options: CertsOptions): Promise<void> {
-  const { authority } = readAuthority(directory);
+  const { authority } = readCa(directory);
   const pairs: [name: string, pair: KeyPair][] = [];
-  for (const [name, request] of requestsFor(config))
-    pairs.push([name, await issue(authority, request, validityOf(options))]);
-  for (const [name, pair] of pairs) writePair(directory, name, pair);
+  for (const [name, request] of certificateRequestsFor(config))
+    pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
+  for (const [name, pair] of pairs) writeKeyPair(directory, name, pair);
   print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
 Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
 }
 
-async function addAuthority(config: Config, directory: string, options: CertsOptions): Promise<void> {
-  const { trusted } = readAuthority(directory);
-  const { cert, key } = await newAuthority(config.cluster, validityOf(options));
+async function addNewCa(config: Config, directory: string, options: CertsOptions): Promise<void> {
+  const { trusted } = readCa(directory);
+  const { cert, key } = await newAuthority(config.cluster, validityPeriodOf(options));
   // Write `ca.crt` first, so that it always contains the CA that matches `ca.key`. The new CA comes first in the file
   // for applications that read only one certificate.
   replaceFile(join(directory, 'ca.crt'), [cert, ...trusted].join(''), CERT_MODE);
@@ -129,10 +129,14 @@ async function addAuthority(config: Config, directory: string, options: CertsOpt
 }
 
 function dropOldAuthority(config: Config, directory: string): void {
-  const { authority, trusted } = readAuthority(directory);
+  const { authority, trusted } = readCa(directory);
   const { publicKey } = new X509Certificate(authority.cert);
-  const files = [...requestsFor(config).keys()].map((name) => join(directory, `${name}.crt`)).filter(existsSync);
-  const old = files.find((file) => !withTlsFileError(file, () => certificatesIn(readPem(file))[0]?.verify(publicKey)));
+  const files = [...certificateRequestsFor(config).keys()]
+    .map((name) => join(directory, `${name}.crt`))
+    .filter(existsSync);
+  const old = files.find(
+    (file) => !withTlsFileError(file, () => parseCertificates(readPem(file))[0]?.verify(publicKey)),
+  );
   if (old !== undefined) {
     const remedy = 'Run `raftkv certs --renew`, and copy the certificates to the nodes first.';
     throw new RaftkvError('TLS_INVALID', `${old} is signed by a CA that would be dropped`, remedy);
@@ -145,7 +149,7 @@ Then restart the nodes one at a time, because established connections are not ch
 }
 
 /** Reads the CA files. `trusted` is every CA in `ca.crt`, as PEM; `authority` is the one that matches `ca.key`. */
-function readAuthority(directory: string): { readonly authority: KeyPair; readonly trusted: readonly string[] } {
+function readCa(directory: string): { readonly authority: KeyPair; readonly trusted: readonly string[] } {
   const [certFile, keyFile] = [join(directory, 'ca.crt'), join(directory, 'ca.key')];
   if (!existsSync(certFile) || !existsSync(keyFile)) {
     throw new RaftkvError(
@@ -156,7 +160,7 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
   }
   const cert = withTlsFileError(certFile, () => readPem(certFile));
   const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
-  const trusted = withTlsFileError(certFile, () => certificatesIn(cert));
+  const trusted = withTlsFileError(certFile, () => parseCertificates(cert));
   const signer = withTlsFileError(keyFile, () => {
     const privateKey = createPrivateKey(key);
     const found = trusted.find((each) => each.checkPrivateKey(privateKey));
@@ -170,7 +174,7 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
 /** Returns a warning if the CA expires before the certificates it just signed, otherwise an empty string. */
 function caExpiryWarning({ cert }: KeyPair, options: CertsOptions): string {
   const { validTo } = new X509Certificate(cert);
-  if (Date.parse(validTo) >= validityOf(options).notAfter.getTime()) return '';
+  if (Date.parse(validTo) >= validityPeriodOf(options).notAfter.getTime()) return '';
   return `The CA expires before these certificates, on ${validTo}. Replace it before then: raftkv certs --new-authority\n`;
 }
 
@@ -181,7 +185,8 @@ export async function makeCertificates(
 ): Promise<Map<string, KeyPair>> {
   const authority = await newAuthority(config.cluster, validity);
   const pairs = new Map<string, KeyPair>([['ca', authority]]);
-  for (const [name, request] of requestsFor(config)) pairs.set(name, await issue(authority, request, validity));
+  for (const [name, request] of certificateRequestsFor(config))
+    pairs.set(name, await issueKeyPair(authority, request, validity));
   return pairs;
 }
 
@@ -190,10 +195,13 @@ function newAuthority(cluster: string, { notBefore, notAfter }: Validity): Promi
   const lifetimeMs = CA_LIFETIME_FACTOR * (notAfter.getTime() - notBefore.getTime());
   // During CA rotation, nodes trust both CAs and distinguish them by name, so the name must be unique.
   const name = `raftkv CA ${randomBytes(CA_NAME_BYTES).toString('hex')} of ${cluster}`;
-  return createAuthority(name, { notBefore, notAfter: new Date(notBefore.getTime() + lifetimeMs) });
+  return createCa(name, { notBefore, notAfter: new Date(notBefore.getTime() + lifetimeMs) });
 }
 
-function requestsFor({ cluster, nodes }: Pick<Config, 'cluster' | 'nodes'>): Map<string, CertificateRequest> {
+function certificateRequestsFor({
+  cluster,
+  nodes,
+}: Pick<Config, 'cluster' | 'nodes'>): Map<string, CertificateRequest> {
   const requests = new Map<string, CertificateRequest>();
   for (const { id, host } of nodes) {
     requests.set(`node-${id}`, {
@@ -216,15 +224,15 @@ function requireAbsent(file: string): void {
   );
 }
 
-function summary(directory: string, names: readonly string[], { days }: CertsOptions): string {
+function summarizeCreated(directory: string, names: readonly string[], { days }: CertsOptions): string {
   return `Created ${names.length} certificates in ${directory}, good for ${days} days,
 that of the authority for ${CA_LIFETIME_FACTOR * days}. They are meant for development: anyone who has ca.key can issue more.`;
 }
 
-function describe(directory: string, names: readonly string[], options: CertsOptions): string {
+function describeNextSteps(directory: string, names: readonly string[], options: CertsOptions): string {
   const { config } = options;
   const tls = tlsSettingsFor(relative(resolve(config, '..'), directory));
-  return `${summary(directory, names, options)} Add this to ${config}, and restart the nodes:
+  return `${summarizeCreated(directory, names, options)} Add this to ${config}, and restart the nodes:
 
   "tls": ${JSON.stringify(tls, null, 2).replaceAll('\n', '\n  ')}
 `;

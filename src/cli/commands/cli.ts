@@ -15,7 +15,7 @@ import {
 } from '../shell/store-commands.ts';
 import { ShellTransaction } from '../shell/transaction.ts';
 import type { StoreRequest } from '../shell/words.ts';
-import { EXIT_FAILURE, EXIT_OK, print, printBytes, printError, withRemedy } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, print, printBytes, printError, rethrowWithRemedy } from '../terminal/output.ts';
 
 /**
  * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
@@ -88,7 +88,7 @@ async function runAndPrint(
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
     print(`${asJson ? JSON.stringify(json) : text}\n`);
   const result = await runStoreCommand(request, { ...context, show }).catch(
-    withRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'),
+    rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'),
   );
   const { text, value, isSuccess } = result;
   if (asJson) show(result);

@@ -11,9 +11,9 @@ import { connectNodes, loadSourceAccess, readLimits, type SourceOptions } from '
 import { openItemReader } from '../copy/item-reader.ts';
 import { LineFile } from '../copy/line-file.ts';
 import { type CopyJob, listItems } from '../copy/listing.ts';
-import { type CopySummary, describeProgress, describeRun, isComplete, jsonOf } from '../copy/report.ts';
+import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from '../copy/report.ts';
 import { copyItems, type Logins, newCounts } from '../copy/run.ts';
-import { createTarget, type Target } from '../copy/target.ts';
+import { type CopyTarget, createTarget } from '../copy/target.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts';
 import { createProgressLine } from '../terminal/progress-line.ts';
 
@@ -51,7 +51,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
       await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
     const job = { source, prefix, file, itemBytesMax, logins, signal: stop.signal };
-    const run = await copy(job, target, storeBytesMax, options, config.cluster);
+    const run = await runCopy(job, target, storeBytesMax, options, config.cluster);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
     process.off('SIGINT', interrupt);
@@ -60,9 +60,9 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   }
 }
 
-async function copy(
+async function runCopy(
   job: CopyJob & Logins,
-  target: Target,
+  target: CopyTarget,
   storeBytesMax: number,
   { from, dryRun: isDryRun, json }: CopyOptions,
   cluster: string,
@@ -77,20 +77,20 @@ async function copy(
   const startMs = performance.now();
   const runSoFar = (): CopySummary => {
     const seconds = (performance.now() - startMs) / 1000;
-    return { from, to: cluster, counts, listed: job.file.count, seconds, isDryRun };
+    return { from, to: cluster, counts, listed: job.file.lineCount, seconds, isDryRun };
   };
   try {
     await copyItems(job, target, counts, () => progress.show('copying', describeProgress(runSoFar())));
   } finally {
     progress.end();
     // Print the summary even after a failure: the copied items remain, and another run resumes from there.
-    print(json ? `${JSON.stringify(jsonOf(runSoFar()))}\n` : `${describeRun(runSoFar())}\n`);
+    print(json ? `${JSON.stringify(summaryToJson(runSoFar()))}\n` : `${describeRun(runSoFar())}\n`);
   }
   return runSoFar();
 }
 
 /** @throws UsageError if the source is the target, where --overwrite would copy each item onto itself */
-async function rejectSelfCopy(source: ServerAccess, target: Target, prefix: string, what: string): Promise<void> {
+async function rejectSelfCopy(source: ServerAccess, target: CopyTarget, prefix: string, what: string): Promise<void> {
   // The user may have access to the prefix only.
   const key = `${prefix}raftkv-copy:${randomUUID()}`;
   // Without the check, the worst case is a copy that rewrites the items with their own contents.
@@ -99,7 +99,7 @@ async function rejectSelfCopy(source: ServerAccess, target: Target, prefix: stri
   try {
     const name = reader.encodeKey(key);
     if (name === null) return;
-    await target.withProbe(name, async (value) => {
+    await target.withTemporaryItem(name, async (value) => {
       const [found] = await reader.read([{ key, name, expiresAt: null, itemBytes: 0 }]);
       if (found?.value.toString() === value) throw new UsageError(what);
     });

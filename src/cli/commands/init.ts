@@ -74,7 +74,7 @@ async function allocateLocalNodes(
 /** Returns the lowest port at or above `first` that is not in `taken` and can be bound. */
 async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<number> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
-    if (!taken.has(port) && (await isFree(port))) return port;
+    if (!taken.has(port) && (await isPortFree(port))) return port;
   throw new RaftkvError(
     'PORT_UNAVAILABLE',
     `no port from ${first} to ${first + PORTS_TRIED_MAX - 1} is free on ${LOOPBACK}`,
@@ -82,7 +82,7 @@ async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<
   );
 }
 
-function isFree(port: number): Promise<boolean> {
+function isPortFree(port: number): Promise<boolean> {
   return new Promise((resolveFree) => {
     const server = createServer();
     server.once('error', () => resolveFree(false));
@@ -198,7 +198,7 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
   }
   if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
-  print(describe(out, nodes, { isLocal: hosts === undefined, tls, archive }));
+  print(describeCreatedConfig(out, nodes, { isLocal: hosts === undefined, tls, archive }));
 }
 
 /** Returns a notice about non-default ports, or an empty string if every node got its default ports. */
@@ -211,7 +211,7 @@ function describeMovedPorts(nodes: readonly NodeConfig[], firstPorts: Ports): st
   return moved.length === 0 ? '' : `Some default ports are taken; using ${lists.join('; ')}.\n`;
 }
 
-function describe(
+function describeCreatedConfig(
   out: string,
   nodes: readonly NodeConfig[],
   { isLocal, tls, archive }: Readonly<Record<'isLocal' | 'tls' | 'archive', boolean>>,

@@ -4,7 +4,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/logger.ts';
 import {
   BATCH_HEADER_BYTES,
-  CLOCK_PROPOSER,
+  CLOCK_BATCH_PROPOSER_ID,
   COMMAND_HEADER_BYTES,
   REGISTRATION_SEQUENCE,
   readBatchHeader,
@@ -14,7 +14,7 @@ import { Op } from '../../kv/operations/operations.ts';
 import { readOnlyDisk, withNodeStopped } from '../../offline/directory.ts';
 import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
-import { digestOf, ENTRY_HEADER_BYTES, levelIn } from '../../raft/state/entry.ts';
+import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, keyText, pluralize, print } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
@@ -55,7 +55,7 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
     out.line(json ? JSON.stringify(describeEntry(entry)) : formatEntry(entry));
   };
   const { findings } = await withNodeStopped(directory, () =>
-    examineNode({ disk: readOnlyDisk, directory, headsOnly: true, onEntry }),
+    examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
   );
   out.end();
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
@@ -89,15 +89,15 @@ function describeEntry(dumped: Entry): object {
   const entry = { index, term, kind, bytes: bytes.length, digest: digestTextOf(dumped) };
   if (kind === 'configuration') return { ...entry, configuration: decodeConfiguration(bytes, ENTRY_HEADER_BYTES) };
   if (kind === 'noop') return entry;
-  if (kind === 'level') return { ...entry, level: levelIn(dumped) };
+  if (kind === 'level') return { ...entry, level: readClusterLevel(dumped) };
   const { timeMs, proposer, sessionId, sequence } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
-  if (isRegistration(proposer, sequence)) return { ...entry, timeMs, proposer, incarnation: sessionId };
-  return { ...entry, timeMs, proposer, sessionId, sequence, commands: commandsOf(bytes) };
+  if (isProposerRegistration(proposer, sequence)) return { ...entry, timeMs, proposer, incarnation: sessionId };
+  return { ...entry, timeMs, proposer, sessionId, sequence, commands: summarizeCommands(bytes) };
 }
 
 function formatEntry(entry: Entry): string {
   const { index, term, kind, bytes } = entry;
-  return `${index}  term ${term}  ${kind}  ${bytes.length} bytes  digest ${digestTextOf(entry)}${detailsOf(entry)}`;
+  return `${index}  term ${term}  ${kind}  ${bytes.length} bytes  digest ${digestTextOf(entry)}${formatEntryDetails(entry)}`;
 }
 
 /** Formats an entry's chained digest. Two logs have the same digest at an index only if they match up to that index. */
@@ -105,10 +105,10 @@ function digestTextOf(entry: Entry): string {
   return digestOf(entry).toString(16).padStart(8, '0');
 }
 
-function detailsOf(entry: Entry): string {
+function formatEntryDetails(entry: Entry): string {
   const { kind, bytes } = entry;
   if (kind === 'noop') return '';
-  if (kind === 'level') return `  raises the level of the cluster to ${levelIn(entry)}`;
+  if (kind === 'level') return `  raises the level of the cluster to ${readClusterLevel(entry)}`;
   if (kind === 'configuration') {
     const { voters, votersOutgoing, learners } = decodeConfiguration(bytes, ENTRY_HEADER_BYTES);
     const parts = [`voters ${voters.join(',')}`];
@@ -118,10 +118,10 @@ function detailsOf(entry: Entry): string {
   }
   const { timeMs, proposer, sessionId, sequence } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
   const time = new Date(timeMs).toISOString();
-  if (proposer === CLOCK_PROPOSER) return `  ${time}  time only`;
-  if (isRegistration(proposer, sequence))
+  if (proposer === CLOCK_BATCH_PROPOSER_ID) return `  ${time}  time only`;
+  if (isProposerRegistration(proposer, sequence))
     return `  ${time}  node ${proposer} incarnation ${sessionId} begins a session`;
-  const commands = commandsOf(bytes);
+  const commands = summarizeCommands(bytes);
   const shown = commands.slice(0, COMMANDS_SHOWN_MAX).map(({ op, key, valueBytes, author }) => {
     const value = valueBytes === 0 ? '' : ` (${valueBytes} bytes)`;
     return `${op}${key === '' ? '' : ` ${quoteIfNeeded(key)}`}${value}${author === undefined ? '' : ` by ${quoteIfNeeded(author)}`}`;
@@ -136,11 +136,11 @@ function quoteIfNeeded(text: string): string {
   return /^[!-~]+$/.test(text) ? text : JSON.stringify(text);
 }
 
-function isRegistration(proposer: number, sequence: number): boolean {
-  return proposer !== CLOCK_PROPOSER && sequence === REGISTRATION_SEQUENCE;
+function isProposerRegistration(proposer: number, sequence: number): boolean {
+  return proposer !== CLOCK_BATCH_PROPOSER_ID && sequence === REGISTRATION_SEQUENCE;
 }
 
-function commandsOf(bytes: Buffer): CommandSummary[] {
+function summarizeCommands(bytes: Buffer): CommandSummary[] {
   const reader = new CommandReader();
   const commands: CommandSummary[] = [];
   let offset = ENTRY_HEADER_BYTES + BATCH_HEADER_BYTES;
@@ -161,11 +161,11 @@ export async function logVerifyCommand(directory: string, { json }: { readonly j
   const examination = await withNodeStopped(directory, () =>
     readWithProgress(directory, (disk) => examineNode({ disk, directory })),
   );
-  print(json ? describeAsJson(directory, examination) : describe(directory, examination));
+  print(json ? describeAsJson(directory, examination) : describeExamination(directory, examination));
   return examination.findings.some(({ fault }) => fault !== null) ? EXIT_FAILURE : EXIT_OK;
 }
 
-function describe(directory: string, examination: Examination): string {
+function describeExamination(directory: string, examination: Examination): string {
   const { findings, meta, snapshots, log } = examination;
   const lines: string[] = [];
   if (meta !== null) {

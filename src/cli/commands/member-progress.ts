@@ -15,7 +15,7 @@ export interface Phase {
 export type ProgressView = Pick<MembersView, 'lastIndex' | 'changing' | 'members'>;
 
 /** @param targetIndex the log index that a learner must reach to count as caught up */
-export function phaseOf(view: ProgressView, change: MemberChange, targetIndex: number): Phase {
+export function memberChangePhaseOf(view: ProgressView, change: MemberChange, targetIndex: number): Phase {
   const { op, id } = change;
   const member = view.members.find((each) => each.id === id);
   if (op === 'remove') {

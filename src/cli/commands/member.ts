@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { findNode, memberOf } from '../../config/load.ts';
+import { findNode, toMemberRecord } from '../../config/load.ts';
 import { type Config, nodeSchema } from '../../config/schema.ts';
 import { capitalize } from '../../page/model/text.ts';
 import type { MemberChange, NodeAddress } from '../../raft/state/types.ts';
@@ -11,9 +11,9 @@ import { createMembersClient, isChangeApplied, loadOperatorAccess, type MembersC
 import { loadClientConfig } from '../admin/client-config.ts';
 import { selectNodes } from '../terminal/options.ts';
 import { formatTable, jsonText, print, printError, UsageError } from '../terminal/output.ts';
-import { createProgressLine, SILENT } from '../terminal/progress-line.ts';
+import { createProgressLine, SILENT_PROGRESS_LINE } from '../terminal/progress-line.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
-import { phaseOf } from './member-progress.ts';
+import { memberChangePhaseOf } from './member-progress.ts';
 
 /**
  * `raftkv member`: lists and changes the membership of a running cluster. A change is sent to the leader, and once it
@@ -47,20 +47,20 @@ export interface AddOptions extends ChangeOptions, AddressOptions {
 }
 
 /** Polling interval while waiting for a change. Short enough for the progress line to look live. */
-const POLL_MS = 300;
+const POLL_INTERVAL_MS = 300;
 /** How long a deposed leader may keep reporting an outdated membership: a few election timeouts. */
 const STALE_MS_MAX = 2_000;
 
 export async function memberListCommand(options: MemberOptions): Promise<void> {
-  const { client, config } = await connect(options);
+  const { client, config } = await connectMembersClient(options);
   const view = await client.view();
   const text = `${describeMembers(view)}\n\n${describeFaultTolerance(config, view)}\nCluster id: ${view.configuration.clusterId}.\n`;
   print(options.json ? jsonText(view) : text);
 }
 
 export async function memberAddCommand(id: number, options: AddOptions): Promise<void> {
-  const connection = await connect(options);
-  const address = addressOf(connection.config, id, options);
+  const connection = await connectMembersClient(options);
+  const address = resolveNodeAddress(connection.config, id, options);
   const change: MemberChange = { op: 'add', id, address, joins: !options.learner, replaces: 0 };
   await applyChange(connection, change, options);
 }
@@ -75,18 +75,18 @@ export async function memberReplaceCommand(
       `node ${id} cannot replace itself; to replace its disk, see docs/guides/troubleshooting.md, "A disk was lost or corrupted"`,
     );
   }
-  const connection = await connect(options);
-  const address = addressOf(connection.config, id, options);
+  const connection = await connectMembersClient(options);
+  const address = resolveNodeAddress(connection.config, id, options);
   const change: MemberChange = { op: 'add', id, address, joins: true, replaces: oldId };
   await applyChange(connection, change, options);
 }
 
 export async function memberRemoveCommand(id: number, options: ChangeOptions): Promise<void> {
-  await applyChange(await connect(options), { op: 'remove', id }, options);
+  await applyChange(await connectMembersClient(options), { op: 'remove', id }, options);
 }
 
 export async function memberPromoteCommand(id: number, options: ChangeOptions): Promise<void> {
-  await applyChange(await connect(options), { op: 'promote', id }, options);
+  await applyChange(await connectMembersClient(options), { op: 'promote', id }, options);
 }
 
 /**
@@ -94,18 +94,18 @@ export async function memberPromoteCommand(id: number, options: ChangeOptions): 
  * the address that the cluster currently has.
  */
 export async function memberUpdateCommand(id: number, options: ChangeOptions & AddressOptions): Promise<void> {
-  const connection = await connect(options);
+  const connection = await connectMembersClient(options);
   const hasFlags = ADDRESS_FLAGS.some((flag) => options[flag] !== undefined);
   const known = hasFlags ? (await connection.client.view()).members.find((member) => member.id === id)?.address : null;
-  const address = addressOf(connection.config, id, { ...known, ...options });
+  const address = resolveNodeAddress(connection.config, id, { ...known, ...options });
   await applyChange(connection, { op: 'update', id, address }, options);
 }
 
 const ADDRESS_FLAGS = ['host', 'clientPort', 'peerPort', 'adminPort'] as const;
 
-type MembersAccess = Awaited<ReturnType<typeof connect>>;
+type MembersAccess = Awaited<ReturnType<typeof connectMembersClient>>;
 
-async function connect(options: MemberOptions) {
+async function connectMembersClient(options: MemberOptions) {
   const config = loadClientConfig(options.config);
   const access = await loadOperatorAccess(config);
   const nodes = selectNodes(config, options.node);
@@ -119,11 +119,11 @@ async function connect(options: MemberOptions) {
 }
 
 /** Builds a node's address from the flags, falling back to the configuration for each missing field. */
-function addressOf(config: Config, id: number, flags: AddressOptions): NodeAddress {
+function resolveNodeAddress(config: Config, id: number, flags: AddressOptions): NodeAddress {
   const listed: AddressOptions = findNode(config, id) ?? {};
   const address = Object.fromEntries(ADDRESS_FLAGS.map((flag) => [flag, flags[flag] ?? listed[flag]]));
   const parsed = nodeSchema.safeParse({ id, ...address });
-  if (parsed.success) return memberOf(parsed.data).address;
+  if (parsed.success) return toMemberRecord(parsed.data).address;
   const problems = parsed.error.issues.map(({ path, message }) => `  ${path.join('.')}: ${message}`);
   throw new UsageError(
     `node ${id} needs an address: list it in the configuration, or pass --host, --client-port, --peer-port and ` +
@@ -148,12 +148,12 @@ async function applyChange(
     print(jsonText(view));
     return;
   }
-  const text = phaseOf(view, change, after.lastIndex).text;
+  const text = memberChangePhaseOf(view, change, after.lastIndex).text;
   print(`${capitalize(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
 }
 
 /** Returns the advice to print if the command exits before the change is complete. */
-function remedyOf({ op, id }: MemberChange): string {
+function adviceForUnfinishedChange({ op, id }: MemberChange): string {
   const progress = 'The change continues without this command: `raftkv member list` shows its progress.';
   return op === 'add' ? `${progress} To cancel it: \`raftkv member remove ${id}\`.` : progress;
 }
@@ -168,8 +168,8 @@ async function waitForChange(
   first: MembersBody,
   json: boolean,
 ): Promise<MembersBody> {
-  const remedy = remedyOf(change);
-  const progress = json ? SILENT : createProgressLine(process.stdout);
+  const remedy = adviceForUnfinishedChange(change);
+  const progress = json ? SILENT_PROGRESS_LINE : createProgressLine(process.stdout);
   const unwatch = beforeInterruption(() => {
     progress.end();
     printError(remedy);
@@ -177,7 +177,7 @@ async function waitForChange(
   try {
     let undoneSinceMs = Number.POSITIVE_INFINITY;
     for (let view = first; ; view = await client.view()) {
-      const phase = phaseOf(view, change, first.lastIndex);
+      const phase = memberChangePhaseOf(view, change, first.lastIndex);
       if (phase.name === 'done') return view;
       if (phase.name !== 'undone') {
         undoneSinceMs = Number.POSITIVE_INFINITY;
@@ -188,7 +188,7 @@ async function waitForChange(
           throw new RaftkvError('MEMBER_CHANGE_REFUSED', phase.text);
         }
       }
-      await pause(POLL_MS);
+      await pause(POLL_INTERVAL_MS);
     }
   } catch (error) {
     if (!(error instanceof RaftkvError) || error.code === 'MEMBER_CHANGE_REFUSED') throw error;
@@ -208,12 +208,18 @@ function describeMembers({ leader, lastIndex, members }: MembersBody): string {
       address === null
         ? ['-', '-', '-']
         : [hostAndPort(address.host, address.clientPort), String(address.peerPort), String(address.adminPort)];
-    return [String(id), ...where, id === leader ? 'leader' : role, `${matchIndex} of ${lastIndex}`, stateOf(member)];
+    return [
+      String(id),
+      ...where,
+      id === leader ? 'leader' : role,
+      `${matchIndex} of ${lastIndex}`,
+      describeMemberState(member),
+    ];
   });
   return formatTable([TABLE_HEADER, ...rows]);
 }
 
-function stateOf({ state, role, joins, replaces, hasRights, problem }: MemberView): string {
+function describeMemberState({ state, role, joins, replaces, hasRights, problem }: MemberView): string {
   const parts: string[] = [];
   if (state === 'unreachable') parts.push(problem === '' ? 'unreachable' : `unreachable: ${problem}`);
   else if (state === 'snapshot') parts.push('receives a snapshot');
@@ -259,7 +265,7 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
  * all nodes have run the new release for an hour.
  */
 export async function upgradeFinishCommand(options: MemberOptions): Promise<void> {
-  const { client } = await connect(options);
+  const { client } = await connectMembersClient(options);
   const body = await client.finishUpgrade();
   const { cluster, previousLevel, level } = body;
   const text =
@@ -274,9 +280,9 @@ export async function upgradeFinishCommand(options: MemberOptions): Promise<void
  * Returns exit code 0 only if all members have the same digest.
  */
 export async function checkCommand(options: MemberOptions): Promise<number> {
-  const { client } = await connect(options);
+  const { client } = await connectMembersClient(options);
   const body = await client.check();
-  print(options.json ? `${JSON.stringify(body)}\n` : describe(body));
+  print(options.json ? `${JSON.stringify(body)}\n` : describeCheckResult(body));
   return allDigestsMatch(body) ? 0 : 1;
 }
 
@@ -284,7 +290,7 @@ function allDigestsMatch({ digest, nodes }: CheckBody): boolean {
   return digest !== '' && nodes.every((node) => node.digest === digest);
 }
 
-function describe(body: CheckBody): string {
+function describeCheckResult(body: CheckBody): string {
   const rows = body.nodes.map(({ id, digest, differs }) => [
     String(id),
     digest ?? '-',

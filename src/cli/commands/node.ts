@@ -28,7 +28,7 @@ import { installSignalHandlers } from '../terminal/signals.ts';
  * Graceful shutdown timeout. A slower shutdown has lost its quorum or is hung. This is shorter than the spawner's
  * timeout, which in turn is shorter than the 10 s grace period of container runtimes.
  */
-const STOP_MS_MAX = 5_000;
+const SHUTDOWN_TIMEOUT_MS = 5_000;
 
 /** True unless this process was forked by `raftkv spawn`. */
 const isStandalone = process.send === undefined;
@@ -45,7 +45,7 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     // The spawner has already printed the configuration warnings.
     const shown = isStandalone ? warnings : [];
     for (const warning of [...shown, ...resourceWarnings(config, openFilesMax)]) logger.warn({}, warning);
-    await supervise(config, options, logger, runNode);
+    await runNodeUntilExit(config, options, logger, runNode);
   } catch (error) {
     // A UsageError here means that cluster.json no longer lists this node.
     const code = error instanceof UsageError ? { code: 'CONFIG_INVALID' } : {};
@@ -54,7 +54,12 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
   }
 }
 
-async function supervise(config: Config, options: NodeOptions, logger: PinoLogger, runNode: RunNode): Promise<void> {
+async function runNodeUntilExit(
+  config: Config,
+  options: NodeOptions,
+  logger: PinoLogger,
+  runNode: RunNode,
+): Promise<void> {
   const { id, join = false } = options;
   const exitWithError = (thrown: unknown) => {
     const error = explainFileError(thrown, nodeDirectory(config, id)) ?? thrown;
@@ -85,9 +90,9 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     stopReason = reason;
     logger.info({ reason }, 'stopping');
     setTimeout(() => {
-      logger.error({ stopMsMax: STOP_MS_MAX }, 'shutdown took too long; exiting with unfinished work');
+      logger.error({ stopMsMax: SHUTDOWN_TIMEOUT_MS }, 'shutdown took too long; exiting with unfinished work');
       process.exit(EXIT_FAILURE);
-    }, STOP_MS_MAX).unref();
+    }, SHUTDOWN_TIMEOUT_MS).unref();
     // During startup, the signal aborts any waiting; otherwise it takes effect once startup completes.
     if (running !== undefined) await stopAndExit(running);
     else start.abort();

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { loadConfig, memberOf, nodeDirectory } from '../../config/load.ts';
+import { loadConfig, nodeDirectory, toMemberRecord } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { type BootstrapTarget, bootstrapCluster } from '../../offline/bootstrap.ts';
 import { completeReplacement, replaceData, withLockedDirectory } from '../../offline/directory.ts';
@@ -52,7 +52,7 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   await withLockedDirectory(directory, async (disk) => {
     await completeReplacement(disk, directory);
     print(await describeRecoveryPlan(config, id, directory));
-    if (!options.yes) await confirm();
+    if (!options.yes) await promptForConfirmation();
     await recover(config, id, directory, disk);
   });
 }
@@ -83,7 +83,7 @@ async function describeRecoveryPlan(config: Config, id: number, directory: strin
   return `${lines.join('\n')}\n`;
 }
 
-async function confirm(): Promise<void> {
+async function promptForConfirmation(): Promise<void> {
   if (process.stdin.isTTY !== true)
     throw new UsageError('stdin is not a terminal, so confirmation is not possible: pass --yes');
   const prompt = createInterface({ input: process.stdin, output: process.stdout });
@@ -94,7 +94,7 @@ async function confirm(): Promise<void> {
 /** Returns the settings for bootstrapping a cluster with a new cluster id on this node. */
 export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BootstrapTarget, 'directory'> {
   const { cluster: clusterName, nodes, walSegmentBytes } = config;
-  const members = nodes.map(memberOf);
+  const members = nodes.map(toMemberRecord);
   return { disk, clock: systemClock, random: systemRandom, clusterName, nodeId, members, walSegmentBytes };
 }
 

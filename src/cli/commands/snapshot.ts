@@ -38,7 +38,7 @@ import { loadOptionalConfig } from '../archive/locate.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
 import { Command } from '../terminal/command.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
-import { jsonText, pluralize, print, printError, UsageError, withRemedy } from '../terminal/output.ts';
+import { jsonText, pluralize, print, printError, rethrowWithRemedy, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { saveBackupAt } from '../undo/backup-at.ts';
@@ -47,7 +47,7 @@ import { bootstrapSettings } from './recover.ts';
 /** `raftkv snapshot save`, `restore` and `inspect`. A backup has the format of a node's snapshot file. */
 
 /** The file argument that means standard input or output. */
-const STANDARD_STREAM = '-';
+const STANDARD_STREAM_ARGUMENT = '-';
 
 /** Returns a warning about what a stale backup may be missing, or an empty string if the backup is not stale. */
 function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string {
@@ -84,7 +84,7 @@ export async function snapshotSaveCommand(
   options: SnapshotSaveOptions,
   command = new Command(),
 ): Promise<void> {
-  const isStream = file === STANDARD_STREAM;
+  const isStream = file === STANDARD_STREAM_ARGUMENT;
   if (isStream && process.stdout.isTTY)
     throw new UsageError(
       'cannot write a binary backup to a terminal: specify a file or use a pipe, as in `raftkv snapshot save - | gzip > FILE`',
@@ -118,7 +118,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
       } catch (error) {
         // The download from the next node starts with a fresh file.
         removeTempFile();
-        throw explainFileError(withPath(error, file)) ?? error;
+        throw explainFileError(addPathToError(error, file)) ?? error;
       }
     });
     const { head, state } = await readBackup(tempFile);
@@ -142,7 +142,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
  * @throws RaftkvError see `saveBackupAt`
  */
 async function saveMoment(file: string, at: number | 'latest', source: HistoryOptions): Promise<void> {
-  const isStream = file === STANDARD_STREAM;
+  const isStream = file === STANDARD_STREAM_ARGUMENT;
   const directory = mkdtempSync(isStream ? join(tmpdir(), 'raftkv-backup-') : `${file}.part-`);
   const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
   const unwatch = beforeInterruption(removeDirectory);
@@ -169,7 +169,7 @@ async function saveMoment(file: string, at: number | 'latest', source: HistoryOp
 }
 
 /** Adds `path` to an error, since errors from operations on a file descriptor do not include it. */
-function withPath(error: unknown, path: string): unknown {
+function addPathToError(error: unknown, path: string): unknown {
   return error instanceof Error && !('path' in error) ? Object.assign(error, { path }) : error;
 }
 
@@ -349,13 +349,13 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
     stream === null
       ? readWithProgress(file, (disk) => readSnapshotFile(disk, file, onChunk))
       : readSnapshotStream(stream, stream === process.stdin ? 'on standard input' : file, onChunk);
-  const head = await reading.catch(withRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY));
+  const head = await reading.catch(rethrowWithRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY));
   return { head, configuration: decodeConfiguration(head.configuration, 0), state: loader.finish() };
 }
 
 /** Returns a stream for standard input or a named pipe, or null for a regular file, which allows random access. */
 function openStream(file: string): ReadStream | typeof process.stdin | null {
-  if (file === STANDARD_STREAM) {
+  if (file === STANDARD_STREAM_ARGUMENT) {
     if (!process.stdin.isTTY) return process.stdin;
     throw new UsageError('expected a backup on standard input, as in `gunzip -c FILE | raftkv snapshot restore -`');
   }

@@ -5,7 +5,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { holderOf } from '../../offline/directory.ts';
+import { describeLiveLockHolder } from '../../offline/directory.ts';
 import { describeCluster, pageAddress, type SpawnedCluster } from '../spawner/spawned-cluster.ts';
 import { jsonFormat, type LineFormat, prettyFormat, startSpawner } from '../spawner/spawner.ts';
 import { type ChildId, childName } from '../spawner/supervisor.ts';
@@ -101,7 +101,7 @@ const STOPPING_CHECK_INTERVAL_MS = 250;
  */
 export async function requireClusterStopped(config: Config, clock: Clock, logger: Logger): Promise<void> {
   for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {
-    const holders = config.nodes.map(({ id }) => holderOf(nodeDirectory(config, id)));
+    const holders = config.nodes.map(({ id }) => describeLiveLockHolder(nodeDirectory(config, id)));
     if (holders.includes(null)) return;
     const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]}`;
     if (waitedMs >= STOPPING_MS_MAX) {

@@ -33,7 +33,7 @@ export interface StatusOptions {
   readonly strict: boolean;
 }
 
-interface Overview {
+interface ClusterOverview {
   readonly cluster: string;
   /** The cluster id of the nodes that have a leader, or else the most common one. Empty if unknown. */
   readonly clusterId: string;
@@ -69,7 +69,7 @@ export async function statusCommand(options: StatusOptions): Promise<number> {
   return leader === 0 || refusesWrites || isDegraded ? EXIT_FAILURE : EXIT_OK;
 }
 
-async function collectOverview(config: Config, access: OperatorAccess): Promise<Overview> {
+async function collectOverview(config: Config, access: OperatorAccess): Promise<ClusterOverview> {
   const listed = await fetchAllStatuses(access, config.nodes);
   const clusterId = mainClusterId(listed);
   const newest = newestStatus(filterByClusterId(listed, clusterId));
@@ -134,7 +134,7 @@ async function waitForCatchUp(
       ({ response }) => response?.ready && response.replica !== null && response.replica.appliedIndex < commitIndex,
     );
     if (lagging.length === 0 || performance.now() > deadlineMs) return known;
-    await pause(POLL_MS);
+    await pause(POLL_INTERVAL_MS);
     const nodes = lagging.map(({ node }) => node);
     known = mergeReports(known, await fetchAllStatuses(access, nodes));
   }
@@ -176,7 +176,7 @@ function agreedLeader(reports: readonly NodeReport[], voters: readonly number[])
 }
 
 function healthProblemsOf(
-  { clusterId, reports, members, unlisted }: Omit<Overview, 'healthProblems'>,
+  { clusterId, reports, members, unlisted }: Omit<ClusterOverview, 'healthProblems'>,
   newest: ReplicaStatus | null,
   config: Config,
 ): string[] {
@@ -243,7 +243,7 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
   return [...reported, ...findNodeProblems(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
 }
 
-function describeAsJson(overview: Overview): string {
+function describeAsJson(overview: ClusterOverview): string {
   const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade, healthProblems } = overview;
   const nodes = reports.map(({ node: { id, host, adminPort }, response, failure }) => {
     return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure }) };
@@ -268,11 +268,11 @@ const TABLE_HEADER = [
   'build',
   'state',
 ];
-const UNKNOWN = ['-', '-', '-', '-', '-', '-', '-'];
+const UNKNOWN_CELLS = ['-', '-', '-', '-', '-', '-', '-'];
 
-function describeAsTable(overview: Overview): string {
+function describeAsTable(overview: ClusterOverview): string {
   const { cluster, clusterId, reports, leader, voters, refusesWrites, level, upgrade } = overview;
-  const rows = reports.map((report) => rowOf(report, overview.members));
+  const rows = reports.map((report) => nodeTableRow(report, overview.members));
   const lines = [
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
     leader === 0
@@ -285,18 +285,18 @@ function describeAsTable(overview: Overview): string {
   return `${formatTable([TABLE_HEADER, ...rows])}\n\n${lines.join('\n')}\n`;
 }
 
-function rowOf({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {
+function nodeTableRow({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {
   const own = [String(node.id), hostAndPort(node.host, node.clientPort)];
   if (response === null) {
     const isNotMember = members !== null && !members.includes(node.id);
-    return [...own, ...UNKNOWN, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure}`];
+    return [...own, ...UNKNOWN_CELLS, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure}`];
   }
   const state = response.ready ? 'ready' : `not ready: ${response.reason}`;
   const { replica, version, build = version } = response;
-  if (replica === null) return [...own, ...UNKNOWN, build, state];
+  if (replica === null) return [...own, ...UNKNOWN_CELLS, build, state];
   return [
     ...own,
-    roleOf(replica),
+    displayedRoleOf(replica),
     String(replica.term),
     replica.leader === 0 ? '-' : String(replica.leader),
     String(replica.commitIndex),
@@ -309,11 +309,11 @@ function rowOf({ node, response, failure }: NodeReport, members: readonly number
 }
 
 /** Shows a non-voting node's lifecycle or learner status, which is more informative than its Raft role of follower. */
-function roleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
+function displayedRoleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
   if (lifecycle !== 'normal') return lifecycle;
   return learners.includes(nodeId) ? 'learner' : role;
 }
 
 /** A node that needs longer to catch up is a health problem: writes would stall if the quorum came to depend on it. */
 const CATCH_UP_MS_MAX = 1_000;
-const POLL_MS = 50;
+const POLL_INTERVAL_MS = 50;

@@ -4,7 +4,7 @@ import { loadClientConfig } from '../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../admin/feed-client.ts';
 import { print } from '../terminal/output.ts';
 import { addSamples, NO_SAMPLES } from '../top/metrics.ts';
-import { renderScreen, type ScreenState, UNLIMITED } from '../top/screen.ts';
+import { renderScreen, type ScreenState, UNLIMITED_SIZE } from '../top/screen.ts';
 import { openTerminal } from '../top/terminal.ts';
 
 /**
@@ -48,7 +48,7 @@ async function printTable(subscribe: Subscribe): Promise<void> {
       samples = addSamples(samples, event.view);
       firstAtMs ??= event.view.atMs;
       if (event.view.atMs - firstAtMs < RATE_INTERVAL_MS) continue;
-      const size = { ...UNLIMITED, columns: process.stdout.columns ?? UNLIMITED.columns };
+      const size = { ...UNLIMITED_SIZE, columns: process.stdout.columns ?? UNLIMITED_SIZE.columns };
       const lines = renderScreen({ view: event.view, samples, selectedId: null, feedError: '' }, size);
       print(`${lines.map(({ text }) => text).join('\n')}\n`);
       return;
@@ -79,7 +79,7 @@ async function showScreen(subscribe: Subscribe): Promise<void> {
     draw();
     for await (const event of subscribe(stop.signal)) {
       feedError = describeFeedError(event);
-      if (event.kind === 'view') state = withView(state, event.view);
+      if (event.kind === 'view') state = applyViewToScreenState(state, event.view);
       draw();
     }
   } finally {
@@ -87,7 +87,7 @@ async function showScreen(subscribe: Subscribe): Promise<void> {
   }
 }
 
-function withView(state: ScreenState | null, view: ClusterView): ScreenState {
+function applyViewToScreenState(state: ScreenState | null, view: ClusterView): ScreenState {
   const samples = addSamples(state?.samples ?? NO_SAMPLES, view);
   return { view, samples, selectedId: state?.selectedId ?? view.seenBy, feedError: '' };
 }

@@ -31,13 +31,13 @@ export async function loadSourceAccess(
 ): Promise<ServerAccess> {
   const login = fromAuthFile === undefined ? null : await readLogin(fromAuthFile);
   return {
-    address: addressOf(from),
+    address: parseSourceAddress(from),
     login: login && `${login.user} ${login.password}`,
     tls: fromTls === undefined ? null : await sourceTls(fromTls, config),
   };
 }
 
-function addressOf(from: string): NodeAddress {
+function parseSourceAddress(from: string): NodeAddress {
   try {
     return parseAddress(from);
   } catch {

@@ -41,7 +41,7 @@ export interface ItemReader {
 }
 
 /** The maximum key length, which servers apply to the base64-encoded form. */
-const WORD_BYTES_MAX = 250;
+const WIRE_KEY_BYTES_MAX = 250;
 /** Characters that terminate a token in a request, at least in some memcached versions. */
 const NEEDS_ENCODING = /[\0-\x20\x7f]/;
 /** A base64 key that no client uses, for testing whether the server supports base64 keys. */
@@ -69,7 +69,7 @@ function metaReader(server: TextConnection, decodesKeys: boolean): ItemReader {
     encodeKey(key) {
       if (!NEEDS_ENCODING.test(key)) return { word: key, flag: '' };
       const word = base64Key(key);
-      return decodesKeys && word.length <= WORD_BYTES_MAX ? { word, flag: ' b' } : null;
+      return decodesKeys && word.length <= WIRE_KEY_BYTES_MAX ? { word, flag: ' b' } : null;
     },
     async read(items) {
       const found: SourceItem[] = [];

@@ -7,8 +7,8 @@ import { explainFileError } from '../../base/file-errors.ts';
 /** The size of each read and write. */
 const BLOCK_BYTES = 64 * 1024;
 /** Accessible only to the owner. */
-const MODE = 0o600;
-const NAME_BYTES = 8;
+const FILE_MODE = 0o600;
+const TEMP_NAME_BYTES = 8;
 const LINE_BREAK = '\n';
 
 /**
@@ -17,31 +17,31 @@ const LINE_BREAK = '\n';
  */
 export class LineFile {
   readonly #fd: number;
-  #unwritten = '';
+  #bufferedText = '';
   /** The number of lines. Read-only for callers. */
-  count = 0;
+  lineCount = 0;
 
   constructor() {
-    const path = join(tmpdir(), `raftkv-${randomBytes(NAME_BYTES).toString('hex')}`);
-    this.#fd = openSync(path, 'ax+', MODE);
+    const path = join(tmpdir(), `raftkv-${randomBytes(TEMP_NAME_BYTES).toString('hex')}`);
+    this.#fd = openSync(path, 'ax+', FILE_MODE);
     unlinkSync(path);
   }
 
   /** @param line a latin1 string (one character per byte) without line breaks */
   add(line: string): void {
-    this.count++;
-    this.#unwritten += line + LINE_BREAK;
-    if (this.#unwritten.length >= BLOCK_BYTES) this.#write();
+    this.lineCount++;
+    this.#bufferedText += line + LINE_BREAK;
+    if (this.#bufferedText.length >= BLOCK_BYTES) this.#flush();
   }
 
   clear(): void {
     ftruncateSync(this.#fd);
-    this.#unwritten = '';
-    this.count = 0;
+    this.#bufferedText = '';
+    this.lineCount = 0;
   }
 
   *read(): Generator<string, void> {
-    this.#write();
+    this.#flush();
     const block = Buffer.alloc(BLOCK_BYTES);
     let partialLine = '';
     for (let position = 0, length = -1; length !== 0; position += length) {
@@ -58,12 +58,12 @@ export class LineFile {
     closeSync(this.#fd);
   }
 
-  #write(): void {
+  #flush(): void {
     try {
-      appendFileSync(this.#fd, this.#unwritten, 'latin1');
+      appendFileSync(this.#fd, this.#bufferedText, 'latin1');
     } catch (error) {
       throw explainFileError(error, `the temporary directory ${tmpdir()} (TMPDIR)`) ?? error;
     }
-    this.#unwritten = '';
+    this.#bufferedText = '';
   }
 }

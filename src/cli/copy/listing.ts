@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
-import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
+import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../kv/items/store.ts';
 import { encodeKey } from '../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { FLAG_UNSUPPORTED, listPage, MORE_PAGES } from '../admin/listing.ts';
@@ -26,16 +26,16 @@ export const LISTED_EXTRA_BYTES_MAX = 24;
  * Arguments for `lru_crawler metadump`, in order of preference. `hash` (memcached 1.6.9 and later) visits each item
  * exactly once. `all` may miss items that clients are accessing.
  */
-const SCOPES = ['hash', 'all'] as const;
-const HASH_VERSION_MIN = '1.6.9';
+const METADUMP_SCOPES = ['hash', 'all'] as const;
+const HASH_SCOPE_MEMCACHED_VERSION_MIN = '1.6.9';
 /** Replies meaning that the server is busy with another listing, an expiry crawl, or growing its hash table. */
-const BUSY = /^(BUSY|ERROR locked)/;
+const BUSY_REPLY_PATTERN = /^(BUSY|ERROR locked)/;
 const BUSY_RETRY_MS = 1_000;
 /** How long to retry a busy source. Enough for one expiry crawl; each request postpones the next crawl by a minute. */
 const BUSY_MS_MAX = 300_000;
-const PROGRESS_ITEMS = 10_000;
+const PROGRESS_INTERVAL_ITEMS = 10_000;
 
-const REMEDIES: readonly (readonly [RegExp, string])[] = [
+const REMEDIES_BY_REPLY: readonly (readonly [RegExp, string])[] = [
   [/lru crawler disabled/, 'Send it the command `lru_crawler enable`, then try again.'],
   [/permission denied/, 'Pass --prefix with a prefix that this user may read, or use another --from-auth-file.'],
   [
@@ -43,7 +43,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
     'It was started with -X (--disable-dumping). Listing its keys requires a restart without that option.',
   ],
 ];
-const REMEDY =
+const DEFAULT_REMEDY =
   'The source must support `lru_crawler metadump all`. raftkv and memcached 1.5.7 or later do; proxies do not.';
 
 /** The inputs shared by the listing and copying stages. */
@@ -51,7 +51,7 @@ export interface CopyJob {
   readonly source: ServerAccess;
   /** Only keys that start with this latin1 string are copied. */
   readonly prefix: string;
-  /** Receives one line per item, in the format that `parseListed` reads. */
+  /** Receives one line per item, in the format that `parseListedItem` reads. */
   readonly file: LineFile;
   /** The largest item that the target accepts: key, value and `ITEM_OVERHEAD_BYTES`. */
   readonly itemBytesMax: number;
@@ -79,7 +79,7 @@ export async function listItems(job: CopyJob, onProgress: (what: string) => void
     file.clear();
     const { lastLine, storeBytes } = await listOnce(job, scopes[scope] ?? 'all', onProgress);
     if (lastLine === 'END' || lastLine.startsWith('NOTSTARTED')) return storeBytes;
-    if (BUSY.test(lastLine) && waitedMs < BUSY_MS_MAX) {
+    if (BUSY_REPLY_PATTERN.test(lastLine) && waitedMs < BUSY_MS_MAX) {
       onProgress(`waiting for the source, which replied "${lastLine}"`);
       await pause(BUSY_RETRY_MS);
       waitedMs += BUSY_RETRY_MS;
@@ -99,7 +99,9 @@ async function supportedScopes(source: ServerAccess): Promise<readonly string[]>
   const server = await connectServer(source);
   try {
     const [, version = '0'] = /^VERSION (\d+\.\d+\.\d+)/.exec(await requestLine(server, 'version')) ?? [];
-    return version.localeCompare(HASH_VERSION_MIN, 'en', { numeric: true }) >= 0 ? SCOPES : ['all'];
+    return version.localeCompare(HASH_SCOPE_MEMCACHED_VERSION_MIN, 'en', { numeric: true }) >= 0
+      ? METADUMP_SCOPES
+      : ['all'];
   } finally {
     server.close();
   }
@@ -123,7 +125,7 @@ async function listOnce(
         return line !== 'OK';
       }
       if (prefix === '' || decodeKey(key).startsWith(prefix))
-        storeBytes += addListed(job, key, Number(expiresAt), Number(itemBytes), onProgress);
+        storeBytes += addListedItem(job, key, Number(expiresAt), Number(itemBytes), onProgress);
       return false;
     });
   } finally {
@@ -146,7 +148,7 @@ async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Pro
       lastLine = await listPage(server, job.prefix, after, 's e', ({ key, valueBytes, expiresAtMs }) => {
         // These are the numbers of `metadump`, so that copies with and without a prefix recognize each other's items.
         const expiresAt = Number.isFinite(expiresAtMs) ? Math.floor(expiresAtMs / 1000) : -1;
-        storeBytes += addListed(
+        storeBytes += addListedItem(
           job,
           encodeKey(key),
           expiresAt,
@@ -165,7 +167,7 @@ async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Pro
 }
 
 /** Adds an item to the job's file, and returns a lower bound on the space that it needs in the target. */
-function addListed(
+function addListedItem(
   { file, itemBytesMax }: CopyJob,
   encodedKey: string,
   expiresAt: number,
@@ -173,13 +175,13 @@ function addListed(
   onProgress: (what: string) => void,
 ): number {
   file.add(`${encodedKey} ${expiresAt} ${itemBytes}`);
-  if (file.count % PROGRESS_ITEMS === 0) onProgress(`listing the items: ${file.count}`);
+  if (file.lineCount % PROGRESS_INTERVAL_ITEMS === 0) onProgress(`listing the items: ${file.lineCount}`);
   const bytes = itemBytes - LISTED_EXTRA_BYTES_MAX;
-  return bytes <= itemBytesMax ? bytes - ITEM_OVERHEAD_BYTES + STORE_OVERHEAD_BYTES : 0;
+  return bytes <= itemBytesMax ? bytes - ITEM_OVERHEAD_BYTES + STORE_OVERHEAD_BYTES_PER_ITEM : 0;
 }
 
 function listingError(line: string): RaftkvError {
-  const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(line)) ?? [];
+  const [, remedy = DEFAULT_REMEDY] = REMEDIES_BY_REPLY.find(([pattern]) => pattern.test(line)) ?? [];
   return new RaftkvError('REQUEST_REFUSED', `cannot list the source's keys: it replied "${line}"`, remedy);
 }
 
@@ -189,7 +191,7 @@ export function decodeKey(listed: string): string {
 }
 
 /** Parses a line written by `listItems`. */
-export function parseListed(line: string): ListedItem {
+export function parseListedItem(line: string): ListedItem {
   const [key = '', expiresAt, itemBytes] = line.split(' ');
   return {
     key: decodeKey(key),

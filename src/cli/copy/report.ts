@@ -1,5 +1,5 @@
 import { bytesText, countText } from '../../page/model/text.ts';
-import type { Counts } from './run.ts';
+import type { CopyCounts } from './run.ts';
 
 /** Formats the progress and the final summary of `raftkv copy`. */
 
@@ -8,7 +8,7 @@ export interface CopySummary {
   readonly from: string;
   /** The name of the target cluster. */
   readonly to: string;
-  readonly counts: Counts;
+  readonly counts: CopyCounts;
   /** The number of items that the source listed. */
   readonly listed: number;
   readonly seconds: number;
@@ -16,14 +16,14 @@ export interface CopySummary {
 }
 
 /** Returns the number of items processed so far, whatever their outcome. */
-function settledItems(counts: Counts): number {
+function processedItemCount(counts: CopyCounts): number {
   const { added, replaced, unchanged, kept, gone, tooLarge, unreadable, passwords } = counts;
   return added + replaced + unchanged + kept + gone + tooLarge + unreadable + passwords;
 }
 
 /** Whether every listed item was processed and none was skipped as too large or unreadable. */
 export function isComplete({ counts, listed }: Pick<CopySummary, 'counts' | 'listed'>): boolean {
-  return settledItems(counts) >= listed && counts.tooLarge + counts.unreadable === 0;
+  return processedItemCount(counts) >= listed && counts.tooLarge + counts.unreadable === 0;
 }
 
 export function describeProgress({
@@ -31,7 +31,7 @@ export function describeProgress({
   listed,
   seconds,
 }: Pick<CopySummary, 'counts' | 'listed' | 'seconds'>): string {
-  const settled = settledItems(counts);
+  const settled = processedItemCount(counts);
   const perSecond = settled / Math.max(seconds, 0.001);
   const secondsLeft = Math.ceil((listed - settled) / Math.max(perSecond, 1));
   return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} per second, ${secondsLeft} s left`;
@@ -52,7 +52,7 @@ export function describeRun(run: CopySummary): string {
     [tooLarge, 'too large for the cluster (limits.itemBytesMax)'],
     [unreadable, 'with keys that the text protocol cannot express'],
     [counts.passwords, 'skipped: the item `login` holds a password; delete it at the source and change the password'],
-    [listed - settledItems(counts), 'not copied yet: run the command again'],
+    [listed - processedItemCount(counts), 'not copied yet: run the command again'],
   ];
   const shown = rows.filter(([count]) => count > 0).map(([count, what]) => `${countText(count).padStart(11)}  ${what}`);
   if (leftOut.length > 0) shown.push(`Skipped keys include: ${leftOut.join(' ')}`);
@@ -60,7 +60,7 @@ export function describeRun(run: CopySummary): string {
 }
 
 /** Builds the result object that `--json` prints. */
-export function jsonOf(run: CopySummary): unknown {
+export function summaryToJson(run: CopySummary): unknown {
   const { counts, isDryRun: dryRun, ...rest } = run;
   return { ...rest, dryRun, ...counts, complete: isComplete(run) };
 }

@@ -1,8 +1,8 @@
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { LOGIN_KEY } from '../admin/text-connection.ts';
 import { type ItemReader, openItemReader, type RequestedItem, type SourceItem } from './item-reader.ts';
-import { type CopyJob, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
-import type { Outcome, Target } from './target.ts';
+import { type CopyJob, LISTED_EXTRA_BYTES_MAX, parseListedItem } from './listing.ts';
+import type { CopyTarget, Outcome } from './target.ts';
 
 /**
  * The copying stage of `raftkv copy`: reads the listed items from the source in batches and stores them in the target.
@@ -14,7 +14,7 @@ export interface Logins {
 }
 
 /** The number of listed items by outcome. */
-export interface Counts extends Record<Outcome, number> {
+export interface CopyCounts extends Record<Outcome, number> {
   /** Items that expired or were evicted or deleted after the listing, and placeholders without a value. */
   gone: number;
   /** Items that exceed the target's size limit. */
@@ -30,13 +30,13 @@ export interface Counts extends Record<Outcome, number> {
 }
 
 /** Parallel connections to the source. A single one would sit idle while the target stores its batch. */
-const READERS = 4;
+const SOURCE_CONNECTION_COUNT = 4;
 /** Enough to fill a node's write batches. Larger batches would only delay other clients' writes. */
 const BATCH_ITEMS_MAX = 250;
 const BATCH_BYTES_MAX = 256 * 1024;
 const SKIPPED_KEYS_SHOWN_MAX = 10;
 
-export function newCounts(): Counts {
+export function newCounts(): CopyCounts {
   const outcomes = { added: 0, replaced: 0, unchanged: 0, kept: 0 };
   return { ...outcomes, gone: 0, tooLarge: 0, unreadable: 0, passwords: 0, bytes: 0, leftOut: [] };
 }
@@ -44,8 +44,8 @@ export function newCounts(): Counts {
 /** Copies all listed items. @throws the first read or store error, after all in-flight work has finished */
 export async function copyItems(
   { source, file, itemBytesMax, logins, signal }: CopyJob & Logins,
-  target: Target,
-  counts: Counts,
+  target: CopyTarget,
+  counts: CopyCounts,
   onProgress: () => void,
 ): Promise<void> {
   const lines = file.read();
@@ -82,7 +82,7 @@ export async function copyItems(
       reader?.close();
     }
   };
-  await settleAll(Array.from({ length: READERS }, copyBatches));
+  await settleAll(Array.from({ length: SOURCE_CONNECTION_COUNT }, copyBatches));
 }
 
 /** Returns the next batch of items to read, or an empty batch at the end of the listing. */
@@ -90,14 +90,14 @@ function nextBatch(
   reader: ItemReader,
   lines: Iterator<string, void>,
   itemBytesMax: number,
-  counts: Counts,
+  counts: CopyCounts,
 ): RequestedItem[] {
   const batch: RequestedItem[] = [];
   let bytes = 0;
   while (batch.length < BATCH_ITEMS_MAX && bytes < BATCH_BYTES_MAX) {
     const { value: line, done } = lines.next();
     if (done) break;
-    const listed = parseListed(line);
+    const listed = parseListedItem(line);
     const name = reader.encodeKey(listed.key);
     // Skip oversized items without reading them, since memcached values can be as large as a gigabyte.
     if (listed.itemBytes - LISTED_EXTRA_BYTES_MAX > itemBytesMax) skipItem(counts, 'tooLarge', listed.key);
@@ -110,7 +110,7 @@ function nextBatch(
   return batch;
 }
 
-function skipItem(counts: Counts, reason: 'tooLarge' | 'unreadable', key: string): void {
+function skipItem(counts: CopyCounts, reason: 'tooLarge' | 'unreadable', key: string): void {
   counts[reason]++;
   if (counts.leftOut.length < SKIPPED_KEYS_SHOWN_MAX) counts.leftOut.push(key);
 }

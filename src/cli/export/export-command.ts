@@ -13,7 +13,7 @@ import { loadClientConfig } from '../admin/client-config.ts';
 import { parsePrefix } from '../admin/listing.ts';
 import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import { countOf, printBytes, printError, UsageError } from '../terminal/output.ts';
+import { formatCountWithNoun, printBytes, printError, UsageError } from '../terminal/output.ts';
 import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { ExportedItems, type ItemSink } from './exported-items.ts';
@@ -48,7 +48,8 @@ export async function exportCommand(file: string, options: ExportOptions, comman
   const items = new ExportedItems();
   const progress = createDelayedProgressLine();
   const onProgress = () => {
-    if (items.received % PROGRESS_ITEMS === 0) progress.show('reading', `reading: ${countText(items.received)} items`);
+    if (items.receivedCount % PROGRESS_ITEMS === 0)
+      progress.show('reading', `reading: ${countText(items.receivedCount)} items`);
   };
   try {
     const source = await readSource(options, command, { prefix, items, onProgress });
@@ -60,7 +61,9 @@ export async function exportCommand(file: string, options: ExportOptions, comman
     });
     await (file === STANDARD_OUTPUT ? writeToStdout(chunks) : writeToFile(chunks, file));
     progress.end();
-    printError(`Exported ${countOf(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`);
+    printError(
+      `Exported ${formatCountWithNoun(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`,
+    );
   } finally {
     progress.end();
     items.clear();

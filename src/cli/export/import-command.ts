@@ -11,7 +11,7 @@ import { createDelayedProgressLine, type ProgressLine } from '../terminal/progre
 import { beforeInterruption, onFirstInterruption } from '../terminal/signals.ts';
 import { ImportInput } from './import-input.ts';
 import { describeImport, type ImportSummary, importJson, isComplete } from './import-report.ts';
-import { type ImportJob, planImport, Tally, writeItems } from './import-run.ts';
+import { type ImportJob, OutcomeTally, planImport, writeItems } from './import-run.ts';
 import { ImportTarget } from './import-target.ts';
 
 /**
@@ -42,11 +42,11 @@ export async function importCommand(file: string, options: ImportOptions): Promi
     target: new ImportTarget(sender, config.authFile !== undefined),
     shouldOverwrite: options.overwrite,
     writes: new LineFile(),
-    tally: new Tally(),
+    tally: new OutcomeTally(),
   };
-  const summaryOf = (tally: Tally) => ({
+  const summaryOf = (tally: OutcomeTally) => ({
     cluster: config.cluster,
-    items: input.count,
+    items: input.distinctKeyCount,
     tally,
     isDryRun: options.dryRun,
   });
@@ -60,21 +60,24 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   });
   try {
     await input.load(openInput(file), file === STANDARD_INPUT ? 'the input' : file, itemBytesMax, () =>
-      progress.show('validating', `validating: ${countText(input.count)} items`),
+      progress.show('validating', `validating: ${countText(input.distinctKeyCount)} items`),
     );
     // In a pipe, this is how a failed export arrives.
-    if (input.count === 0) printError('raftkv: warning: the input has no items');
-    const planned = new Tally();
+    if (input.distinctKeyCount === 0) printError('raftkv: warning: the input has no items');
+    const planned = new OutcomeTally();
     const growthBytes = await planImport(job, input.items(), planned, () =>
-      progress.show('comparing', `comparing: ${countText(planned.total)} of ${countText(input.count)} items`),
+      progress.show(
+        'comparing',
+        `comparing: ${countText(planned.total)} of ${countText(input.distinctKeyCount)} items`,
+      ),
     ).catch(addNothingImported);
     input.close();
     requireCapacity(growthBytes, await readLimits(nodes));
     unwatch();
     const summary = summaryOf(options.dryRun ? planned : job.tally);
     // Report after a failure too, because the items that were written remain.
-    await (options.dryRun ? Promise.resolve() : writeUntilInterrupted(job, input.count, progress)).finally(() =>
-      report(summary),
+    await (options.dryRun ? Promise.resolve() : writeUntilInterrupted(job, input.distinctKeyCount, progress)).finally(
+      () => report(summary),
     );
     return isComplete(summary) ? EXIT_OK : EXIT_FAILURE;
   } finally {

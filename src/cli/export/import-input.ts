@@ -1,7 +1,7 @@
 import { previewValue, RaftkvError } from '../../base/errors.ts';
 import { countText } from '../../page/model/text.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
-import { countOf, keyText } from '../terminal/output.ts';
+import { formatCountWithNoun, keyText } from '../terminal/output.ts';
 import { expirySeconds, InvalidLineError, type PortableItem, parseItem } from './format.ts';
 import { readLines } from './input-lines.ts';
 import { LineSorter, type SortedRecord } from './line-sorter.ts';
@@ -30,7 +30,7 @@ export class ImportInput {
   readonly #problems: string[] = [];
   #problemCount = 0;
   /** The number of distinct keys. Read-only for callers. */
-  count = 0;
+  distinctKeyCount = 0;
 
   /**
    * @param name describes the input in errors
@@ -39,15 +39,15 @@ export class ImportInput {
   async load(input: AsyncIterable<Buffer>, name: string, itemBytesMax: number, onProgress: () => void): Promise<void> {
     for await (const lines of readLines(input, itemBytesMax * JSON_BYTES_PER_BYTE_MAX + LINE_EXTRA_BYTES)) {
       for (const line of lines) {
-        const problem = 'problem' in line ? line.problem : this.#add(line.number, line.text, itemBytesMax);
-        if (problem !== null) this.#report(line.number, problem);
+        const problem = 'problem' in line ? line.problem : this.#addLine(line.number, line.text, itemBytesMax);
+        if (problem !== null) this.#reportProblem(line.number, problem);
       }
       onProgress();
     }
     this.#checkDuplicates();
     if (this.#problemCount === 0) return;
     const hidden = this.#problemCount - this.#problems.length;
-    const heading = `${name} has ${countOf(this.#problemCount, 'invalid line')}; nothing was imported`;
+    const heading = `${name} has ${formatCountWithNoun(this.#problemCount, 'invalid line')}; nothing was imported`;
     const lines = [heading, ...this.#problems, ...(hidden > 0 ? [`  and ${countText(hidden)} more`] : [])];
     throw new RaftkvError('IMPORT_INVALID', lines.join('\n'), FORMAT_REMEDY);
   }
@@ -66,14 +66,14 @@ export class ImportInput {
   }
 
   /** Returns the problem with the line, or null if it is valid. */
-  #add(number: number, text: string, itemBytesMax: number): string | null {
+  #addLine(number: number, text: string, itemBytesMax: number): string | null {
     try {
       const item = parseItem(text);
       const bytes = item.key.length + item.value.length + ITEM_OVERHEAD_BYTES;
       if (bytes > itemBytesMax)
         return `the item takes ${countText(bytes)} bytes, but limits.itemBytesMax is ${countText(itemBytesMax)}`;
       this.#sorter.add(item.key, `${number} ${packItem(item)}`);
-      this.count++;
+      this.distinctKeyCount++;
       return null;
     } catch (error) {
       if (error instanceof InvalidLineError) return error.message;
@@ -89,15 +89,15 @@ export class ImportInput {
         first = record;
         continue;
       }
-      this.count--;
+      this.distinctKeyCount--;
       const [earlier, later] = [splitRecord(first), splitRecord(record)];
       if (earlier.packed === later.packed) continue;
       const key = previewValue(keyText(record.key));
-      this.#report(later.number, `the key ${key} is also on line ${earlier.number}, with different contents`);
+      this.#reportProblem(later.number, `the key ${key} is also on line ${earlier.number}, with different contents`);
     }
   }
 
-  #report(number: number, problem: string): void {
+  #reportProblem(number: number, problem: string): void {
     if (++this.#problemCount <= PROBLEMS_SHOWN_MAX) this.#problems.push(`  line ${number}: ${problem}`);
   }
 }

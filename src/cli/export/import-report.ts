@@ -1,6 +1,6 @@
 import { countText } from '../../page/model/text.ts';
-import { countOf, keyText } from '../terminal/output.ts';
-import type { Outcome, Tally } from './import-run.ts';
+import { formatCountWithNoun, keyText } from '../terminal/output.ts';
+import type { Outcome, OutcomeTally } from './import-run.ts';
 
 /** Formats the summary of `raftkv import`. */
 
@@ -8,11 +8,11 @@ export interface ImportSummary {
   readonly cluster: string;
   /** The number of items in the input. */
   readonly items: number;
-  readonly tally: Tally;
+  readonly tally: OutcomeTally;
   readonly isDryRun: boolean;
 }
 
-const LABELS: Readonly<Record<Outcome, string>> = {
+const OUTCOME_LABELS: Readonly<Record<Outcome, string>> = {
   added: 'added',
   replaced: 'replaced',
   unchanged: 'already up to date',
@@ -21,7 +21,7 @@ const LABELS: Readonly<Record<Outcome, string>> = {
   unknown: 'sent, but not confirmed',
 };
 /** The outcomes for which sample keys are shown. */
-const NOTABLE: readonly Outcome[] = ['replaced', 'kept', 'unknown'];
+const OUTCOMES_WITH_SAMPLE_KEYS: readonly Outcome[] = ['replaced', 'kept', 'unknown'];
 const COUNT_COLUMNS = 11;
 
 export function isComplete({ items, tally }: ImportSummary): boolean {
@@ -30,18 +30,18 @@ export function isComplete({ items, tally }: ImportSummary): boolean {
 
 export function describeImport(summary: ImportSummary): string {
   const { cluster, items, tally, isDryRun } = summary;
-  const written = `${countText(tally.counts.added + tally.counts.replaced)} of ${countOf(items, 'item')}`;
+  const written = `${countText(tally.counts.added + tally.counts.replaced)} of ${formatCountWithNoun(items, 'item')}`;
   const lines = [
     isDryRun
       ? `Would import ${written} into cluster ${cluster}. Nothing was changed.`
       : `${isComplete(summary) ? 'Imported' : 'Stopped after importing'} ${written} into cluster ${cluster}.`,
   ];
   const addRow = (count: number, label: string) => lines.push(`${countText(count).padStart(COUNT_COLUMNS)}  ${label}`);
-  for (const outcome of Object.keys(LABELS) as Outcome[]) {
+  for (const outcome of Object.keys(OUTCOME_LABELS) as Outcome[]) {
     const count = tally.counts[outcome];
     if (count === 0) continue;
-    addRow(count, LABELS[outcome]);
-    if (!NOTABLE.includes(outcome)) continue;
+    addRow(count, OUTCOME_LABELS[outcome]);
+    if (!OUTCOMES_WITH_SAMPLE_KEYS.includes(outcome)) continue;
     const keys = (tally.samples.get(outcome) ?? []).map((key) => JSON.stringify(keyText(key)));
     lines.push(`${' '.repeat(COUNT_COLUMNS)}  ${keys.join(', ')}${count > keys.length ? ', …' : ''}`);
   }

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
+import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../kv/items/store.ts';
 import { base64Key } from '../admin/listing.ts';
 import type { LineFile } from '../copy/line-file.ts';
 import { settleAll } from '../copy/run.ts';
@@ -23,7 +23,7 @@ export type Outcome =
 const SAMPLE_KEYS_MAX = 10;
 
 /** The number of items by outcome, with the first few keys of each. */
-export class Tally {
+export class OutcomeTally {
   readonly counts: Record<Outcome, number> = { added: 0, replaced: 0, unchanged: 0, kept: 0, expired: 0, unknown: 0 };
   readonly samples = new Map<Outcome, string[]>();
   total = 0;
@@ -41,7 +41,7 @@ export interface ImportJob {
   /** The planned writes. Each line has the key, the CAS value to replace or `NO_CAS`, and the packed item. */
   readonly writes: LineFile;
   /** The items whose outcome is final. */
-  readonly tally: Tally;
+  readonly tally: OutcomeTally;
 }
 
 const NO_CAS = '-';
@@ -49,7 +49,7 @@ const NO_CAS = '-';
 const BATCH_ITEMS_MAX = 250;
 const BATCH_BYTES_MAX = 1024 * 1024;
 /** How often `--overwrite` tries to replace an item that clients keep changing. */
-const ATTEMPTS_MAX = 10;
+const OVERWRITE_ATTEMPTS_MAX = 10;
 
 /**
  * Compares the items with the cluster, and checks the user's permissions. Returns the store's growth in bytes.
@@ -59,7 +59,7 @@ const ATTEMPTS_MAX = 10;
 export async function planImport(
   { target, shouldOverwrite, writes, tally }: ImportJob,
   items: Iterable<PortableItem>,
-  planned: Tally,
+  planned: OutcomeTally,
   onProgress: () => void,
 ): Promise<number> {
   let growthBytes = 0;
@@ -68,7 +68,7 @@ export async function planImport(
     const writtenKeys: string[] = [];
     for (const [i, item] of batch.entries()) {
       const existing = found[i] ?? null;
-      const outcome = outcomeOf(item, existing, shouldOverwrite);
+      const outcome = plannedOutcomeOf(item, existing, shouldOverwrite);
       planned.add(outcome, item.key);
       if (outcome !== 'added' && outcome !== 'replaced') {
         tally.add(outcome, item.key);
@@ -76,7 +76,8 @@ export async function planImport(
       }
       writtenKeys.push(item.key);
       writes.add(`${base64Key(item.key)}\t${existing?.cas ?? NO_CAS}\t${packItem(item)}`);
-      growthBytes += item.value.length + (existing ? -existing.valueBytes : item.key.length + STORE_OVERHEAD_BYTES);
+      growthBytes +=
+        item.value.length + (existing ? -existing.valueBytes : item.key.length + STORE_OVERHEAD_BYTES_PER_ITEM);
     }
     await target.checkWritable(writtenKeys);
     onProgress();
@@ -84,7 +85,7 @@ export async function planImport(
   return growthBytes;
 }
 
-function outcomeOf(item: PortableItem, existing: ExistingItem | null, shouldOverwrite: boolean): Outcome {
+function plannedOutcomeOf(item: PortableItem, existing: ExistingItem | null, shouldOverwrite: boolean): Outcome {
   if (isExpired(item)) return 'expired';
   if (existing === null) return 'added';
   if (existing.isIdentical) return 'unchanged';
@@ -125,7 +126,7 @@ async function writeItem({ target, shouldOverwrite, tally }: ImportJob, item: Pl
     throw error;
   };
   let { cas } = item;
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+  for (let attempt = 0; attempt < OVERWRITE_ATTEMPTS_MAX; attempt++) {
     if (isExpired(item)) return countAs('expired');
     const written = cas === null ? 'added' : 'replaced';
     const isStored = await target.write(item, cas).catch((error: unknown) => {

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { linesOf } from '../../client/items.ts';
+import { joinWithCrlf } from '../../client/items.ts';
 import type { Sender } from '../../client/nodes/failover.ts';
 import type { Reply } from '../../client/nodes/reply-reader.ts';
 import { base64Key, FLAG_UNSUPPORTED, parseListingLine } from '../admin/listing.ts';
@@ -15,8 +15,8 @@ export interface ExistingItem {
   readonly isIdentical: boolean;
 }
 
-const LIST_END = /^EN/;
-const COMMIT_END = /^(NOT_)?COMMITTED/;
+const LIST_LAST_LINE_PATTERN = /^EN/;
+const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
 /** The protocol treats the 30 days before this Unix time (in 2106) as negative exptimes. */
 const NEGATIVE_UNTIL_SECONDS = 2 ** 32;
 const NEGATIVE_FROM_SECONDS = NEGATIVE_UNTIL_SECONDS - 30 * 24 * 3600;
@@ -43,7 +43,7 @@ export class ImportTarget {
   async find(item: PortableItem): Promise<ExistingItem | null> {
     const key = base64Key(item.key);
     // Most keys of an import are new, and `me` is much cheaper than a listing.
-    if ((await this.#sender.send([key], linesOf([`me ${key} b`]), 'read')).line === 'EN') return null;
+    if ((await this.#sender.send([key], joinWithCrlf([`me ${key} b`]), 'read')).line === 'EN') return null;
     const [reply] = await this.#listExactKey(key);
     const value = reply?.values.get('');
     if (reply === undefined || value === undefined) return null;
@@ -66,7 +66,7 @@ export class ImportTarget {
   async write({ key, value, flags, expiresAtMs }: PortableItem, cas: string | null): Promise<boolean> {
     const name = base64Key(key);
     const line = `ms ${name} ${value.length} b F${flags} T${exptimeOf(expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
-    const reply = await this.#sender.send([name], linesOf([line, value]), 'repeatable').catch(explainFullStore);
+    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'repeatable').catch(explainFullStore);
     return reply.line === 'HD';
   }
 
@@ -81,7 +81,7 @@ export class ImportTarget {
     if (!this.#canCheckPermissions || first === undefined) return;
     const commands = ['begin', `check ${first} 0`, `check ${first} 1`, ...names.map((name) => `touch ${name} 0`)];
     const body = `${commands.join('\r\n')}\r\n`;
-    const shape = { lastLine: COMMIT_END, numberAt: body.length };
+    const shape = { lastLine: COMMIT_LAST_LINE_PATTERN, numberAt: body.length };
     try {
       await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'repeatable', shape);
     } catch (error) {
@@ -94,8 +94,8 @@ export class ImportTarget {
   async #listExactKey(key: string): Promise<readonly Reply[]> {
     const flag = this.#expiryFlag;
     try {
-      const request = linesOf([`list ${key} o b v f ${flag}`]);
-      return (await this.#sender.send([key], request, 'read', { lastLine: LIST_END })).before ?? [];
+      const request = joinWithCrlf([`list ${key} o b v f ${flag}`]);
+      return (await this.#sender.send([key], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN })).before ?? [];
     } catch (error) {
       if (flag === 't' || !(error instanceof RaftkvError) || !error.message.includes(FLAG_UNSUPPORTED)) throw error;
       this.#expiryFlag = 't';

@@ -8,14 +8,14 @@ import { bytesText } from '../../page/model/text.ts';
 export type InputLine = { readonly number: number } & ({ readonly text: string } | { readonly problem: string });
 
 /** Enough bytes to recognize the encoding. */
-const HEAD_BYTES = 4;
+const ENCODING_DETECTION_BYTES = 4;
 /** The first bytes, in hex, of inputs that are not supported. */
-const UNSUPPORTED: readonly (readonly [RegExp, what: string, remedy: string])[] = [
+const UNSUPPORTED_FILE_SIGNATURES: readonly (readonly [RegExp, what: string, remedy: string])[] = [
   [/^1f8b/, 'compressed with gzip', 'Run `gunzip -c FILE | raftkv import -`.'],
   [/^(fffe0000|0000feff|..000000|000000..)/, 'in UTF-32, or is not text', 'Save it as UTF-8.'],
 ];
 /** A byte-order mark, or without one, an ASCII character: every valid input starts with one of them. */
-const UTF16 = { 'utf-16le': /^(fffe|..00)/, 'utf-16be': /^(feff|00)/ };
+const UTF16_SIGNATURES = { 'utf-16le': /^(fffe|..00)/, 'utf-16be': /^(feff|00)/ };
 const LINE_BREAK = /\r\n?|\n/;
 /** Ctrl-Z, which `copy` on Windows appends when it joins files. */
 const END_OF_FILE = '\x1a';
@@ -72,7 +72,7 @@ async function* toUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
       continue;
     }
     head = Buffer.concat([head, chunk]);
-    if (head.length < HEAD_BYTES) continue;
+    if (head.length < ENCODING_DETECTION_BYTES) continue;
     convert = createConverter(head);
     yield convert(head);
   }
@@ -85,12 +85,12 @@ async function* toUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
 
 /** Returns a function that converts one chunk after another. An empty chunk ends the input. */
 function createConverter(head: Buffer): (chunk: Buffer) => Buffer {
-  const start = head.toString('hex', 0, HEAD_BYTES);
-  for (const [pattern, what, remedy] of UNSUPPORTED) {
+  const start = head.toString('hex', 0, ENCODING_DETECTION_BYTES);
+  for (const [pattern, what, remedy] of UNSUPPORTED_FILE_SIGNATURES) {
     if (pattern.test(start))
       throw new RaftkvError('IMPORT_INVALID', `the input is ${what}; nothing was imported`, remedy);
   }
-  const [encoding] = Object.entries(UTF16).find(([, pattern]) => pattern.test(start)) ?? [];
+  const [encoding] = Object.entries(UTF16_SIGNATURES).find(([, pattern]) => pattern.test(start)) ?? [];
   if (encoding === undefined) return (chunk) => chunk;
   const decoder = new TextDecoder(encoding, { fatal: true });
   return (chunk) => {

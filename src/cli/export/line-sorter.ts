@@ -8,7 +8,7 @@ const RUN_BYTES_MAX = 4 * 1024 * 1024;
 /** The approximate memory of a record, in addition to its characters. */
 const RECORD_OVERHEAD_BYTES = 100;
 /** How many runs are merged into a longer one. This bounds the open files and their read buffers. */
-const MERGED_RUNS = 16;
+const RUNS_PER_MERGE = 16;
 
 export interface SortedRecord {
   /** A latin1 string with any bytes. */
@@ -17,17 +17,17 @@ export interface SortedRecord {
   readonly text: string;
 }
 
-interface Run {
+interface SortedRun {
   readonly file: LineFile;
   /** How often its records have been merged. */
-  readonly level: number;
+  readonly mergeLevel: number;
 }
 
 /** Sorts records by key. Records with equal keys stay in the order in which they were added. */
 export class LineSorter {
   readonly #runBytesMax: number;
   /** Oldest first. */
-  #runs: Run[] = [];
+  #runs: SortedRun[] = [];
   #buffered: SortedRecord[] = [];
   #bufferedBytes = 0;
 
@@ -38,7 +38,7 @@ export class LineSorter {
   add(key: string, text: string): void {
     this.#buffered.push({ key, text });
     this.#bufferedBytes += key.length + text.length + RECORD_OVERHEAD_BYTES;
-    if (this.#bufferedBytes >= this.#runBytesMax) this.#spill();
+    if (this.#bufferedBytes >= this.#runBytesMax) this.#spillToDisk();
   }
 
   /** Yields all records in order. May be called repeatedly. */
@@ -58,24 +58,24 @@ export class LineSorter {
     return this.#buffered.sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)));
   }
 
-  #spill(): void {
+  #spillToDisk(): void {
     this.#runs.push(writeRun(this.#sortBuffered(), 0));
     this.#buffered = [];
     this.#bufferedBytes = 0;
-    for (let level = 0; this.#runs.at(-MERGED_RUNS)?.level === level; level++) {
-      const merged = writeRun(merge(this.#runs.slice(-MERGED_RUNS).map(readRun)), level + 1);
-      for (const { file } of this.#runs.splice(-MERGED_RUNS, MERGED_RUNS, merged)) file.close();
+    for (let level = 0; this.#runs.at(-RUNS_PER_MERGE)?.mergeLevel === level; level++) {
+      const merged = writeRun(merge(this.#runs.slice(-RUNS_PER_MERGE).map(readRun)), level + 1);
+      for (const { file } of this.#runs.splice(-RUNS_PER_MERGE, RUNS_PER_MERGE, merged)) file.close();
     }
   }
 }
 
-function writeRun(records: Iterable<SortedRecord>, level: number): Run {
+function writeRun(records: Iterable<SortedRecord>, level: number): SortedRun {
   const file = new LineFile();
   for (const { key, text } of records) file.add(`${base64Key(key)} ${text}`);
-  return { file, level };
+  return { file, mergeLevel: level };
 }
 
-function* readRun({ file }: Run): Generator<SortedRecord, void> {
+function* readRun({ file }: SortedRun): Generator<SortedRecord, void> {
   for (const line of file.read()) {
     const space = line.indexOf(' ');
     yield { key: Buffer.from(line.slice(0, space), 'base64').toString('latin1'), text: line.slice(space + 1) };

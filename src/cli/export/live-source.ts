@@ -38,7 +38,7 @@ async function readUntilConsistent(
     else if (line.startsWith('NF ')) items.delete(parseListingLine(line).key);
     else if (line === 'RS') {
       // Without items, this is only a heartbeat from a node that is sorting its keys.
-      if (items.received > 0 && ++restarts > RESTARTS_MAX) throw tooBusyError();
+      if (items.receivedCount > 0 && ++restarts > RESTARTS_MAX) throw tooBusyError();
       items.clear();
     } else lastLine = line;
     onProgress();

@@ -55,15 +55,20 @@ function collectScopes(command: Command, path: string): CompletionScope[] {
  * Returns how to complete an option's value: from a list of choices, with file names, or not at all (`other`). Returns
  * null if the option takes no value.
  */
-function valuesOf({ argChoices, flags, required, optional }: Option): readonly string[] | 'files' | 'other' | null {
+function valueCompletionOf({
+  argChoices,
+  flags,
+  required,
+  optional,
+}: Option): readonly string[] | 'files' | 'other' | null {
   if (!required && !optional) return null;
   return argChoices ?? (PATH_PLACEHOLDER.test(flags) ? 'files' : 'other');
 }
 
-const namesOf = ({ short, long }: Option) => [long, short].filter((name) => name !== undefined);
+const optionNamesOf = ({ short, long }: Option) => [long, short].filter((name) => name !== undefined);
 /** Quotes text as a literal word for bash, zsh and fish. */
-const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
-const joined = (list: readonly string[]) => quote(list.join(' '));
+const shellQuote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
+const joinAndQuote = (list: readonly string[]) => shellQuote(list.join(' '));
 
 /** Generates the `case` branches that complete option values, keyed by `command:option`. */
 function valueCases(
@@ -73,9 +78,9 @@ function valueCases(
 ): string[] {
   return scopes.flatMap(({ path, options }) =>
     options.flatMap((option) => {
-      const value = valuesOf(option);
+      const value = valueCompletionOf(option);
       if (value === null) return [];
-      const patterns = namesOf(option).map((name) => quote(`${path}:${name}`));
+      const patterns = optionNamesOf(option).map((name) => shellQuote(`${path}:${name}`));
       const action = value === 'files' ? files : value === 'other' ? '' : choices(value);
       return [`    ${patterns.join('|')}) ${action}${action === '' ? '' : '; '}return ;;`];
     }),
@@ -83,12 +88,12 @@ function valueCases(
 }
 
 const pathPattern = (scopes: readonly CompletionScope[]) =>
-  scopes.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join('|');
+  scopes.flatMap(({ path }) => (path === '' ? [] : [shellQuote(path)])).join('|');
 
 function bashScript(scopes: readonly CompletionScope[]): string {
   const lists = scopes.map(({ path, words, options, takesFiles }) => {
-    const names = joined(words.map(([word]) => word));
-    return `    ${quote(path)}) words=${names} options=${joined(options.flatMap(namesOf))} files=${takesFiles ? 1 : ''} ;;`;
+    const names = joinAndQuote(words.map(([word]) => word));
+    return `    ${shellQuote(path)}) words=${names} options=${joinAndQuote(options.flatMap(optionNamesOf))} files=${takesFiles ? 1 : ''} ;;`;
   });
   return `# Completion of raftkv for bash. In ~/.bashrc:  source <(raftkv completion bash)
 _raftkv_files() {
@@ -107,7 +112,7 @@ _raftkv() {
     esac
   done
   case "$place:\${COMP_WORDS[COMP_CWORD-1]}" in
-${valueCases(scopes, '_raftkv_files "$word"', (list) => `COMPREPLY=($(compgen -W ${joined(list)} -- "$word"))`).join('\n')}
+${valueCases(scopes, '_raftkv_files "$word"', (list) => `COMPREPLY=($(compgen -W ${joinAndQuote(list)} -- "$word"))`).join('\n')}
   esac
   case $place in
 ${lists.join('\n')}
@@ -125,11 +130,11 @@ complete -F _raftkv raftkv
 }
 
 function zshScript(scopes: readonly CompletionScope[]): string {
-  const described = (name: string, description: string) => quote(`${name.replaceAll(':', '\\:')}:${description}`);
+  const described = (name: string, description: string) => shellQuote(`${name.replaceAll(':', '\\:')}:${description}`);
   const lists = scopes.map(({ path, words, options, takesFiles }) => {
     const names = words.map(([word, description]) => described(word, description));
-    const flags = options.flatMap((option) => namesOf(option).map((name) => described(name, option.description)));
-    return `    ${quote(path)}) commands=(${names.join(' ')}) options=(${flags.join(' ')}) files=${takesFiles ? 1 : ''} ;;`;
+    const flags = options.flatMap((option) => optionNamesOf(option).map((name) => described(name, option.description)));
+    return `    ${shellQuote(path)}) commands=(${names.join(' ')}) options=(${flags.join(' ')}) files=${takesFiles ? 1 : ''} ;;`;
   });
   return `#compdef raftkv
 # Completion of raftkv for zsh. In ~/.zshrc, after compinit:  source <(raftkv completion zsh)
@@ -143,7 +148,7 @@ _raftkv() {
     esac
   done
   case "$place:\${words[CURRENT-1]}" in
-${valueCases(scopes, '_files', (list) => `compadd -- ${list.map(quote).join(' ')}`).join('\n')}
+${valueCases(scopes, '_files', (list) => `compadd -- ${list.map(shellQuote).join(' ')}`).join('\n')}
   esac
   case $place in
 ${lists.join('\n')}
@@ -163,10 +168,10 @@ if [[ \${funcstack[1]} == _raftkv ]]; then _raftkv "$@"; else compdef _raftkv ra
 
 function fishScript(scopes: readonly CompletionScope[]): string {
   const lines = scopes.flatMap(({ path, words, options, takesFiles }) => {
-    const start = `complete -c raftkv -n ${quote(`__raftkv_at ${quote(path)}`)}`;
+    const start = `complete -c raftkv -n ${shellQuote(`__raftkv_at ${shellQuote(path)}`)}`;
     return [
-      ...words.map(([word, description]) => `${start} -a ${quote(word)} -d ${quote(description)}`),
-      ...options.map((option) => `${start} ${fishOption(option)} -d ${quote(option.description)}`),
+      ...words.map(([word, description]) => `${start} -a ${shellQuote(word)} -d ${shellQuote(description)}`),
+      ...options.map((option) => `${start} ${fishOption(option)} -d ${shellQuote(option.description)}`),
       ...(takesFiles ? [`${start} -F`] : []),
     ];
   });
@@ -175,7 +180,7 @@ function __raftkv_at
   set -l place ''
   for word in (commandline -opc)[2..-1]
     set -l next (string trim -- "$place $word")
-    if contains -- "$next" ${scopes.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join(' ')}
+    if contains -- "$next" ${scopes.flatMap(({ path }) => (path === '' ? [] : [shellQuote(path)])).join(' ')}
       set place "$next"
     end
   end
@@ -188,9 +193,9 @@ ${lines.join('\n')}
 
 function fishOption(option: Option): string {
   const { short, long = '' } = option;
-  const value = valuesOf(option);
+  const value = valueCompletionOf(option);
   const names = `-l ${long.replace(/^--/, '')}${short === undefined ? '' : ` -s ${short.slice(1)}`}`;
   if (value === null) return names;
   if (value === 'files') return `${names} -r -F`;
-  return value === 'other' ? `${names} -x` : `${names} -x -a ${joined(value)}`;
+  return value === 'other' ? `${names} -x` : `${names} -x -a ${joinAndQuote(value)}`;
 }

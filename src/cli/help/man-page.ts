@@ -23,12 +23,12 @@ export function manPage(program: Command, date: Date): string {
     formatParagraph(program.description()),
     ...helpEpilogue(program),
     '.SH COMMANDS',
-    ...commands.flatMap((command) => section(command, 'raftkv')),
+    ...commands.flatMap((command) => commandSectionLines(command, 'raftkv')),
     '',
   ].join('\n');
 }
 
-function section(command: Command, parent: string): string[] {
+function commandSectionLines(command: Command, parent: string): string[] {
   const help = command.createHelp();
   const name = `${parent} ${command.name()}`;
   // Omit --help, which every command has and which only repeats this page.
@@ -48,7 +48,7 @@ function section(command: Command, parent: string): string[] {
       formatParagraph(description),
     ]),
     ...helpEpilogue(command),
-    ...help.visibleCommands(command).flatMap((each) => section(each, name)),
+    ...help.visibleCommands(command).flatMap((each) => commandSectionLines(each, name)),
   ];
 }
 

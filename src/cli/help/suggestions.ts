@@ -15,7 +15,7 @@ const ITEM_COMMANDS = [
   'watch',
 ];
 
-const EQUIVALENTS: readonly (readonly [guesses: readonly string[], command: string])[] = [
+const COMMANDS_BY_GUESS: readonly (readonly [guesses: readonly string[], command: string])[] = [
   ...ITEM_COMMANDS.map((name) => [[name], `cli ${name}`] as const),
   [['put'], 'cli set'],
   [['del', 'rm'], 'cli delete'],
@@ -35,6 +35,6 @@ const EQUIVALENTS: readonly (readonly [guesses: readonly string[], command: stri
 ];
 
 /** Returns the arguments that the user probably meant by `raftkv <guess>`. */
-export function equivalentOf(guess: string): string | undefined {
-  return EQUIVALENTS.find(([guesses]) => guesses.includes(guess))?.[1];
+export function suggestCommandFor(guess: string): string | undefined {
+  return COMMANDS_BY_GUESS.find(([guesses]) => guesses.includes(guess))?.[1];
 }

@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../base/errors.ts';
-import { prefixWord } from '../../client/listing.ts';
+import { encodePrefixArgument } from '../../client/listing.ts';
 import { replyError } from '../admin/any-node.ts';
 import { connectServer, type ServerAccess, type TextConnection } from '../admin/text-connection.ts';
 import { decodeKey } from '../copy/listing.ts';
-import { quoted } from './words.ts';
+import { quoteWordIfNeeded } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */
 
@@ -47,7 +47,7 @@ async function listOnNode(node: ServerAccess, prefix: string, countMax: number):
 async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
   const keys: string[] = [];
   for (let last = 'EN m', afterFlag = ''; last === 'EN m' && keys.length <= countMax; ) {
-    await server.send(`list ${prefixWord(prefix)} b${afterFlag}\r\n`, (line) => {
+    await server.send(`list ${encodePrefixArgument(prefix)} b${afterFlag}\r\n`, (line) => {
       const [, key] = /^HD k([^ ]+)/.exec(line) ?? [];
       last = line;
       if (key === undefined) return true;
@@ -78,5 +78,5 @@ async function dumpKeys(server: TextConnection, prefix: string): Promise<string[
 /** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
 function formatKey(key: string): string {
   const bytes = Buffer.from(key, 'latin1');
-  return isUtf8(bytes) ? quoted(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
+  return isUtf8(bytes) ? quoteWordIfNeeded(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
 }

@@ -20,7 +20,7 @@ export interface ShellContext {
 /** The maximum number of tab completions offered. */
 const COMPLETIONS_MAX = 100;
 /** Timeout for fetching keys during tab completion. Kept short because the user is waiting. */
-const COMPLETION_MS_MAX = 1_000;
+const COMPLETION_TIMEOUT_MS = 1_000;
 
 /** Runs the commands in `input` in order, continuing after errors. Returns the highest exit code. */
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
@@ -46,7 +46,7 @@ export async function runShell(
     ...terminal,
     terminal: true,
     history: history.lines,
-    completer: (line: string) => complete(line, context.keys),
+    completer: (line: string) => completeLine(line, context.keys),
   });
   const prompt = () => {
     shell.setPrompt(pendingInput === '' ? `${context.cluster}> ` : '… ');
@@ -127,7 +127,7 @@ async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<strin
 }
 
 /** The node:readline completer. Returns the candidates for the last word, and that word. */
-export async function complete(line: string, keys: ShellContext['keys']): Promise<[string[], string]> {
+export async function completeLine(line: string, keys: ShellContext['keys']): Promise<[string[], string]> {
   const word = /[^ \t]*$/.exec(line)?.[0] ?? '';
   const isCommand = line.trimStart() === word || /^\s*help\s/.test(line);
   const candidates = isCommand ? COMMAND_NAMES : await knownKeys(word, keys);
@@ -137,6 +137,6 @@ export async function complete(line: string, keys: ShellContext['keys']): Promis
 
 /** Returns the keys that match `word`, or none if the lookup fails or times out. */
 async function knownKeys(word: string, keys: ShellContext['keys']): Promise<readonly string[]> {
-  const timeout = new Promise<string[]>((resolve) => void setTimeout(resolve, COMPLETION_MS_MAX, []).unref());
+  const timeout = new Promise<string[]>((resolve) => void setTimeout(resolve, COMPLETION_TIMEOUT_MS, []).unref());
   return Promise.race([keys(readWords(word)?.[0] ?? '', COMPLETIONS_MAX).catch(() => []), timeout]);
 }

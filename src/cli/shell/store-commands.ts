@@ -3,7 +3,7 @@ import { didYouMean, previewValue } from '../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../client/api.ts';
 import { pluralize, UsageError } from '../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
-import { quoted, type StoreRequest } from './words.ts';
+import { quoteWordIfNeeded, type StoreRequest } from './words.ts';
 
 /** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
@@ -46,7 +46,7 @@ interface StoreCommand {
 }
 
 const OPTION_USAGE = / \[--.*/;
-const textOf = (arg: string | Buffer | undefined) => (arg ?? '').toString();
+const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   get: {
@@ -55,12 +55,12 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'get a',
     isAllowedInTransaction: true,
     async run({ items: store }, args) {
-      const keys = args.map(textOf);
+      const keys = args.map(argumentText);
       const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
       const [first] = items;
       return {
         text: items.map(({ key, item }) => describeItem(items.length > 1 ? `${key}: ` : '', item)).join('\n'),
-        json: items.length > 1 ? items.map(jsonOf) : first && jsonOf(first),
+        json: items.length > 1 ? items.map(itemToJson) : first && itemToJson(first),
         isSuccess: items.every(({ item }) => item !== null),
         ...(items.length === 1 && first?.item && { value: first.item.value }),
       };
@@ -72,8 +72,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'set a "hello world" --ttl 60',
     isAllowedInTransaction: true,
     async run({ items }, [key, value = ''], write) {
-      await items.set(textOf(key), value, write);
-      return outcome(true, 'stored', '');
+      await items.set(argumentText(key), value, write);
+      return successOrFailureResult(true, 'stored', '');
     },
   },
   add: {
@@ -82,15 +82,19 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'add a hello',
     isAllowedInTransaction: true,
     run: async ({ items }, [key, value = ''], write) =>
-      outcome(await items.add(textOf(key), value, write), 'stored', 'not stored: the key has a value'),
+      successOrFailureResult(
+        await items.add(argumentText(key), value, write),
+        'stored',
+        'not stored: the key has a value',
+      ),
   },
   cas: {
     usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl]',
     summary: 'store a value only if the item still has the cas unique that `get` showed',
     example: 'cas a 1234 hello',
     run: async ({ client }, [key, unique, value = ''], write) =>
-      outcome(
-        await client.cas(textOf(key), value, textOf(unique), write),
+      successOrFailureResult(
+        await client.cas(argumentText(key), value, argumentText(unique), write),
         'stored',
         'not stored: the item has changed or is gone',
       ),
@@ -100,35 +104,36 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     summary: 'remove an item',
     example: 'delete a',
     isAllowedInTransaction: true,
-    run: async ({ items }, [key]) => outcome(await items.delete(textOf(key)), 'deleted', 'not found'),
+    run: async ({ items }, [key]) =>
+      successOrFailureResult(await items.delete(argumentText(key)), 'deleted', 'not found'),
   },
   incr: {
     usage: 'incr <key> [<by>] [--ttl <seconds>]',
     summary: 'increment a counter, which starts at 0',
     example: 'incr visits 10',
     isAllowedInTransaction: true,
-    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), parseAmount(textOf(by)), write),
+    run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), parseAmount(argumentText(by)), write),
   },
   decr: {
     usage: 'decr <key> [<by>] [--ttl <seconds>]',
     summary: 'decrement a counter, but not below 0',
     example: 'decr stock',
     isAllowedInTransaction: true,
-    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), -parseAmount(textOf(by)), write),
+    run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), -parseAmount(argumentText(by)), write),
   },
   touch: {
     usage: 'touch <key> [--ttl <seconds>]',
     summary: 'set the TTL of an item; without --ttl, the item never expires',
     example: 'touch a --ttl 60',
     run: async ({ client }, [key], { ttlSeconds }) =>
-      outcome(await client.touch(textOf(key), ttlSeconds), 'touched', 'not found'),
+      successOrFailureResult(await client.touch(argumentText(key), ttlSeconds), 'touched', 'not found'),
   },
   keys: {
     usage: 'keys [<prefix>]',
     summary: 'list all keys, or those with a prefix',
     example: 'keys session:',
     async run({ keys }, [prefix]) {
-      const found = await keys(textOf(prefix));
+      const found = await keys(argumentText(prefix));
       return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isSuccess: true };
     },
   },
@@ -139,7 +144,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     async run({ client, show, signal }, [prefix]) {
       let count = 0;
       for (let after: string | undefined; !signal.aborted; ) {
-        const page = await client.list(textOf(prefix), after === undefined ? {} : { after });
+        const page = await client.list(argumentText(prefix), after === undefined ? {} : { after });
         if (page.size === 0) break;
         for (const [key, item] of page) show(formatItem(key, item));
         count += page.size;
@@ -154,12 +159,12 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'follow config:',
     async run({ client, show, signal }, [prefix]) {
       try {
-        const copy = await client.follow(textOf(prefix), { signal });
+        const copy = await client.follow(argumentText(prefix), { signal });
         for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
       } catch (error) {
         if (!signal.aborted) throw error;
       }
-      return outcome(true, 'stopped', '');
+      return successOrFailureResult(true, 'stopped', '');
     },
   },
   begin: {
@@ -168,7 +173,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'begin',
     async run({ transaction }) {
       await transaction.begin();
-      return outcome(true, 'begun: what you write waits for `commit`', '');
+      return successOrFailureResult(true, 'begun: what you write waits for `commit`', '');
     },
   },
   commit: {
@@ -177,7 +182,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'commit',
     isAllowedInTransaction: true,
     run: async ({ transaction }) =>
-      outcome(
+      successOrFailureResult(
         await transaction.commit(),
         'committed',
         'nothing was changed, because something that was read has changed',
@@ -190,7 +195,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     isAllowedInTransaction: true,
     async run({ transaction }) {
       await transaction.abort();
-      return outcome(true, 'nothing was changed', '');
+      return successOrFailureResult(true, 'nothing was changed', '');
     },
   },
   watch: {
@@ -201,11 +206,11 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       await client.watch((change) => {
         const { timeMs, command, key, status, valueBytes } = change;
         show({
-          text: `${new Date(timeMs).toISOString()}  ${command} ${keyOf(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
+          text: `${new Date(timeMs).toISOString()}  ${command} ${formatChangeKey(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
           json: change,
         });
       }, signal);
-      return outcome(true, 'stopped', '');
+      return successOrFailureResult(true, 'stopped', '');
     },
   },
 };
@@ -216,7 +221,7 @@ export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
   const { words, ttlSeconds, keepTtl = false, fileValue } = request;
   const [name = '', ...rest] = words;
-  if (name === 'help') return outcome(true, describeCommands(rest[0]), '');
+  if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
   const { min, max, takesTtl, takesKeepTtl, takesFile } = parseUsage(command);
@@ -277,15 +282,15 @@ export function takesValue([name = '', ...args]: readonly string[]): boolean {
 }
 
 /** Decodes and quotes the key of a change event, which is percent-encoded. */
-function keyOf(listed: string): string {
+function formatChangeKey(listed: string): string {
   try {
-    return quoted(decodeURIComponent(listed));
+    return quoteWordIfNeeded(decodeURIComponent(listed));
   } catch {
     return listed;
   }
 }
 
-function outcome(isSuccess: boolean, successText: string, failureText: string): StoreResult {
+function successOrFailureResult(isSuccess: boolean, successText: string, failureText: string): StoreResult {
   return { text: isSuccess ? successText : failureText, json: { done: isSuccess }, isSuccess };
 }
 
@@ -306,16 +311,16 @@ function describeItem(label: string, item: Item | null): string {
   const expiry = ttlSeconds === null ? 'never expires' : `expires in ${ttlSeconds} s`;
   let text = isUtf8(value) ? value.toString() : '(not text: write it to a file, or use --json)';
   // When listing several items, quote a multiline value so that it cannot be mistaken for the next item.
-  if (label !== '' && text.includes('\n')) text = quoted(text);
+  if (label !== '' && text.includes('\n')) text = quoteWordIfNeeded(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
   return `${label}${text}\n  ${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
 }
 
 function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
-  return { text: describeItem(`${quoted(key)}: `, item), json: jsonOf({ key, item }) };
+  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, item), json: itemToJson({ key, item }) };
 }
 
-function jsonOf({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
+function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
   if (item === null) return { key, found: false };
   const { value, ...rest } = item;
   const encoding = isUtf8(value) ? 'utf8' : 'base64';

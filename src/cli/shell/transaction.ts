@@ -8,7 +8,7 @@ interface OpenTransaction {
   readonly items: ItemOperations;
   /** Lets the transaction callback return, which commits the writes. */
   readonly commit: () => void;
-  readonly stop: AbortController;
+  readonly abortController: AbortController;
   /** Resolves to false on a conflict, that is, if an item that was read has changed. */
   readonly outcome: Promise<boolean>;
 }
@@ -61,12 +61,12 @@ export class ShellTransaction {
     };
     const outcome = this.#client.transact(work, { signal: stop.signal });
     const items = await Promise.race([begun, outcome.then(() => null)]);
-    if (items !== null) this.#state = { items, commit, stop, outcome };
+    if (items !== null) this.#state = { items, commit, abortController: stop, outcome };
   }
 
   /** Returns false if an item that was read has changed. @throws UsageError; RaftkvError see `Client.transact` */
   commit(): Promise<boolean> {
-    const open = this.#end();
+    const open = this.#takeOpenTransaction();
     if (open === 'failed') throw new UsageError('nothing was changed, because a line of the transaction failed');
     open.commit();
     return open.outcome;
@@ -74,13 +74,13 @@ export class ShellTransaction {
 
   /** @throws UsageError if no transaction is open */
   async abort(): Promise<void> {
-    const open = this.#end();
+    const open = this.#takeOpenTransaction();
     if (open === 'failed') return;
-    open.stop.abort();
+    open.abortController.abort();
     await open.outcome.catch(() => {});
   }
 
-  #end(): OpenTransaction | 'failed' {
+  #takeOpenTransaction(): OpenTransaction | 'failed' {
     const open = this.#state;
     if (open === 'none') throw new UsageError('no transaction is open; start one with `begin`');
     this.#state = 'none';

@@ -24,11 +24,11 @@ export interface StoreRequest {
  * - A word that starts with a quote follows shell rules and may contain spaces and line breaks. Inside double quotes,
  *   `\n`, `\t` and `\"` mean the same as in JSON.
  */
-const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|([^ \t\n'"\\]+)/sy;
+const QUOTED_SEGMENT_PATTERN = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|([^ \t\n'"\\]+)/sy;
 /** Matches an option name followed by a quoted value, as in --file="my cat.jpg". */
-const OPTION = /--[a-z]+=(?=['"])/y;
-const PLAIN = /[^ \t\n]+/y;
-const SPACE = /[ \t\n]*/y;
+const OPTION_BEFORE_QUOTE_PATTERN = /--[a-z]+=(?=['"])/y;
+const UNQUOTED_WORD_PATTERN = /[^ \t\n]+/y;
+const WHITESPACE_PATTERN = /[ \t\n]*/y;
 
 /** Escape sequences inside double quotes. A backslash before any other character is literal. */
 const ESCAPES: Readonly<Record<string, string>> = {
@@ -52,14 +52,14 @@ export function readWords(text: string): string[] | null {
     if (found !== null) position = pattern.lastIndex;
     return found;
   };
-  for (consume(SPACE); position < text.length; consume(SPACE)) {
-    let word = consume(OPTION)?.[0] ?? '';
+  for (consume(WHITESPACE_PATTERN); position < text.length; consume(WHITESPACE_PATTERN)) {
+    let word = consume(OPTION_BEFORE_QUOTE_PATTERN)?.[0] ?? '';
     if (!/['"]/.test(text.charAt(position))) {
-      words.push(consume(PLAIN)?.[0] ?? '');
+      words.push(consume(UNQUOTED_WORD_PATTERN)?.[0] ?? '');
       continue;
     }
     while (position < text.length && !/[ \t\n]/.test(text.charAt(position))) {
-      const part = consume(QUOTED);
+      const part = consume(QUOTED_SEGMENT_PATTERN);
       if (part === null) return null;
       const [, single, double, escaped, plain] = part;
       word += single ?? escaped ?? plain ?? decodeEscapes(double ?? '');
@@ -76,7 +76,7 @@ function decodeEscapes(text: string): string {
 }
 
 /** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
-export function quoted(word: string): string {
+export function quoteWordIfNeeded(word: string): string {
   return /^[^\s'"-][^\s]*$/.test(word) ? word : JSON.stringify(word);
 }
 

@@ -3,7 +3,7 @@ import { bytesText, countText, rateText } from '../../page/model/text.ts';
 import type { ClientsBody, SlowLogBody } from '../../server/admin/diagnostics.ts';
 import type { SlowCause } from '../../server/diagnostics/delay-history.ts';
 import { explainStall } from '../../server/diagnostics/stall-detector.ts';
-import { countOf, formatTable, keyText } from '../terminal/output.ts';
+import { formatCountWithNoun, formatTable, keyText } from '../terminal/output.ts';
 import type { MissingNode, Responses } from './query-nodes.ts';
 
 /** Merges the nodes' responses into the reports that `--json` prints, and formats those as tables. */
@@ -59,7 +59,7 @@ export function describeSlowLog(report: ReturnType<typeof mergeSlowLogs>): strin
   const causes = Object.entries(CAUSE_EXPLANATIONS).filter(([name]) => requests.some(({ cause }) => cause === name));
   return joinSections([
     [
-      `${total === 0 ? 'No request' : countOf(total, 'request')} took ${threshold} ms or more since the nodes started.`,
+      `${total === 0 ? 'No request' : formatCountWithNoun(total, 'request')} took ${threshold} ms or more since the nodes started.`,
       ...(omitted > 0 ? [`Showing the newest entries; --limit ${omitted + rows.length} shows all.`] : []),
     ],
     rows.length === 0 ? [] : [formatTable([header, ...rows])],

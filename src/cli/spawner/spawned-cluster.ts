@@ -10,7 +10,7 @@ import type { Supervisor } from './supervisor.ts';
  */
 
 /** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
-const STRAGGLER_MS_MAX = 1_500;
+const STRAGGLER_WAIT_MS_MAX = 1_500;
 
 export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership'>;
 
@@ -19,7 +19,7 @@ export class SpawnedCluster {
   readonly #nodes: ReadonlyMap<number, SpawnedNode>;
   readonly #clock: Clock;
   readonly #onServing: () => void;
-  #announced = false;
+  #hasAnnouncedServing = false;
   #cancelWait: (() => void) | undefined;
 
   constructor(nodes: ReadonlyMap<number, SpawnedNode>, clock: Clock, onServing: () => void) {
@@ -39,7 +39,7 @@ export class SpawnedCluster {
   }
 
   close(): void {
-    this.#announced = true;
+    this.#hasAnnouncedServing = true;
     this.#cancelWait?.();
   }
 
@@ -51,9 +51,9 @@ export class SpawnedCluster {
     if (hasTimedOut) this.#cancelWait = undefined;
     const members = [...this.#nodes.values()].filter(({ state }) => state !== 'removed');
     const serving = members.filter(({ state }) => state === 'serving').length;
-    if (this.#announced || serving <= members.length / 2) return;
+    if (this.#hasAnnouncedServing || serving <= members.length / 2) return;
     if (serving < members.length && !hasTimedOut) {
-      this.#cancelWait ??= this.#clock.after(STRAGGLER_MS_MAX, () => this.checkServing(true));
+      this.#cancelWait ??= this.#clock.after(STRAGGLER_WAIT_MS_MAX, () => this.checkServing(true));
       return;
     }
     this.close();

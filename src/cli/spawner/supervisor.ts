@@ -16,14 +16,14 @@ const RESTART_DELAY_MS_MIN = 250;
 /** Balances the cost of a crash-looping node against how long an operator waits for a restart after a fix. */
 const RESTART_DELAY_MS_MAX = 15_000;
 /** A node that ran for this long counts as stable, and its next crash resets the backoff. */
-const STABLE_MS = 30_000;
+const STABLE_UPTIME_MS = 30_000;
 /**
  * Consecutive failures after which a node that never opened its ports is considered unable to start. The backoff delays
  * add up to more than the 5 s that a previous process may take to release the ports and the data directory.
  */
 const START_FAILURES_MAX = 6;
 /** Longer than a node's own shutdown timeout, shorter than the 10 s grace period of container runtimes. */
-const STOP_MS_MAX = 8_000;
+const SHUTDOWN_TIMEOUT_MS = 8_000;
 
 /** Returns the backoff delay after `failures` consecutive exits, counting from 1. */
 export function restartDelayMs(failures: number): number {
@@ -58,10 +58,10 @@ export class Supervisor {
   readonly #options: SupervisorOptions;
   #child: ChildProcess | undefined;
   #startedAtMs = 0;
-  #failures = 0;
-  #status = INITIAL_NODE_STATE;
+  #consecutiveFailures = 0;
+  #reportedState = INITIAL_NODE_STATE;
   #hasListened = false;
-  #stopping = false;
+  #isStopping = false;
   #cancelRestart = () => {};
   /** Set by `stop`, and called when the process has exited. */
   #onStopped = (_clean: boolean) => {};
@@ -71,7 +71,7 @@ export class Supervisor {
   }
 
   get state(): NodeState {
-    const { isListening, isServing, isRemoved, fatal } = this.#status;
+    const { isListening, isServing, isRemoved, fatal } = this.#reportedState;
     if (isRemoved) return 'removed';
     if (this.#child === undefined || fatal !== null) return 'down';
     if (!isListening) return 'starting';
@@ -80,13 +80,13 @@ export class Supervisor {
 
   /** The leader and term as reported by this node. The leader is 0 if there is none. */
   get leadership(): Pick<ReportedNodeState, 'leader' | 'term'> {
-    return this.#status;
+    return this.#reportedState;
   }
 
   start(): void {
     const { nodeId, clock, logger, fork } = this.#options;
     this.#startedAtMs = clock.monotonicMs();
-    this.#status = INITIAL_NODE_STATE;
+    this.#reportedState = INITIAL_NODE_STATE;
     const child = fork();
     this.#child = child;
     child.on('message', (message) => this.#handleMessage(message));
@@ -95,7 +95,7 @@ export class Supervisor {
       else logger.error({ ...childFields(nodeId), err }, `communication with ${childName(nodeId)} failed`);
     });
     child.once('exit', (code, signal) => {
-      const { fatal } = this.#status;
+      const { fatal } = this.#reportedState;
       const exitFields = { ...(signal === null ? { exitCode: code } : { signal }), ...(fatal && { code: fatal.code }) };
       // A node handles both signals once it has loaded. If one kills it earlier, there was no work to lose.
       const clean = code === 0 || signal === 'SIGTERM' || signal === 'SIGINT';
@@ -105,7 +105,7 @@ export class Supervisor {
   }
 
   get cannotStart(): boolean {
-    return !this.#hasListened && this.#failures >= START_FAILURES_MAX;
+    return !this.#hasListened && this.#consecutiveFailures >= START_FAILURES_MAX;
   }
 
   /** Tells the node to reload its passwords and certificates. A node that is down reads them when it restarts. */
@@ -115,7 +115,7 @@ export class Supervisor {
 
   /** From now on, an exit is expected. */
   disableRestart(): void {
-    this.#stopping = true;
+    this.#isStopping = true;
     this.#cancelRestart();
   }
 
@@ -129,9 +129,9 @@ export class Supervisor {
       this.#onStopped = resolve;
     });
     child.kill('SIGTERM');
-    const cancelKill = clock.after(STOP_MS_MAX, () => {
+    const cancelKill = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
       logger.error(
-        { ...childFields(nodeId), stopMsMax: STOP_MS_MAX },
+        { ...childFields(nodeId), stopMsMax: SHUTDOWN_TIMEOUT_MS },
         `${childName(nodeId)} did not stop in time; killing it`,
       );
       child.kill('SIGKILL');
@@ -148,8 +148,8 @@ export class Supervisor {
   }
 
   #handleMessage(message: unknown): void {
-    this.#status = applyNodeMessage(this.#status, message);
-    this.#hasListened ||= this.#status.isListening;
+    this.#reportedState = applyNodeMessage(this.#reportedState, message);
+    this.#hasListened ||= this.#reportedState.isListening;
     this.#options.onChange();
   }
 
@@ -157,10 +157,10 @@ export class Supervisor {
   #handleExit(child: ChildProcess, clean: boolean, exitFields: object, outcome: string): void {
     if (child !== this.#child) return;
     const { nodeId, logger, onChange } = this.#options;
-    const { isRemoved } = this.#status;
+    const { isRemoved } = this.#reportedState;
     this.#child = undefined;
-    this.#status = { ...INITIAL_NODE_STATE, isRemoved };
-    if (this.#stopping) this.#onStopped(clean);
+    this.#reportedState = { ...INITIAL_NODE_STATE, isRemoved };
+    if (this.#isStopping) this.#onStopped(clean);
     else if (isRemoved && clean)
       logger.info(childFields(nodeId), `${childName(nodeId)} was removed from the cluster; not restarting it`);
     else this.#restartLater(exitFields, outcome);
@@ -169,9 +169,9 @@ export class Supervisor {
 
   #restartLater(exitFields: object, outcome: string): void {
     const { nodeId, clock, logger } = this.#options;
-    const wasStable = clock.monotonicMs() - this.#startedAtMs >= STABLE_MS;
-    this.#failures = wasStable ? 1 : this.#failures + 1;
-    const delayMs = restartDelayMs(this.#failures);
+    const wasStable = clock.monotonicMs() - this.#startedAtMs >= STABLE_UPTIME_MS;
+    this.#consecutiveFailures = wasStable ? 1 : this.#consecutiveFailures + 1;
+    const delayMs = restartDelayMs(this.#consecutiveFailures);
     logger.warn(
       { ...childFields(nodeId), ...exitFields, delayMs },
       `${childName(nodeId)} ${outcome}; restarting in ${delayMs} ms`,

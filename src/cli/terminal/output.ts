@@ -27,7 +27,7 @@ export function describeError(thrown: unknown): string {
 }
 
 /** Returns a `catch` handler that rethrows errors with this code with a new remedy, and all others unchanged. */
-export function withRemedy(code: ErrorCode, remedy: string): (error: unknown) => never {
+export function rethrowWithRemedy(code: ErrorCode, remedy: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof RaftkvError) || error.code !== code) throw error;
     throw new RaftkvError(code, error.message, remedy, error);
@@ -87,7 +87,7 @@ export function pluralize(count: number, noun: string): string {
 }
 
 /** Like `pluralize`, with grouped digits: `1,000 items`. */
-export function countOf(count: number, noun: string): string {
+export function formatCountWithNoun(count: number, noun: string): string {
   return `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 

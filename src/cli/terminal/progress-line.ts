@@ -4,7 +4,7 @@ import { printable } from '../../base/logger.ts';
  * Progress output. On a terminal, a single line is updated in place. Otherwise, each phase prints a new line, which is
  * repeated periodically to show that the command is still running.
  */
-const REPEAT_MS = { terminal: 50, file: 5_000 };
+const UPDATE_INTERVAL_MS = { terminal: 50, file: 5_000 };
 /** Moves the cursor to the first column and erases the line. */
 const CLEAR_LINE = '\r\u001b[K';
 
@@ -15,21 +15,22 @@ export interface ProgressLine {
   end(): void;
 }
 
-export const SILENT: ProgressLine = { show() {}, end() {} };
+export const SILENT_PROGRESS_LINE: ProgressLine = { show() {}, end() {} };
 
 /** Returns a progress line on stderr if that is a terminal, and a silent one otherwise. */
-export const terminalProgressLine = () => (process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT);
+export const terminalProgressLine = () =>
+  process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT_PROGRESS_LINE;
 
 /** Progress is shown only after this delay, so quick commands print nothing. */
-export const QUIET_MS = 1_000;
+export const INITIAL_DELAY_MS = 1_000;
 
-/** Returns a progress line on stderr that stays silent for the first `QUIET_MS`. */
+/** Returns a progress line on stderr that stays silent for the first `INITIAL_DELAY_MS`. */
 export function createDelayedProgressLine(): ProgressLine {
   const line = createProgressLine(process.stderr);
   const startedMs = performance.now();
   return {
     show(name, text) {
-      if (performance.now() - startedMs > QUIET_MS) line.show(name, text);
+      if (performance.now() - startedMs > INITIAL_DELAY_MS) line.show(name, text);
     },
     end: line.end,
   };
@@ -43,7 +44,7 @@ export function createProgressLine(
   return {
     show(name, text) {
       const nowMs = performance.now();
-      const repeatMs = stream.isTTY === true ? REPEAT_MS.terminal : REPEAT_MS.file;
+      const repeatMs = stream.isTTY === true ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
       if (name === shownName && nowMs - shownAtMs < repeatMs) return;
       stream.write(stream.isTTY === true ? `${CLEAR_LINE}${printable(text)}` : `${printable(text)}\n`);
       shownName = name;

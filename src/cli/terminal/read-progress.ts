@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { createReadOnlyDisk } from '../../offline/directory.ts';
 import { bytesText } from '../../page/model/text.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { createProgressLine, type ProgressLine, QUIET_MS } from './progress-line.ts';
+import { createProgressLine, INITIAL_DELAY_MS, type ProgressLine } from './progress-line.ts';
 
 /** Shows progress while an offline command reads a backup or a data directory. */
 
@@ -18,13 +18,13 @@ export async function readWithProgress<Result>(
   nowMs = () => performance.now(),
 ): Promise<Result> {
   const startedMs = nowMs();
-  const total = sizeOf(path);
+  const total = totalBytesUnder(path);
   let read = 0;
   const disk = createReadOnlyDisk((bytes) => {
     read += bytes;
     // Some data is read twice, so the count can exceed the total.
     const shown = Math.min(read, total);
-    if (nowMs() - startedMs > QUIET_MS)
+    if (nowMs() - startedMs > INITIAL_DELAY_MS)
       line.show('read', `reading ${path}: ${bytesText(shown)} of ${bytesText(total)}`);
   });
   try {
@@ -37,11 +37,11 @@ export async function readWithProgress<Result>(
 /**
  * Returns the total size under `path`, following no symlinks below it. Errors count as 0; the actual read reports them.
  */
-function sizeOf(path: string, stat: typeof statSync | typeof lstatSync = statSync): number {
+function totalBytesUnder(path: string, stat: typeof statSync | typeof lstatSync = statSync): number {
   try {
     const stats = stat(path);
     if (!stats.isDirectory()) return stats.size;
-    return readdirSync(path).reduce((sum, name) => sum + sizeOf(join(path, name), lstatSync), 0);
+    return readdirSync(path).reduce((sum, name) => sum + totalBytesUnder(join(path, name), lstatSync), 0);
   } catch {
     return 0;
   }

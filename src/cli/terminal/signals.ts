@@ -33,7 +33,7 @@ function hasTerminal(): boolean {
 }
 
 /** Polling interval, since there is no event for a parent's exit. One second frees the ports soon enough. */
-const PARENT_CHECK_MS = 1_000;
+const PARENT_CHECK_INTERVAL_MS = 1_000;
 
 /** Values of `npm_command` for `npx` and for scripts. `npm run` is `run` since npm 11 and `run-script` before. */
 const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
@@ -43,15 +43,15 @@ const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
  * but not the shell's child, which would keep holding the ports. A `package.json` script that ends in `&` backgrounds
  * this process on purpose, so it is not watched.
  */
-export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onExit: () => void): void {
+export function watchForNpmExit(environment: NodeJS.ProcessEnv, clock: Clock, onExit: () => void): void {
   const { npm_command: command, npm_lifecycle_script: script = '' } = environment;
   if (command === undefined || !NPM_COMMANDS.includes(command) || /&\s*$/.test(script)) return;
   const parentPid = process.ppid;
   const check = () => {
-    if (process.ppid === parentPid) clock.after(PARENT_CHECK_MS, check);
+    if (process.ppid === parentPid) clock.after(PARENT_CHECK_INTERVAL_MS, check);
     else onExit();
   };
-  clock.after(PARENT_CHECK_MS, check);
+  clock.after(PARENT_CHECK_INTERVAL_MS, check);
 }
 
 /** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
@@ -86,7 +86,7 @@ export function installSignalHandlers(stop: (reason: string) => void, reload: ()
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && stop(signal));
   const isTerminalClosed = watchTerminal();
   process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? stop('terminal closed') : reload()));
-  if (isStandalone) watchNpm(process.env, systemClock, () => stop('npm exited'));
+  if (isStandalone) watchForNpmExit(process.env, systemClock, () => stop('npm exited'));
   // Ignore these signals, which other tools may send. By default, SIGUSR1 starts the inspector, letting any local user
   // run code in this process, and the other two terminate it without a graceful shutdown.
   for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});

@@ -1,6 +1,6 @@
 import type { Quantiles } from '../../page/model/history.ts';
-import { COLUMNS, cellsOf, roleText } from '../../page/model/node-cells.ts';
-import { countText, millisecondsText, rateText, UNKNOWN } from '../../page/model/text.ts';
+import { buildNodeCells, COLUMNS, roleText } from '../../page/model/node-cells.ts';
+import { countText, millisecondsText, rateText, UNKNOWN_PLACEHOLDER } from '../../page/model/text.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { wrapLines } from '../terminal/output.ts';
 import type { NodeMetrics, Operation } from './metrics.ts';
@@ -11,7 +11,7 @@ const LABEL_WIDTH = 11;
 /** The number of recent elections shown, chosen to fit on one or two lines. */
 const ELECTIONS_SHOWN = 3;
 
-const OPERATIONS: Readonly<Record<Operation, string>> = {
+const OPERATION_LABELS: Readonly<Record<Operation, string>> = {
   get: 'get',
   set: 'set',
   delete: 'delete',
@@ -27,7 +27,7 @@ export interface Row {
 }
 
 /** Renders the same node details as the live page, plus request rates and latencies. */
-export function detailsOf({ node, metrics, view }: Row, columnsMax: number): string[] {
+export function renderNodeDetails({ node, metrics, view }: Row, columnsMax: number): string[] {
   const { id, addresses, sample } = node;
   const parts: [label: string, words: readonly string[]][] = [
     [`Node ${id}`, [roleText(node)]],
@@ -36,7 +36,7 @@ export function detailsOf({ node, metrics, view }: Row, columnsMax: number): str
   if (sample !== null) {
     parts.push(['requests', operationsText(metrics)]);
     parts.push(['durations', [`gets ${quantilesText(metrics.reads)}`, `writes ${quantilesText(metrics.writes)}`]]);
-    cellsOf(node, view).forEach(({ text, detail }, i) => {
+    buildNodeCells(node, view).forEach(({ text, detail }, i) => {
       parts.push([COLUMNS[i]?.name.toLowerCase() ?? '', [detail === '' ? text : `${text} (${detail})`]]);
     });
     if (sample.elections.length > 0)
@@ -49,8 +49,8 @@ export function detailsOf({ node, metrics, view }: Row, columnsMax: number): str
 }
 
 function operationsText({ operationsPerSecond }: NodeMetrics): string[] {
-  if (operationsPerSecond === null) return [UNKNOWN];
-  const kinds = Object.entries(OPERATIONS) as [Operation, string][];
+  if (operationsPerSecond === null) return [UNKNOWN_PLACEHOLDER];
+  const kinds = Object.entries(OPERATION_LABELS) as [Operation, string][];
   return kinds.map(([kind, name]) => `${name} ${rateText(operationsPerSecond[kind])}/s`);
 }
 

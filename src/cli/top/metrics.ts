@@ -1,4 +1,10 @@
-import { type Baseline, histogramDeltas, NO_QUANTILES, type Quantiles, quantilesOf } from '../../page/model/history.ts';
+import {
+  type CounterBaseline,
+  histogramDeltas,
+  NO_QUANTILES,
+  type Quantiles,
+  quantilesOf,
+} from '../../page/model/history.ts';
 import { counterDelta } from '../../server/feed/counts.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 
@@ -19,7 +25,7 @@ export interface Samples {
   readonly seenBy: number;
   readonly atMs: number;
   /** The most recent samples of each node, oldest first. */
-  readonly byNode: ReadonlyMap<number, readonly Baseline[]>;
+  readonly byNode: ReadonlyMap<number, readonly CounterBaseline[]>;
 }
 
 export const NO_SAMPLES: Samples = { seenBy: 0, atMs: 0, byNode: new Map() };
@@ -32,7 +38,7 @@ const SAMPLES_KEPT = 6;
 /** Returns `samples` updated with a new cluster view. */
 export function addSamples(samples: Samples, { seenBy, atMs: viewedAtMs, nodes }: ClusterView): Samples {
   const isSameClock = seenBy === samples.seenBy && viewedAtMs >= samples.atMs;
-  const byNode = new Map<number, readonly Baseline[]>();
+  const byNode = new Map<number, readonly CounterBaseline[]>();
   for (const { id, sample, silentMs, reachable } of nodes) {
     const known = (isSameClock && samples.byNode.get(id)) || [];
     const atMs = viewedAtMs - silentMs;

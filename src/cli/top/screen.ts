@@ -2,10 +2,10 @@ import { printable } from '../../base/logger.ts';
 import { buildHeadline } from '../../page/model/headline.ts';
 import { findLeader, totalWrites } from '../../page/model/history.ts';
 import { roleText } from '../../page/model/node-cells.ts';
-import { bytesText, countText, millisecondsText, rateText, UNKNOWN } from '../../page/model/text.ts';
+import { bytesText, countText, millisecondsText, rateText, UNKNOWN_PLACEHOLDER } from '../../page/model/text.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { wrapLines } from '../terminal/output.ts';
-import { detailsOf, type Row } from './details.ts';
+import { type Row, renderNodeDetails } from './details.ts';
 import { computeMetrics, type Samples } from './metrics.ts';
 
 /** Renders the screen of `raftkv top` as lines of text. The functions are pure, so tests need no terminal. */
@@ -29,7 +29,7 @@ export interface Size {
   readonly rows: number;
 }
 
-export const UNLIMITED: Size = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
+export const UNLIMITED_SIZE: Size = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
 
 /** More problem lines would push the node table off a small screen. */
 const PROBLEMS_SHOWN_MAX = 4;
@@ -60,9 +60,9 @@ const COLUMNS: readonly Column[] = [
   { header: 'store', width: 8, cell: ({ node }) => bytesOrUnknown(node.sample?.storeBytes) },
   { header: 'disk free', width: 9, cell: ({ node }) => bytesOrUnknown(node.sample?.diskFreeBytes) },
   { header: 'memory', width: 8, cell: ({ node }) => bytesOrUnknown(node.sample?.memoryBytes) },
-  { header: 'build', width: 7, cell: ({ node }) => node.sample?.build ?? node.sample?.version ?? UNKNOWN },
+  { header: 'build', width: 7, cell: ({ node }) => node.sample?.build ?? node.sample?.version ?? UNKNOWN_PLACEHOLDER },
 ];
-const GAP = '  ';
+const COLUMN_GAP = '  ';
 /** Wide enough for the common node states. */
 const STATE_WIDTH = 11;
 
@@ -76,7 +76,7 @@ export function renderScreen(state: ScreenState, size: Size): Line[] {
   const details: Line[] =
     selectedRow === undefined
       ? []
-      : ['', ...detailsOf(selectedRow, size.columns)].map((text) => ({ text, tone: 'plain' }));
+      : ['', ...renderNodeDetails(selectedRow, size.columns)].map((text) => ({ text, tone: 'plain' }));
   const nodes = scrollTable(table, view.nodes.findIndex(({ id }) => id === selectedId) + 1, rowsAvailable);
   return [...top, ...nodes, ...details]
     .slice(0, size.rows)
@@ -106,31 +106,31 @@ function renderHeader({ view, feedError }: ScreenState, columnsMax: number): Lin
 function renderTable(rows: readonly Row[], selectedId: number | null, columnsMax: number): Line[] {
   const names = ['node', ...rows.map(({ node }) => `${node.id === selectedId ? '>' : ' '} ${node.id}`)];
   const states = ['state', ...rows.map(({ node }) => stateText(node))];
-  const columns = [aligned(names, 0, 'left'), aligned(states, STATE_WIDTH, 'left')];
-  let width = widthOf(columns[0]) + GAP.length + widthOf(columns[1]);
+  const columns = [padColumnCells(names, 0, 'left'), padColumnCells(states, STATE_WIDTH, 'left')];
+  let width = columnWidthOf(columns[0]) + COLUMN_GAP.length + columnWidthOf(columns[1]);
   for (const { header, width: widthMin, cell } of COLUMNS) {
-    const column = aligned([header, ...rows.map(cell)], widthMin, 'right');
-    width += GAP.length + widthOf(column);
+    const column = padColumnCells([header, ...rows.map(cell)], widthMin, 'right');
+    width += COLUMN_GAP.length + columnWidthOf(column);
     if (width > columnsMax) break;
     columns.push(column);
   }
   return names.map((_, i) => ({
     text: columns
       .map((column) => column[i] ?? '')
-      .join(GAP)
+      .join(COLUMN_GAP)
       .trimEnd(),
-    tone: toneOf(rows[i - 1]?.node),
+    tone: rowStyleOf(rows[i - 1]?.node),
   }));
 }
 
-function aligned(cells: readonly string[], widthMin: number, side: 'left' | 'right'): string[] {
+function padColumnCells(cells: readonly string[], widthMin: number, side: 'left' | 'right'): string[] {
   const width = Math.max(widthMin, ...cells.map((cell) => cell.length));
   return cells.map((cell) => (side === 'left' ? cell.padEnd(width) : cell.padStart(width)));
 }
 
-const widthOf = (column: readonly string[] | undefined): number => column?.[0]?.length ?? 0;
+const columnWidthOf = (column: readonly string[] | undefined): number => column?.[0]?.length ?? 0;
 
-function toneOf(node: NodeView | undefined): Line['tone'] {
+function rowStyleOf(node: NodeView | undefined): Line['tone'] {
   if (node === undefined) return 'head';
   if (!node.reachable) return 'problem';
   if (node.sample?.ready !== true) return 'warning';
@@ -147,8 +147,9 @@ function lagText({ node, view }: Row): string {
   return countOrUnknown(follower?.lagEntries);
 }
 
-const countOrUnknown = (count: number | undefined): string => (count === undefined ? UNKNOWN : countText(count));
-const bytesOrUnknown = (bytes: number | undefined | null): string => (bytes ? bytesText(bytes) : UNKNOWN);
+const countOrUnknown = (count: number | undefined): string =>
+  count === undefined ? UNKNOWN_PLACEHOLDER : countText(count);
+const bytesOrUnknown = (bytes: number | undefined | null): string => (bytes ? bytesText(bytes) : UNKNOWN_PLACEHOLDER);
 
 /** Returns the table's header and as many rows as fit, scrolled so that the row at `selectedIndex` is visible. */
 function scrollTable(table: readonly Line[], selectedIndex: number, rowsAvailable: number): Line[] {

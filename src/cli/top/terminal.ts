@@ -7,10 +7,10 @@ import type { Line, Size } from './screen.ts';
 /** ECMA-48 control sequences. xterm's alternate screen preserves the terminal's previous contents. */
 const ENTER_SCREEN = '\u001b[?1049h\u001b[?25l';
 const LEAVE_SCREEN = '\u001b[?25h\u001b[?1049l';
-const HOME = '\u001b[H';
+const CURSOR_HOME = '\u001b[H';
 const CLEAR_LINE = '\u001b[K';
 const CLEAR_BELOW = '\u001b[J';
-const RESET = '\u001b[0m';
+const RESET_STYLE = '\u001b[0m';
 const STYLES: Readonly<Record<Line['tone'], string>> = {
   plain: '',
   title: '\u001b[1m',
@@ -61,9 +61,9 @@ export function openTerminal(
     draw(lines: readonly Line[]) {
       const styled = lines.map(({ text, tone }) => {
         const style = hasColors ? STYLES[tone] : '';
-        return `${style}${text}${style === '' ? '' : RESET}${CLEAR_LINE}`;
+        return `${style}${text}${style === '' ? '' : RESET_STYLE}${CLEAR_LINE}`;
       });
-      if (isOpen) output.write(`${HOME}${styled.join('\r\n')}${CLEAR_BELOW}`);
+      if (isOpen) output.write(`${CURSOR_HOME}${styled.join('\r\n')}${CLEAR_BELOW}`);
     },
     close,
   };

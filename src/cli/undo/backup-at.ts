@@ -3,7 +3,7 @@ import { writeBackup } from '../../replay/backup.ts';
 import { replay } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
-import { countOf } from '../terminal/output.ts';
+import { formatCountWithNoun } from '../terminal/output.ts';
 import { warnOfPendingFlush, withHistory } from './replay-access.ts';
 
 /**
@@ -23,6 +23,6 @@ export function saveBackupAt(path: string, at: number | 'latest', source: Histor
     }
     await writeBackup(path, history, replayed, source.config?.nodes.map(({ id }) => id) ?? [1]);
     warnOfPendingFlush(flushAtMs, 'It also fires in a cluster restored from this backup, so choose an earlier time.');
-    return `${countOf(items, 'item')} as of ${formatTime(at === 'latest' ? timeMs : at)}, up to entry ${appliedIndex}`;
+    return `${formatCountWithNoun(items, 'item')} as of ${formatTime(at === 'latest' ? timeMs : at)}, up to entry ${appliedIndex}`;
   });
 }

@@ -5,7 +5,7 @@ import { requireRange } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import { countOf, print, printError } from '../terminal/output.ts';
+import { formatCountWithNoun, print, printError } from '../terminal/output.ts';
 import { bytesField, formatKey, formatLocalTime, formatState, formatUser, stateJson } from './format.ts';
 import { warnOfPendingFlush, withHistory } from './replay-access.ts';
 import { describeNoMatch, describeSelection, type SelectionOptions, selectionOf } from './selection.ts';
@@ -82,7 +82,7 @@ function* rowsOf(change: Change, selection: Selection, showsValues: boolean): Ge
 function formatRow({ id, timeMs, user, kind }: Change, row: Row, showsValues: boolean, idColumns: number): string {
   const line = (operation: string) =>
     formatColumns(idColumns, id, formatLocalTime(timeMs), formatUser(user), operation);
-  if (typeof row === 'number') return line(`flush_all (${countOf(row, 'item')})`);
+  if (typeof row === 'number') return line(`flush_all (${formatCountWithNoun(row, 'item')})`);
   const { operation, key, before, after } = row;
   const notes = [
     ...(kind === 'transaction' ? ['in a transaction'] : []),

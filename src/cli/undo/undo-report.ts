@@ -3,7 +3,7 @@ import type { Selection } from '../../replay/changes.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { Cause, Plan } from '../../undo/plan.ts';
 import type { Group } from '../../undo/writes.ts';
-import { countOf, print } from '../terminal/output.ts';
+import { formatCountWithNoun, print } from '../terminal/output.ts';
 import { bytesField, formatKey, formatUser } from './format.ts';
 import { describeNoMatch } from './selection.ts';
 
@@ -62,16 +62,19 @@ export function printTextReport(report: UndoReport): void {
   }
   const [first, last] = [formatTime(plan.span.firstMs), formatTime(plan.span.lastMs)];
   const lines = [
-    `Found ${countOf(plan.changes, 'change')}, ${first === last ? `at ${first}` : `from ${first} to ${last}`}.`,
+    `Found ${formatCountWithNoun(plan.changes, 'change')}, ${first === last ? `at ${first}` : `from ${first} to ${last}`}.`,
   ];
   for (const { outcome, count, examples } of tally(report)) {
     if (count === 0) continue;
-    lines.push(`${heading(outcome, countOf(count, 'item'), outcomes === null)}:`, ...examples.map(formatResult));
+    lines.push(
+      `${heading(outcome, formatCountWithNoun(count, 'item'), outcomes === null)}:`,
+      ...examples.map(formatResult),
+    );
     if (count > examples.length) lines.push(`  … and ${countText(count - examples.length)} more (--json lists all)`);
   }
-  if (plan.unchanged > 0) lines.push(`Already in the earlier state: ${countOf(plan.unchanged, 'item')}.`);
-  if (plan.expired > 0) lines.push(`Expired by now, so not restored: ${countOf(plan.expired, 'item')}.`);
-  if (plan.forced > 0) lines.push(`--force overrides the conflicts of ${countOf(plan.forced, 'item')}.`);
+  if (plan.unchanged > 0) lines.push(`Already in the earlier state: ${formatCountWithNoun(plan.unchanged, 'item')}.`);
+  if (plan.expired > 0) lines.push(`Expired by now, so not restored: ${formatCountWithNoun(plan.expired, 'item')}.`);
+  if (plan.forced > 0) lines.push(`--force overrides the conflicts of ${formatCountWithNoun(plan.forced, 'item')}.`);
   // A duration such as `10m` covers different changes in each run, and an open end picks up new ones.
   const pinning =
     selection.ids === undefined ? [`To select the same changes, use --since ${first} --until ${last}`] : [];

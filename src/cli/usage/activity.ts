@@ -1,5 +1,5 @@
 import { decodeKey } from '../copy/listing.ts';
-import { Busiest, countRequest, type Request, type RequestCounts, requestsOf } from './busiest.ts';
+import { BusiestNamesCounter, countRequest, type Request, type RequestCounts, totalRequestsOf } from './busiest.ts';
 import { forEachPrefix } from './prefix-tree.ts';
 import type { Scope } from './scan.ts';
 
@@ -15,27 +15,27 @@ export interface ActivityCounts {
   readonly users: readonly RequestCounts[];
 }
 
-const EVENT = / type=(item_get|item_store|deleted) key=(\S+) .*?\bsize=(\d+)(?:.* user=(\S+))?/;
-const SKIPPED = /^skipped=(\d+)/;
+const WATCH_EVENT_PATTERN = / type=(item_get|item_store|deleted) key=(\S+) .*?\bsize=(\d+)(?:.* user=(\S+))?/;
+const SKIPPED_LINE_PATTERN = /^skipped=(\d+)/;
 /** How many prefixes of a key are counted. This bounds the work per request. */
 const PREFIXES_PER_KEY_MAX = 4;
 
 export class Activity {
   readonly #scope: Scope;
   readonly #total: RequestCounts = { name: '', reads: 0, writes: 0, writtenBytes: 0 };
-  readonly #prefixes = new Busiest();
-  readonly #keys = new Busiest();
-  readonly #users = new Busiest();
-  #skipped = 0;
+  readonly #prefixes = new BusiestNamesCounter();
+  readonly #keys = new BusiestNamesCounter();
+  readonly #users = new BusiestNamesCounter();
+  #skippedEventCount = 0;
 
   constructor(scope: Scope) {
     this.#scope = scope;
   }
 
   addLine(line: string): void {
-    const [, type, encodedKey, size, user = ''] = EVENT.exec(line) ?? [];
+    const [, type, encodedKey, size, user = ''] = WATCH_EVENT_PATTERN.exec(line) ?? [];
     if (encodedKey === undefined) {
-      this.#skipped += Number(SKIPPED.exec(line)?.[1] ?? 0);
+      this.#skippedEventCount += Number(SKIPPED_LINE_PATTERN.exec(line)?.[1] ?? 0);
       return;
     }
     const { prefix, separators } = this.#scope;
@@ -57,7 +57,7 @@ export class Activity {
     const users = this.#users.list();
     return {
       total: this.#total,
-      skipped: this.#skipped,
+      skipped: this.#skippedEventCount,
       prefixes: this.#prefixes.list().filter(isNotRepeatedByNext).slice(0, top),
       keys: this.#keys.list().slice(0, top),
       users: users.some(({ name }) => name !== '') ? users.slice(0, top) : [],
@@ -68,5 +68,5 @@ export class Activity {
 /** Drops a prefix if a longer one has all of its requests. The order of `Busiest.list` puts that one next. */
 function isNotRepeatedByNext(counts: RequestCounts, index: number, list: readonly RequestCounts[]): boolean {
   const next = list[index + 1];
-  return next === undefined || !next.name.startsWith(counts.name) || requestsOf(next) !== requestsOf(counts);
+  return next === undefined || !next.name.startsWith(counts.name) || totalRequestsOf(next) !== totalRequestsOf(counts);
 }

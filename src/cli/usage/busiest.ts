@@ -20,9 +20,9 @@ interface Entry extends RequestCounts {
   rank: number;
 }
 
-const NAMES_MAX = 20_000;
+const TRACKED_NAMES_MAX = 20_000;
 
-export const requestsOf = ({ reads, writes }: RequestCounts): number => reads + writes;
+export const totalRequestsOf = ({ reads, writes }: RequestCounts): number => reads + writes;
 
 export function countRequest(counts: RequestCounts, request: Request): void {
   if (request.kind === 'read') counts.reads++;
@@ -32,12 +32,12 @@ export function countRequest(counts: RequestCounts, request: Request): void {
   }
 }
 
-export class Busiest {
+export class BusiestNamesCounter {
   readonly #entries = new Map<string, Entry>();
   readonly #namesMax: number;
   #evictedRankMax = 0;
 
-  constructor(namesMax = NAMES_MAX) {
+  constructor(namesMax = TRACKED_NAMES_MAX) {
     this.#namesMax = namesMax;
   }
 
@@ -54,7 +54,9 @@ export class Busiest {
 
   /** Returns all names that are being counted, busiest first. Ties are in name order. */
   list(): RequestCounts[] {
-    return [...this.#entries.values()].sort((a, b) => requestsOf(b) - requestsOf(a) || (a.name < b.name ? -1 : 1));
+    return [...this.#entries.values()].sort(
+      (a, b) => totalRequestsOf(b) - totalRequestsOf(a) || (a.name < b.name ? -1 : 1),
+    );
   }
 
   #evictHalf(): void {

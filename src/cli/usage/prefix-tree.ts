@@ -37,7 +37,7 @@ export function keepLargest<T extends { readonly bytes: number }>(list: T[], ent
 export class PrefixTree {
   readonly #root: PrefixUsage;
   /** The prefixes of the last key below the root, shortest first. */
-  readonly #open: PrefixUsage[] = [];
+  readonly #openPrefixes: PrefixUsage[] = [];
   readonly #separators: string;
   readonly #childrenMax: number;
 
@@ -49,34 +49,39 @@ export class PrefixTree {
 
   /** @param key starts with the root's prefix, and sorts after all earlier keys */
   add(key: string, bytes: number, neverExpires: boolean): void {
-    while (!key.startsWith(this.#innermost().prefix) && this.#open.length > 0) this.#closeInnermost();
-    forEachPrefix(key, this.#innermost().prefix.length, this.#separators, (length) => {
-      this.#open.push(emptyUsage(key.slice(0, length)));
+    while (!key.startsWith(this.#innermostOpenPrefix().prefix) && this.#openPrefixes.length > 0) this.#closeInnermost();
+    forEachPrefix(key, this.#innermostOpenPrefix().prefix.length, this.#separators, (length) => {
+      this.#openPrefixes.push(emptyUsage(key.slice(0, length)));
     });
     const count = Number(neverExpires);
-    addTotals(this.#innermost(), { items: 1, bytes, neverExpiringItems: count, neverExpiringBytes: count * bytes });
+    addTotals(this.#innermostOpenPrefix(), {
+      items: 1,
+      bytes,
+      neverExpiringItems: count,
+      neverExpiringBytes: count * bytes,
+    });
   }
 
   finish(): PrefixUsage {
-    while (this.#open.length > 0) this.#closeInnermost();
+    while (this.#openPrefixes.length > 0) this.#closeInnermost();
     return this.#root;
   }
 
-  #innermost(): PrefixUsage {
-    return this.#open.at(-1) ?? this.#root;
+  #innermostOpenPrefix(): PrefixUsage {
+    return this.#openPrefixes.at(-1) ?? this.#root;
   }
 
   #closeInnermost(): void {
-    const usage = this.#innermost();
-    this.#open.pop();
-    const parent = this.#innermost();
+    const usage = this.#innermostOpenPrefix();
+    this.#openPrefixes.pop();
+    const parent = this.#innermostOpenPrefix();
     addTotals(parent, usage);
     // The rest of a single item's key says nothing about a group of keys.
     if (usage.items === 1) usage.children.length = 0;
     // If all keys that start with `rate-` start with `rate-limit:`, only the longer prefix is worth a level.
     const [largest] = usage.children;
     const kept = largest?.items === usage.items ? largest : usage;
-    truncate(kept, DEPTH_MAX - 1);
+    truncateToDepth(kept, DEPTH_MAX - 1);
     keepLargest(parent.children, kept, this.#childrenMax);
   }
 }
@@ -92,7 +97,7 @@ function addTotals(sum: Totals, part: Totals): void {
   sum.neverExpiringBytes += part.neverExpiringBytes;
 }
 
-function truncate({ children }: PrefixUsage, levels: number): void {
+function truncateToDepth({ children }: PrefixUsage, levels: number): void {
   if (levels === 0) children.length = 0;
-  for (const child of children) truncate(child, levels - 1);
+  for (const child of children) truncateToDepth(child, levels - 1);
 }

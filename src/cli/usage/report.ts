@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { bytesText, countText, durationText, rateText } from '../../page/model/text.ts';
-import { countOf, formatTable, keyText } from '../terminal/output.ts';
+import { formatCountWithNoun, formatTable, keyText } from '../terminal/output.ts';
 import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
 import type { ActivitySample } from './sample.ts';
@@ -19,7 +19,7 @@ const NESTED_SHARE_MIN = 0.01;
 
 export function describeUsage({ cluster, store, tree, largest, activity }: UsageReport): string {
   const fill = `${bytesText(store.bytes)} of ${bytesText(store.bytesMax)} (${percentText(store.bytes, store.bytesMax)})`;
-  const sections = [`Cluster ${cluster} holds ${countOf(store.items, 'item')}, which take ${fill}.`];
+  const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, which take ${fill}.`];
   if (tree.items > 0) sections.push(describeTree(tree), describeLargest(largest));
   else if (tree.prefix !== '') sections.push(`No key starts with ${JSON.stringify(keyText(tree.prefix))}.`);
   if (activity !== null) sections.push(...describeActivity(activity));
@@ -45,7 +45,7 @@ function describeTree(root: PrefixUsage): string {
     const isNotable = ({ items, bytes }: Totals) => items > 1 && bytes >= root.bytes * NESTED_SHARE_MIN;
     const shown = parent === root ? parent.children : parent.children.filter(isNotable);
     if (shown.length === 0) return [];
-    const rest = remainderOf(parent, shown);
+    const rest = totalsNotInChildren(parent, shown);
     const rows = shown.flatMap((child, i) => {
       const isLast = i === shown.length - 1 && rest.items === 0;
       const row = rowOf(`${indent}${isLast ? '└─' : '├─'} ${keyText(child.prefix)}`, child);
@@ -57,7 +57,7 @@ function describeTree(root: PrefixUsage): string {
   return formatTable([header, rowOf(keyText(root.prefix) || '(all keys)', root), ...rowsBelow(root, '')], 2);
 }
 
-function remainderOf(parent: Totals, children: readonly Totals[]): Totals {
+function totalsNotInChildren(parent: Totals, children: readonly Totals[]): Totals {
   const rest = (field: keyof Totals) => children.reduce((left, child) => left - child[field], parent[field]);
   return {
     items: rest('items'),
@@ -81,8 +81,8 @@ function ttlSecondsOf(expiresAtMs: number): number | null {
 
 function describeActivity({ seconds, total, skipped, prefixes, keys, users, warnings }: ActivitySample): string[] {
   const summary = [
-    `In ${seconds} s, clients made ${countOf(total.reads, 'read')} and ${countOf(total.writes, 'write')}.`,
-    ...(skipped > 0 ? [`Warning: ${countOf(skipped, 'more request')} came too fast to be counted.`] : []),
+    `In ${seconds} s, clients made ${formatCountWithNoun(total.reads, 'read')} and ${formatCountWithNoun(total.writes, 'write')}.`,
+    ...(skipped > 0 ? [`Warning: ${formatCountWithNoun(skipped, 'more request')} came too fast to be counted.`] : []),
     ...warnings.map((warning) => `Warning: ${warning}`),
   ];
   const tableOf = (title: string, list: readonly RequestCounts[]) => {

@@ -23,7 +23,7 @@ interface WatchedNode {
   readonly appliedIndex: number;
 }
 
-const PROGRESS_MS = 250;
+const PROGRESS_INTERVAL_MS = 250;
 const DENIED_REMEDY = '--seconds needs read access to all keys. Omit it, or set RAFTKV_AUTH_FILE to another login.';
 const WATCHERS_REMEDY = 'Close another `watch` connection, or raise limits.watchersMax.';
 
@@ -57,7 +57,7 @@ export async function sampleActivity(
     const streams = watched
       .sort((a, b) => b.appliedIndex - a.appliedIndex)
       .map((node, i) =>
-        watch(node, i === 0 ? 'fetchers mutations' : 'fetchers', activity).catch(
+        watchNodeActivity(node, i === 0 ? 'fetchers mutations' : 'fetchers', activity).catch(
           warnIfUnreachable(i === 0 ? 'some writes and reads are missing' : 'some reads are missing'),
         ),
       );
@@ -70,9 +70,9 @@ export async function sampleActivity(
 }
 
 /** Runs until the connection closes, and then rejects. */
-function watch({ endpoint, server }: WatchedNode, topics: string, activity: Activity): Promise<void> {
+function watchNodeActivity({ endpoint, server }: WatchedNode, topics: string, activity: Activity): Promise<void> {
   let hasStarted = false;
-  server.allowSilence();
+  server.disableIdleTimeout();
   return server.send(`watch ${topics}\r\n`, (line) => {
     if (hasStarted) activity.addLine(line);
     else if (line === 'OK') hasStarted = true;
@@ -86,7 +86,7 @@ async function countDown(seconds: number, signal: AbortSignal, onProgress: (left
   const endMs = performance.now() + seconds * 1000;
   for (let leftMs = seconds * 1000; leftMs > 0 && !signal.aborted; leftMs = endMs - performance.now()) {
     onProgress(Math.ceil(leftMs / 1000));
-    await pause(Math.min(leftMs, PROGRESS_MS));
+    await pause(Math.min(leftMs, PROGRESS_INTERVAL_MS));
   }
 }
 

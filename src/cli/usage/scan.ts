@@ -1,4 +1,4 @@
-import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
+import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../kv/items/store.ts';
 import { replyError, withAnyNode } from '../admin/any-node.ts';
 import { type ListingEntry, listPage, MORE_PAGES } from '../admin/listing.ts';
 import { readStats, type ServerAccess } from '../admin/text-connection.ts';
@@ -43,7 +43,7 @@ export function scanStore(
   let lastKey = '';
   let items = 0;
   const addItem = ({ key, valueBytes, expiresAtMs }: ListingEntry) => {
-    const bytes = key.length + valueBytes + STORE_OVERHEAD_BYTES;
+    const bytes = key.length + valueBytes + STORE_OVERHEAD_BYTES_PER_ITEM;
     tree.add(key, bytes, !Number.isFinite(expiresAtMs));
     keepLargest(largest, { key, bytes, expiresAtMs }, top);
     lastKey = key;

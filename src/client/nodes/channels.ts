@@ -95,7 +95,7 @@ export class Channels<Call> {
   }
 
   /** Forgets a connection that the node closed for being idle. */
-  forget(channel: Channel<Call>): void {
+  forgetIdleChannel(channel: Channel<Call>): void {
     if (this[channel.name] === channel) this[channel.name] = null;
   }
 
@@ -105,7 +105,7 @@ export class Channels<Call> {
    */
   switchNode(reason: string, isFailure: boolean, busy: ReadonlySet<unknown>): void {
     const { reads, writes, current } = this;
-    if (current !== null) this.selector.leave(current.node, reason, isFailure);
+    if (current !== null) this.selector.moveOnFrom(current.node, reason, isFailure);
     this.reads = null;
     this.writes = null;
     for (const channel of [reads, writes]) {

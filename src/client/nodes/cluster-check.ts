@@ -7,7 +7,7 @@ import { type ClientSettings, Connection } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 
 /** How long the check may delay the first call. A node that is down may never respond. */
-const WAIT_MS_MAX = 100;
+const CHECK_TIMEOUT_MS = 100;
 
 export class ClusterCheck {
   readonly #endpoints: Endpoints;
@@ -17,7 +17,7 @@ export class ClusterCheck {
   /** Changes when the cluster is restored or recovered. */
   #clusterId = '';
   /** All connections of a client wait for the same check. */
-  #waiting: (() => void)[] = [];
+  #verifiedCallbacks: (() => void)[] = [];
   /** Null unless connections have to wait. */
   #cancelWait: (() => void) | null = null;
 
@@ -33,11 +33,12 @@ export class ClusterCheck {
     if (clusterId !== '' && clusterId !== this.#clusterId) {
       this.stop();
       this.#clusterId = clusterId;
-      for (const other of this.#endpoints.all) if (other !== node) this.#compare(node, other);
-      if (this.#connections.size > 0) this.#cancelWait = this.#settings.clock.after(WAIT_MS_MAX, () => this.#release());
+      for (const other of this.#endpoints.all) if (other !== node) this.#compareClusterIds(node, other);
+      if (this.#connections.size > 0)
+        this.#cancelWait = this.#settings.clock.after(CHECK_TIMEOUT_MS, () => this.#runVerifiedCallbacks());
     }
-    this.#waiting.push(onVerified);
-    if (this.#cancelWait === null) this.#release();
+    this.#verifiedCallbacks.push(onVerified);
+    if (this.#cancelWait === null) this.#runVerifiedCallbacks();
   }
 
   stop(): void {
@@ -51,12 +52,12 @@ export class ClusterCheck {
     this.#cancelWait = null;
   }
 
-  #release(): void {
+  #runVerifiedCallbacks(): void {
     this.#endWait();
-    for (const onVerified of this.#waiting.splice(0)) onVerified();
+    for (const onVerified of this.#verifiedCallbacks.splice(0)) onVerified();
   }
 
-  #compare(node: Endpoint, other: Endpoint): void {
+  #compareClusterIds(node: Endpoint, other: Endpoint): void {
     const connection: Connection<never> = new Connection<never>(other, this.#settings, {
       onReady: (otherId) => {
         connection.destroy();
@@ -67,12 +68,12 @@ export class ClusterCheck {
           'List the nodes of one cluster.',
         );
         this.#clusterId = '';
-        this.#waiting = [];
+        this.#verifiedCallbacks = [];
         this.stop();
         this.#onMismatch(error);
       },
       onClosed: () => {
-        if (this.#connections.delete(connection) && this.#connections.size === 0) this.#release();
+        if (this.#connections.delete(connection) && this.#connections.size === 0) this.#runVerifiedCallbacks();
       },
     });
     this.#connections.add(connection);

@@ -81,7 +81,7 @@ export const PROBE_DELAY_MS = 250;
 /** TCP keepalive detects a machine that has disappeared while a stream is idle. */
 const KEEPALIVE_DELAY_MS = 10_000;
 /** Answered requests are removed from the queue in batches, because each removal moves all the others. */
-const ANSWERED_KEPT_MAX = 1024;
+const COMPLETED_REQUESTS_KEPT_MAX = 1024;
 /** Requests the node's cluster id and a notice when it shuts down. Older nodes treat it as a no-op. */
 const GREETING = 'mn notice\r\n';
 /** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
@@ -106,11 +106,11 @@ export class Connection<Request> {
   readonly #readReplies = createReplyReader();
   readonly #greetingTimer: IdleTimer;
   readonly #responseTimer: IdleTimer;
-  readonly #slowTimer: IdleTimer;
+  readonly #slowResponseTimer: IdleTimer;
   #state: 'greeting' | 'logging-in' | 'ready' | 'draining' = 'greeting';
-  /** The pending requests, oldest first, start at `#firstPending`. */
+  /** The pending requests, oldest first, start at `#firstPendingIndex`. */
   #requests: Request[] = [];
-  #firstPending = 0;
+  #firstPendingIndex = 0;
   #isSlow = false;
   #isStreamIdle = false;
   #closeInfo: CloseInfo | null = null;
@@ -132,7 +132,7 @@ export class Connection<Request> {
     this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
       events.onTimeout?.(`${destination.label} does not answer`),
     );
-    this.#slowTimer = new IdleTimer(clock, probeDelayMs, () => this.#setSlow(true));
+    this.#slowResponseTimer = new IdleTimer(clock, probeDelayMs, () => this.#setSlow(true));
     const socket = openSocket(destination, settings);
     this.#socket = socket;
     socket.setNoDelay(true);
@@ -153,7 +153,7 @@ export class Connection<Request> {
   /** Only after `onReady`, and while `isOpen`. Requests are pipelined, and responses arrive in the same order. */
   send(request: Request, bytes: Buffer): void {
     const socket = this.#socket;
-    const wasIdle = !this.#isWaiting();
+    const wasIdle = !this.#isAwaitingResponse();
     this.#requests.push(request);
     // One system call for all requests of a tick doubles the throughput of small requests.
     if (socket.writableCorked === 0) {
@@ -161,7 +161,7 @@ export class Connection<Request> {
       process.nextTick(() => socket.uncork());
     }
     socket.write(bytes);
-    if (this.#isStreamIdle) this.#slowTimer.restart();
+    if (this.#isStreamIdle) this.#slowResponseTimer.restart();
     this.#isStreamIdle = false;
     if (wasIdle) this.#resetTimers();
   }
@@ -169,17 +169,17 @@ export class Connection<Request> {
   /** Declares that a streaming response has caught up: until the next `send`, silence does not count as slow. */
   markStreamIdle(): void {
     this.#isStreamIdle = true;
-    this.#slowTimer.pause();
+    this.#slowResponseTimer.pause();
   }
 
   /** Closes the connection when all responses have arrived, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
-    if (!this.#isReady() || !this.#isWaiting()) {
+    if (!this.#isReady() || !this.#isAwaitingResponse()) {
       this.destroy();
       return;
     }
     this.#state = 'draining';
-    this.#slowTimer.stop();
+    this.#slowResponseTimer.stop();
     this.#setSlow(false);
     this.#cancelDrainTimeout = this.#clock.after(timeoutMs, () => this.destroy());
   }
@@ -195,7 +195,7 @@ export class Connection<Request> {
 
   #close(cause: CloseInfo['cause'], reason: string): CloseInfo {
     this.#closeInfo ??= { cause, reason: `${this.#destination.label}: ${reason}` };
-    for (const timer of [this.#greetingTimer, this.#responseTimer, this.#slowTimer]) timer.stop();
+    for (const timer of [this.#greetingTimer, this.#responseTimer, this.#slowResponseTimer]) timer.stop();
     this.#cancelDrainTimeout();
     this.#socket.destroy();
     this.#setSlow(false);
@@ -210,17 +210,17 @@ export class Connection<Request> {
     return this.#state === 'ready' || this.#state === 'draining';
   }
 
-  #isWaiting(): boolean {
-    return !this.#isReady() || this.#firstPending < this.#requests.length;
+  #isAwaitingResponse(): boolean {
+    return !this.#isReady() || this.#firstPendingIndex < this.#requests.length;
   }
 
   #resetTimers(): void {
-    const isWaiting = this.#isWaiting();
+    const isWaiting = this.#isAwaitingResponse();
     if (!this.#isReady()) this.#greetingTimer.restart();
     else if (isWaiting) this.#responseTimer.restart();
     else this.#responseTimer.pause();
-    if (isWaiting && !this.#isStreamIdle && this.#state !== 'draining') this.#slowTimer.restart();
-    else this.#slowTimer.pause();
+    if (isWaiting && !this.#isStreamIdle && this.#state !== 'draining') this.#slowResponseTimer.restart();
+    else this.#slowResponseTimer.pause();
   }
 
   #setSlow(isSlow: boolean): void {
@@ -236,7 +236,7 @@ export class Connection<Request> {
       if (this.#isReady()) this.#handleReply(reply);
       else this.#handleGreetingReply(reply.line);
     }
-    if (this.#state === 'draining' && !this.#isWaiting()) this.destroy();
+    if (this.#state === 'draining' && !this.#isAwaitingResponse()) this.destroy();
     if (!this.#socket.destroyed) this.#resetTimers();
   }
 
@@ -269,23 +269,23 @@ export class Connection<Request> {
 
   #handleReply(reply: Reply): void {
     if (reply.line === NODE_STOPPED) {
-      const unprocessed = this.#requests.slice(this.#firstPending);
+      const unprocessed = this.#requests.slice(this.#firstPendingIndex);
       this.#requests = [];
-      this.#firstPending = 0;
+      this.#firstPendingIndex = 0;
       this.fail('the node has stopped');
       for (const request of unprocessed) this.#events.onReply?.(request, reply);
       return;
     }
-    const request = this.#requests[this.#firstPending];
+    const request = this.#requests[this.#firstPendingIndex];
     if (request === undefined) {
       this.fail(`the node sent "${reply.line}" without a request`);
       return;
     }
     if (this.#events.hasMoreLines?.(request, reply)) return;
-    this.#firstPending++;
-    if (this.#firstPending === this.#requests.length || this.#firstPending === ANSWERED_KEPT_MAX) {
-      this.#requests = this.#requests.slice(this.#firstPending);
-      this.#firstPending = 0;
+    this.#firstPendingIndex++;
+    if (this.#firstPendingIndex === this.#requests.length || this.#firstPendingIndex === COMPLETED_REQUESTS_KEPT_MAX) {
+      this.#requests = this.#requests.slice(this.#firstPendingIndex);
+      this.#firstPendingIndex = 0;
     }
     this.#events.onReply?.(request, reply);
   }

@@ -28,12 +28,12 @@ export class Endpoints {
   }
 
   /** All endpoints in round-robin order, starting at `first` if it is still listed. */
-  from(first: Endpoint): Endpoint[] {
+  roundRobinFrom(first: Endpoint): Endpoint[] {
     const index = Math.max(0, this.#all.indexOf(first));
     return [...this.#all.slice(index), ...this.#all.slice(0, index)];
   }
 
-  after(endpoint: Endpoint): Endpoint {
+  nextAfter(endpoint: Endpoint): Endpoint {
     return this.#all[(this.#all.indexOf(endpoint) + 1) % this.#all.length] ?? endpoint;
   }
 
@@ -45,7 +45,7 @@ export class Endpoints {
       lookup: (host, options, callback) => {
         this.#lookup(host, { ...options, all: true }, (error, result, family = 0) => {
           const found = typeof result === 'string' ? [{ address: result, family }] : result;
-          const chosen = error ? undefined : this.#update(endpoint, found);
+          const chosen = error ? undefined : this.#updateResolvedAddresses(endpoint, found);
           if (chosen === undefined) callback(error ?? new Error(`${host} has no address`), '');
           else if (options.all) callback(null, [chosen]);
           else callback(null, chosen.address, chosen.family);
@@ -59,7 +59,7 @@ export class Endpoints {
    * Gives the host name of `resolved` one endpoint per address, and returns the address to connect to. An endpoint
    * keeps its address for as long as the name has it, in whatever order the resolver returns them.
    */
-  #update(resolved: Endpoint, found: readonly LookupAddress[]): LookupAddress | undefined {
+  #updateResolvedAddresses(resolved: Endpoint, found: readonly LookupAddress[]): LookupAddress | undefined {
     if (found.length === 0) return undefined;
     const { address } = resolved;
     const ips = [...new Set(found.map((each) => each.address))];

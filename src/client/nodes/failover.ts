@@ -3,8 +3,9 @@
  *
  * Every node serves every key, so the client uses one node at a time. If that node dies or stops responding, the client
  * fails over to the next one and resends all pending requests. In a session, writes carry sequence numbers, so each
- * still takes effect once. Without a session, a write whose outcome is unknown is resent only if its `Effect` allows.
- * In a session, failing over is therefore cheap enough to do early, as soon as `health-check.ts` finds a better node.
+ * still takes effect once. Without a session, a write whose outcome is unknown is resent only if its `RequestEffect`
+ * allows. In a session, failing over is therefore cheap enough to do early, as soon as `health-check.ts` finds a better
+ * node.
  *
  * Reads have their own connection: a node responds in order, so a read sent after a write would wait until that write
  * is on disk. Only a read that must see a pending write uses the write connection (`key-order.ts`).
@@ -56,27 +57,27 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type Channel, Channels, type HandshakeRequest } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
-import { KeyOrder, type Ordered, READS } from './key-order.ts';
+import { KeyOrder, type OrderedCall, READ_CONNECTION_EPOCH } from './key-order.ts';
 import {
-  accessRefused,
+  accessRefusedError,
   classifyReply,
   ERROR_REPLY,
   isDenial,
   isNodeFailure,
-  noTransactions,
-  notDone,
-  outcomeUnknown,
-  permissionDenied,
+  notDoneError,
+  outcomeUnknownError,
+  permissionDeniedError,
+  transactionsUnsupportedError,
 } from './outcomes.ts';
 import { createNodePool, type NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
-import { type Numbered, SessionWindow } from './session-window.ts';
+import { type SequencedCall, SessionWindow } from './session-window.ts';
 
 /**
  * What a request does to the store, and so whether it may be resent without a session when its outcome is unknown:
  * `read` always; `repeatable` because twice in a row has the effect of once; `once` never.
  */
-export type Effect = 'read' | 'repeatable' | 'once';
+export type RequestEffect = 'read' | 'repeatable' | 'once';
 
 interface SenderSettings extends ClientSettings {
   /** Whether to open a session, in which each write takes effect exactly once. Opening it costs one write. */
@@ -84,7 +85,7 @@ interface SenderSettings extends ClientSettings {
 }
 
 /** The framing of a multi-line request or response. */
-interface Shape {
+interface ResponseShape {
   /** Matches the last line of a multi-line response. An error line also ends the response. */
   readonly lastLine?: RegExp;
   /** The offset at which the sequence number is inserted, if not at the start. Only transactions have this. */
@@ -97,7 +98,7 @@ export interface Sender {
    * session, that order can be lost if a node dies while one of them is in flight.
    * @throws RaftkvError NOT_DONE, OUTCOME_UNKNOWN, REQUEST_REFUSED, ACCESS_REFUSED
    */
-  send(keys: readonly string[], bytes: Buffer, effect: Effect, shape?: Shape): Promise<Reply>;
+  send(keys: readonly string[], bytes: Buffer, effect: RequestEffect, shape?: ResponseShape): Promise<Reply>;
   close(): void;
 }
 
@@ -112,10 +113,10 @@ export interface GracefulSender extends Sender {
   close(): Promise<void>;
 }
 
-interface Call extends Ordered<Call>, Numbered {
+interface Call extends OrderedCall<Call>, SequencedCall {
   readonly bytes: Buffer;
-  readonly effect: Effect;
-  readonly shape: Shape;
+  readonly effect: RequestEffect;
+  readonly shape: ResponseShape;
   /** The connection that carries the current attempt; null while the call waits to be sent. */
   sentOn: Channel<Call>['connection'] | null;
   /** Whether the outcome of an earlier attempt is unknown. */
@@ -133,10 +134,10 @@ const CLOSE_TIMEOUT_MS = 1000;
  */
 const SESSION_RETRY_MS = 1_000;
 
-const ONE_LINE: Shape = {};
+const SINGLE_LINE_RESPONSE: ResponseShape = {};
 
 const isTransaction = ({ shape }: Call) => shape.numberAt !== undefined;
-const mayHaveArrived = (call: Call) => call.sentOn !== null || call.hasLostAttempt;
+const mayHaveReachedNode = (call: Call) => call.sentOn !== null || call.hasLostAttempt;
 /** Whether resending is safe even if an earlier attempt took effect. The cluster deduplicates numbered writes. */
 const canResend = (call: Call) => call.effect !== 'once' || call.number > 0;
 /** Whether a session that the node did not resume may still exist, and be available to this user later. */
@@ -151,17 +152,17 @@ class FailoverSender implements GracefulSender {
   readonly #settings: SenderSettings;
   readonly #channels: Channels<Call>;
   /** The calls that the application is waiting for, in the order of `send`. */
-  readonly #pending = new Set<Call>();
-  readonly #order = new KeyOrder<Call>();
-  readonly #window = new SessionWindow<Call>();
+  readonly #pendingCalls = new Set<Call>();
+  readonly #keyOrder = new KeyOrder<Call>();
+  readonly #sessionWindow = new SessionWindow<Call>();
   /** Advances whenever new writes could overtake earlier ones: on a new session, or on a failover without one. */
-  #writeEpoch = READS + 1;
+  #writeEpoch = READ_CONNECTION_EPOCH + 1;
   /** Callers of `drain`, each with the calls that it still waits for. */
-  readonly #drains = new Map<() => void, Set<Call>>();
+  readonly #drainWaiters = new Map<() => void, Set<Call>>();
   /** While `closing`, there are no calls, and the connections serve only to end the session. */
   #state: 'open' | 'closing' | 'closed' = 'open';
   #onClosed: (socketsClosed: Promise<void>) => void = () => {};
-  readonly #closed = new Promise<void>((resolve) => {
+  readonly #closePromise = new Promise<void>((resolve) => {
     this.#onClosed = resolve;
   });
   #cancelCloseTimeout = () => {};
@@ -182,10 +183,10 @@ class FailoverSender implements GracefulSender {
     });
   }
 
-  send(keys: readonly string[], bytes: Buffer, effect: Effect, shape = ONE_LINE): Promise<Reply> {
+  send(keys: readonly string[], bytes: Buffer, effect: RequestEffect, shape = SINGLE_LINE_RESPONSE): Promise<Reply> {
     return new Promise((resolve, reject) => {
       if (this.#state !== 'open') {
-        reject(notDone('the client is closed'));
+        reject(notDoneError('the client is closed'));
         return;
       }
       const { clock, timeoutMs } = this.#settings;
@@ -199,20 +200,20 @@ class FailoverSender implements GracefulSender {
         cancelTimeout: clock.after(timeoutMs, () => this.#handleTimeout(call)),
         sentOn: null,
         hasLostAttempt: false,
-        epoch: READS,
+        epoch: READ_CONNECTION_EPOCH,
         groups: [],
-        blockedKeys: 0,
+        blockedKeyCount: 0,
         number: 0,
       };
-      this.#pending.add(call);
-      this.#order.enter(call, keys, this.#writeEpoch);
+      this.#pendingCalls.add(call);
+      this.#keyOrder.enter(call, keys, this.#writeEpoch);
       this.#dispatch(call);
     });
   }
 
   drain(): Promise<void> {
-    if (this.#pending.size === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#drains.set(resolve, new Set(this.#pending)));
+    if (this.#pendingCalls.size === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#drainWaiters.set(resolve, new Set(this.#pendingCalls)));
   }
 
   close(): Promise<void> {
@@ -222,7 +223,7 @@ class FailoverSender implements GracefulSender {
       this.#cancelCloseTimeout = this.#settings.clock.after(CLOSE_TIMEOUT_MS, () => this.#finishClose());
       this.#continueClose();
     }
-    return this.#closed;
+    return this.#closePromise;
   }
 
   // Closing
@@ -234,7 +235,7 @@ class FailoverSender implements GracefulSender {
   #continueClose(): void {
     const channel = this.#channels.writes;
     if (channel?.state === 'resuming' || channel?.state === 'ending') return;
-    if (this.#window.session === '' || channel?.state === 'awaiting-space') {
+    if (this.#sessionWindow.session === '' || channel?.state === 'awaiting-space') {
       this.#finishClose();
     } else if (channel === null) {
       if (!this.#channels.dial('writes')) this.#finishClose();
@@ -262,8 +263,8 @@ class FailoverSender implements GracefulSender {
 
   /** Sends a waiting call if its keys and its connection allow. Otherwise it is dispatched again once they do. */
   #dispatch(call: Call): void {
-    if (call.sentOn !== null || call.blockedKeys > 0 || !this.#pending.has(call)) return;
-    const name = call.epoch === READS ? 'reads' : 'writes';
+    if (call.sentOn !== null || call.blockedKeyCount > 0 || !this.#pendingCalls.has(call)) return;
+    const name = call.epoch === READ_CONNECTION_EPOCH ? 'reads' : 'writes';
     const channel = this.#channels[name];
     if (channel === null) {
       this.#channels.dial(name);
@@ -273,7 +274,7 @@ class FailoverSender implements GracefulSender {
     const isSessionRetryDue = this.#settings.clock.monotonicMs() >= channel.sessionRetryAtMs;
     if (isSessionRetryDue || (isTransaction(call) && !channel.hasTransactions)) {
       this.#startHandshake(channel);
-    } else if (name === 'reads' || this.#window.session === '') {
+    } else if (name === 'reads' || this.#sessionWindow.session === '') {
       this.#transmit(channel, call);
     } else if (call.number === 0) {
       // A call that already has a number is resent only when the session resumes, to keep the sequence in order.
@@ -283,15 +284,15 @@ class FailoverSender implements GracefulSender {
   }
 
   #dispatchAll(): void {
-    for (const call of this.#pending) this.#dispatch(call);
+    for (const call of this.#pendingCalls) this.#dispatch(call);
     if (this.#state === 'closing') this.#continueClose();
   }
 
   /** Adds queued calls to the session and sends them, up to the first write that exceeds the session's capacity. */
   #drainQueue(channel: Channel<Call>): void {
     for (const call of channel.queue) {
-      if (!call.isRead && !this.#window.hasCapacity) return;
-      this.#window.add(call);
+      if (!call.isRead && !this.#sessionWindow.hasCapacity) return;
+      this.#sessionWindow.add(call);
       channel.queue.delete(call);
       this.#transmit(channel, call);
     }
@@ -307,11 +308,11 @@ class FailoverSender implements GracefulSender {
 
   /** No call may be pipelined after the handshake: a server without transactions or sessions would execute it. */
   #startHandshake(channel: Channel<Call>): void {
-    if (this.#state !== 'open' && this.#window.session === '') {
+    if (this.#state !== 'open' && this.#sessionWindow.session === '') {
       this.#finishClose();
       return;
     }
-    const needsProbe = !channel.hasTransactions && this.#transactions().length > 0;
+    const needsProbe = !channel.hasTransactions && this.#unsettledTransactions().length > 0;
     if (needsProbe) this.#probeTransactions(channel);
     else this.#requestSession(channel);
   }
@@ -332,12 +333,13 @@ class FailoverSender implements GracefulSender {
     if (line === 'OK') {
       channel.hasTransactions = true;
       channel.connection.send('abort', Buffer.from('abort\r\n'));
-    } else if (isNodeFailure(line) || this.#transactions().some(mayHaveArrived)) {
+    } else if (isNodeFailure(line) || this.#unsettledTransactions().some(mayHaveReachedNode)) {
       this.#failOver(channel, reason);
       this.#dispatchAll();
       return;
     } else {
-      for (const call of this.#transactions()) this.#fail(call, reason, noTransactions(reason));
+      for (const call of this.#unsettledTransactions())
+        this.#failCall(call, reason, transactionsUnsupportedError(reason));
     }
     this.#requestSession(channel);
   }
@@ -345,7 +347,7 @@ class FailoverSender implements GracefulSender {
   /** Resumes the session, or requests a new one if there is none. */
   #requestSession(channel: Channel<Call>): void {
     channel.state = 'resuming';
-    const { session } = this.#window;
+    const { session } = this.#sessionWindow;
     const next = this.#dropAbandonedWrites();
     channel.connection.send('session', Buffer.from(session === '' ? 'session\r\n' : `session ${session} ${next}\r\n`));
   }
@@ -358,8 +360,8 @@ class FailoverSender implements GracefulSender {
       this.#failOver(channel, reason);
       this.#dispatchAll();
     } else if (session === '' && mayResumeLater(line) && this.#hasWritesInDoubt()) {
-      this.#awaitSpace(channel, reason);
-    } else if (this.#window.session !== '' && (session === '' || this.#isSessionShared(Number(last)))) {
+      this.#waitForDiskSpace(channel, reason);
+    } else if (this.#sessionWindow.session !== '' && (session === '' || this.#isSessionShared(Number(last)))) {
       this.#replaceSession(channel, reason);
     } else {
       this.#completeHandshake(channel, session, Number(last));
@@ -367,7 +369,7 @@ class FailoverSender implements GracefulSender {
   }
 
   /** The disks are full, but the session has not expired: it will resolve the writes in doubt once there is space. */
-  #awaitSpace(channel: Channel<Call>, reason: string): void {
+  #waitForDiskSpace(channel: Channel<Call>, reason: string): void {
     channel.state = 'awaiting-space';
     this.#channels.selector.lastFailure = reason;
     this.#cancelSessionRetry();
@@ -383,17 +385,17 @@ class FailoverSender implements GracefulSender {
   #replaceSession(channel: Channel<Call>, reason: string): void {
     this.#writeEpoch++;
     channel.queue.clear();
-    for (const call of this.#window.reset()) if (this.#isInDoubt(call)) this.#fail(call, reason);
+    for (const call of this.#sessionWindow.reset()) if (this.#isInDoubt(call)) this.#failCall(call, reason);
     this.#startHandshake(channel);
   }
 
   /** `session` is empty if the cluster offers none. `lastApplied` is the session's last sequence number. */
   #completeHandshake(channel: Channel<Call>, session: string, lastApplied: number): void {
     const { clock } = this.#settings;
-    this.#window.session = session;
+    this.#sessionWindow.session = session;
     channel.sessionRetryAtMs = session === '' ? clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
     channel.state = 'ready';
-    for (const call of this.#window.values()) {
+    for (const call of this.#sessionWindow.values()) {
       // Earlier attempts of this write can no longer take effect: resuming the session has fenced them off.
       if (session !== '' && call.number > lastApplied) {
         call.sentOn = null;
@@ -405,23 +407,25 @@ class FailoverSender implements GracefulSender {
   }
 
   /** Includes abandoned transactions that the session would still resend. */
-  #transactions(): Call[] {
-    return [...new Set([...this.#pending, ...this.#window.values()])].filter(isTransaction);
+  #unsettledTransactions(): Call[] {
+    return [...new Set([...this.#pendingCalls, ...this.#sessionWindow.values()])].filter(isTransaction);
   }
 
   #isInDoubt(call: Call): boolean {
-    return !call.isRead && this.#pending.has(call) && mayHaveArrived(call);
+    return !call.isRead && this.#pendingCalls.has(call) && mayHaveReachedNode(call);
   }
 
   #hasWritesInDoubt(): boolean {
-    return [...this.#window.values()].some((call) => this.#isInDoubt(call));
+    return [...this.#sessionWindow.values()].some((call) => this.#isInDoubt(call));
   }
 
   /** Whether another instance of the application, such as one on a cloned machine, has written in this session. */
   #isSessionShared(lastApplied: number): boolean {
     return (
-      lastApplied > this.#window.last ||
-      [...this.#window.values()].some((call) => call.number > 0 && call.number <= lastApplied && !mayHaveArrived(call))
+      lastApplied > this.#sessionWindow.lastSequenceNumber ||
+      [...this.#sessionWindow.values()].some(
+        (call) => call.number > 0 && call.number <= lastApplied && !mayHaveReachedNode(call),
+      )
     );
   }
 
@@ -452,7 +456,7 @@ class FailoverSender implements GracefulSender {
       return;
     }
     // An abandoned write still counts if it has a place in the session. A resent call gets its response elsewhere.
-    if ((call.number === 0 && !this.#pending.has(call)) || call.sentOn !== channel.connection) return;
+    if ((call.number === 0 && !this.#pendingCalls.has(call)) || call.sentOn !== channel.connection) return;
     const reason = describeReply(reply.line);
     switch (kind) {
       case 'out-of-sequence':
@@ -483,15 +487,15 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
-    if (call.isRead && call.epoch !== READS && call.sentOn !== channel.connection) return;
+    if (call.isRead && call.epoch !== READ_CONNECTION_EPOCH && call.sentOn !== channel.connection) return;
     if (call.number > 0) {
-      this.#window.settle(call);
+      this.#sessionWindow.markSettled(call);
       const { writes } = this.#channels;
       if (writes?.state === 'ready') this.#drainQueue(writes);
     }
-    if (!this.#pending.has(call)) return;
+    if (!this.#pendingCalls.has(call)) return;
     this.#channels.selector.recordSuccess();
-    this.#finish(call);
+    this.#finishCall(call);
     call.resolve(reply);
   }
 
@@ -500,18 +504,18 @@ class FailoverSender implements GracefulSender {
     const reason = describeReply(line);
     // Whether the write consumed its sequence number depends on where it was refused, so resynchronize the session.
     if (call.number > 0) {
-      this.#window.settle(call);
+      this.#sessionWindow.markSettled(call);
       this.#restartHandshake(channel);
     }
-    if (!this.#pending.has(call)) return;
+    if (!this.#pendingCalls.has(call)) return;
     if (kind === 'refused') {
-      this.#finish(call);
+      this.#finishCall(call);
       call.reject(new RaftkvError('REQUEST_REFUSED', reason));
       return;
     }
     // This attempt was rejected before the log, so the response says nothing about an earlier attempt.
     call.sentOn = null;
-    this.#fail(call, reason, kind === 'denied' ? permissionDenied(line) : notDone(reason));
+    this.#failCall(call, reason, kind === 'denied' ? permissionDeniedError(line) : notDoneError(reason));
   }
 
   // Connection events and failover
@@ -532,8 +536,8 @@ class FailoverSender implements GracefulSender {
   #handleNodeFailed(channel: Channel<Call>, reason: string): void {
     const retired = [this.#channels.reads?.connection, this.#channels.writes?.connection];
     this.#failOver(channel, reason);
-    for (const call of this.#pending) {
-      const isSafeToResend = call.epoch === READS || call.number > 0;
+    for (const call of this.#pendingCalls) {
+      const isSafeToResend = call.epoch === READ_CONNECTION_EPOCH || call.number > 0;
       if (isSafeToResend && call.sentOn !== null && retired.includes(call.sentOn)) markAttemptLost(call);
     }
     this.#dispatchAll();
@@ -541,7 +545,7 @@ class FailoverSender implements GracefulSender {
 
   #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
     this.#failOver(channel, reason);
-    for (const call of this.#pending) {
+    for (const call of this.#pendingCalls) {
       if (call.sentOn !== channel.connection) continue;
       // A call that can't be resent keeps waiting for a late response, but no longer blocks its keys.
       if (canResend(call)) markAttemptLost(call);
@@ -551,15 +555,15 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleClosed(channel: Channel<Call>, { reason, cause }: CloseInfo): void {
-    const inFlight = [...this.#pending].filter((call) => call.sentOn === channel.connection);
+    const inFlight = [...this.#pendingCalls].filter((call) => call.sentOn === channel.connection);
     const { reads, writes } = this.#channels;
     // A node may close one connection because it is idle, and keep serving the other.
     const wasIdle = channel.state === 'ready' && inFlight.length === 0 && reads !== null && writes !== null;
-    if (wasIdle) this.#channels.forget(channel);
+    if (wasIdle) this.#channels.forgetIdleChannel(channel);
     else this.#failOver(channel, reason);
     for (const call of inFlight) this.#retryOrFail(call, reason);
     if (cause === 'login-refused') {
-      const error = accessRefused(reason);
+      const error = accessRefusedError(reason);
       this.#failAll(error.message, error);
     }
     this.#dispatchAll();
@@ -576,11 +580,11 @@ class FailoverSender implements GracefulSender {
   #failOver(channel: Channel<Call>, reason: string): void {
     const { reads, writes } = this.#channels;
     if (channel !== reads && channel !== writes) return;
-    const busy = new Set([...this.#pending].map((call) => call.sentOn));
-    if (writes !== null && this.#window.session === '' && busy.has(writes.connection)) this.#writeEpoch++;
+    const busy = new Set([...this.#pendingCalls].map((call) => call.sentOn));
+    if (writes !== null && this.#sessionWindow.session === '' && busy.has(writes.connection)) this.#writeEpoch++;
     this.#discardReadAttempts();
     // With nothing to send, the node has only closed an idle connection, which is not a failure.
-    this.#channels.switchNode(reason, this.#pending.size > 0 || this.#state === 'closing', busy);
+    this.#channels.switchNode(reason, this.#pendingCalls.size > 0 || this.#state === 'closing', busy);
   }
 
   /**
@@ -588,75 +592,77 @@ class FailoverSender implements GracefulSender {
    * other reply must be kept, because a repeated read would see the later writes that have been applied meanwhile.
    */
   #discardReadAttempts(): void {
-    for (const call of this.#window.values()) if (call.isRead) call.sentOn = null;
+    for (const call of this.#sessionWindow.values()) if (call.isRead) call.sentOn = null;
   }
 
   /** The response to `call` was lost, or reports an unknown outcome. */
   #retryOrFail(call: Call, reason: string): void {
     if (canResend(call)) markAttemptLost(call);
-    else this.#fail(call, reason);
+    else this.#failCall(call, reason);
   }
 
   // Finishing calls
 
   /** If the application was suspended, the response may have arrived long ago, so read the sockets first. */
   #handleTimeout(call: Call): void {
-    if (!mayHaveArrived(call)) {
+    if (!mayHaveReachedNode(call)) {
       this.#failWithTimeout(call);
       return;
     }
     this.#settings.clock.endOfIteration(() => {
-      if (this.#pending.has(call)) this.#failWithTimeout(call);
+      if (this.#pendingCalls.has(call)) this.#failWithTimeout(call);
     });
   }
 
   #failWithTimeout(call: Call): void {
     const cause =
-      call.blockedKeys > 0 ? 'earlier calls for the same key are still pending' : this.#channels.selector.lastFailure;
-    this.#fail(call, `no answer within ${this.#settings.timeoutMs} ms; ${cause}`);
+      call.blockedKeyCount > 0
+        ? 'earlier calls for the same key are still pending'
+        : this.#channels.selector.lastFailure;
+    this.#failCall(call, `no answer within ${this.#settings.timeoutMs} ms; ${cause}`);
   }
 
   /** Rejects with OUTCOME_UNKNOWN if the call is a write that may take effect, and otherwise with `error`. */
-  #fail(call: Call, reason: string, error: RaftkvError = notDone(reason)): void {
-    this.#finish(call);
+  #failCall(call: Call, reason: string, error: RaftkvError = notDoneError(reason)): void {
+    this.#finishCall(call);
     this.#dropAbandonedWrites();
-    const mayTakeEffect = mayHaveArrived(call) || this.#window.has(call);
-    call.reject(!call.isRead && mayTakeEffect ? outcomeUnknown(reason) : error);
+    const mayTakeEffect = mayHaveReachedNode(call) || this.#sessionWindow.has(call);
+    call.reject(!call.isRead && mayTakeEffect ? outcomeUnknownError(reason) : error);
   }
 
   #failAll(reason: string, error?: RaftkvError): void {
     // Empty the key order first, so that failing one call does not send the next.
-    for (const call of this.#pending) this.#order.leave(call);
-    for (const call of this.#pending) this.#fail(call, reason, error);
+    for (const call of this.#pendingCalls) this.#keyOrder.leave(call);
+    for (const call of this.#pendingCalls) this.#failCall(call, reason, error);
   }
 
-  #finish(call: Call): void {
+  #finishCall(call: Call): void {
     call.cancelTimeout();
-    this.#pending.delete(call);
+    this.#pendingCalls.delete(call);
     this.#channels.writes?.queue.delete(call);
-    if (call.isRead) this.#window.settle(call);
+    if (call.isRead) this.#sessionWindow.markSettled(call);
     this.#releaseKeys(call);
-    if (this.#drains.size > 0) this.#updateDrains(call);
+    if (this.#drainWaiters.size > 0) this.#resolveDrainWaiters(call);
   }
 
-  #updateDrains(finished: Call): void {
-    for (const [resolve, calls] of this.#drains) {
+  #resolveDrainWaiters(finished: Call): void {
+    for (const [resolve, calls] of this.#drainWaiters) {
       calls.delete(finished);
       if (calls.size > 0) continue;
-      this.#drains.delete(resolve);
-      // The caller of `#finish` has yet to settle the call.
+      this.#drainWaiters.delete(resolve);
+      // The caller of `#finishCall` has yet to settle the call.
       queueMicrotask(resolve);
     }
   }
 
   /** Sends the later calls that were waiting only for `call`. */
   #releaseKeys(call: Call): void {
-    for (const next of this.#order.leave(call)) this.#dispatch(next);
+    for (const next of this.#keyOrder.leave(call)) this.#dispatch(next);
   }
 
   /** Drops the oldest writes that the application has given up on. Returns the sequence number to resume from. */
   #dropAbandonedWrites(): number {
-    return this.#window.next((call) => this.#pending.has(call));
+    return this.#sessionWindow.findResumeSequence((call) => this.#pendingCalls.has(call));
   }
 }
 

@@ -18,17 +18,17 @@ import { isNodeFailure } from './outcomes.ts';
 /** Every version supports `get`, the key does not need to exist, and every user may request it. */
 export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
-const PROBES_TO_FAIL = 4;
+const PROBES_BEFORE_FAILOVER = 4;
 /** The pause between probes is this fraction of the probe delay: 50 ms by default. */
 const PROBE_INTERVAL_RATIO = 1 / 5;
 
 /** Runs until `suspect` has failed, or until `stop`. */
 export class HealthCheck {
-  readonly #suspect: Endpoint;
+  readonly #suspectNode: Endpoint;
   readonly #endpoints: Endpoints;
   readonly #settings: ClientSettings;
   readonly #onFailed: (alternative: Endpoint) => void;
-  readonly #delayMs: number;
+  readonly #probeDelayMs: number;
   /** Closes the connections and cancels the timers of the current round. */
   #cleanups: (() => void)[] = [];
 
@@ -38,11 +38,11 @@ export class HealthCheck {
     settings: ClientSettings,
     onFailed: (alternative: Endpoint) => void,
   ) {
-    this.#suspect = suspect;
+    this.#suspectNode = suspect;
     this.#endpoints = endpoints;
     this.#settings = settings;
     this.#onFailed = onFailed;
-    this.#delayMs = settings.probeDelayMs ?? PROBE_DELAY_MS;
+    this.#probeDelayMs = settings.probeDelayMs ?? PROBE_DELAY_MS;
     this.#startRound();
   }
 
@@ -54,20 +54,20 @@ export class HealthCheck {
   #startRound(): void {
     const retryLater = () => {
       this.stop();
-      this.#after(this.#delayMs, () => this.#startRound());
+      this.#scheduleInRound(this.#probeDelayMs, () => this.#startRound());
     };
     // A node that rejects the connection, for example at its connection limit, may still be serving the existing ones.
-    this.#probe(this.#suspect, retryLater, retryLater);
-    this.#after(this.#delayMs * PROBE_INTERVAL_RATIO, () => {
-      for (const other of this.#endpoints.all) if (other !== this.#suspect) this.#probeAlternative(other);
+    this.#probe(this.#suspectNode, retryLater, retryLater);
+    this.#scheduleInRound(this.#probeDelayMs * PROBE_INTERVAL_RATIO, () => {
+      for (const other of this.#endpoints.all) if (other !== this.#suspectNode) this.#probeAlternative(other);
     });
   }
 
   #probeAlternative(node: Endpoint): void {
     let answers = 0;
     this.#probe(node, (probeAgain) => {
-      if (++answers < PROBES_TO_FAIL) {
-        this.#after(this.#delayMs * PROBE_INTERVAL_RATIO, probeAgain);
+      if (++answers < PROBES_BEFORE_FAILOVER) {
+        this.#scheduleInRound(this.#probeDelayMs * PROBE_INTERVAL_RATIO, probeAgain);
         return;
       }
       this.stop();
@@ -95,7 +95,7 @@ export class HealthCheck {
     });
   }
 
-  #after(delayMs: number, callback: () => void): void {
+  #scheduleInRound(delayMs: number, callback: () => void): void {
     this.#cleanups.push(this.#settings.clock.after(delayMs, callback));
   }
 }

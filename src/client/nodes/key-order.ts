@@ -1,32 +1,32 @@
 /** A call that has a place in a `KeyOrder`. Only the order changes these fields. */
-export interface Ordered<Call> {
+export interface OrderedCall<Call> {
   readonly isRead: boolean;
-  /** `READS`, or the write epoch at the time of the call. */
+  /** `READ_CONNECTION_EPOCH`, or the write epoch at the time of the call. */
   epoch: number;
   /** One group per key, until the call leaves the order. */
-  groups: readonly Group<Call>[];
+  groups: readonly KeyCallGroup<Call>[];
   /** How many of its keys have earlier calls that it must not overtake. At 0 it may be sent. */
-  blockedKeys: number;
+  blockedKeyCount: number;
 }
 
 /** Consecutive calls for one key in the same epoch, which may be in flight together. */
-interface Group<Call> {
+interface KeyCallGroup<Call> {
   readonly key: string;
   readonly epoch: number;
   /** Calls that have not left, and how many of them are writes. */
-  calls: number;
-  writes: number;
+  pendingCallCount: number;
+  pendingWriteCount: number;
   /** Whether an earlier group for this key must finish first. */
   isBlocked: boolean;
   /** The calls that may not be sent yet, in order; null if there never were any. */
-  waiting: Set<Call> | null;
-  next: Group<Call> | null;
+  blockedCalls: Set<Call> | null;
+  next: KeyCallGroup<Call> | null;
 }
 
-const NONE: never[] = [];
+const EMPTY_ARRAY: never[] = [];
 
 /** The epoch of calls on the read connection, which need no order among themselves. */
-export const READS = 0;
+export const READ_CONNECTION_EPOCH = 0;
 
 /**
  * Keeps the calls for each key in the order in which the application made them, although they use several connections.
@@ -37,59 +37,68 @@ export const READS = 0;
  *   get a, get a          set a, get a, set a, get a
  *   epoch READS           write epoch: these wait for the first two reads, and are then pipelined
  */
-export class KeyOrder<Call extends Ordered<Call>> {
+export class KeyOrder<Call extends OrderedCall<Call>> {
   /** The last group of each key that has pending calls. */
-  readonly #last = new Map<string, Group<Call>>();
+  readonly #lastGroupByKey = new Map<string, KeyCallGroup<Call>>();
 
   /** Orders `call` after the earlier calls for its keys. `writeEpoch` is the current epoch for writes. */
   enter(call: Call, keys: readonly string[], writeEpoch: number): void {
     const followsWrite = keys.some((key) => {
-      const last = this.#last.get(key);
-      return last !== undefined && last.writes > 0 && last.epoch === writeEpoch;
+      const last = this.#lastGroupByKey.get(key);
+      return last !== undefined && last.pendingWriteCount > 0 && last.epoch === writeEpoch;
     });
-    call.epoch = call.isRead && !followsWrite ? READS : writeEpoch;
-    call.groups = keys.map((key) => this.#join(call, key));
-    if (call.blockedKeys > 0) for (const group of call.groups) group.waiting = (group.waiting ?? new Set()).add(call);
+    call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
+    call.groups = keys.map((key) => this.#joinGroup(call, key));
+    if (call.blockedKeyCount > 0)
+      for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
   leave(call: Call): readonly Call[] {
-    let moved: Group<Call>[] = NONE;
+    let moved: KeyCallGroup<Call>[] = EMPTY_ARRAY;
     const { groups } = call;
-    call.groups = NONE;
+    call.groups = EMPTY_ARRAY;
     for (const group of groups) {
-      const wasFirst = !group.isBlocked && group.waiting?.values().next().value === call;
-      group.waiting?.delete(call);
-      group.calls--;
-      if (!call.isRead) group.writes--;
+      const wasFirst = !group.isBlocked && group.blockedCalls?.values().next().value === call;
+      group.blockedCalls?.delete(call);
+      group.pendingCallCount--;
+      if (!call.isRead) group.pendingWriteCount--;
       if (wasFirst) moved = moved.concat(group);
-      if (group.calls === 0 && !group.isBlocked) moved = moved.concat(this.#advance(group));
+      if (group.pendingCallCount === 0 && !group.isBlocked) moved = moved.concat(this.#unblockNextGroup(group));
     }
-    return moved === NONE ? NONE : this.#admit(moved);
+    return moved === EMPTY_ARRAY ? EMPTY_ARRAY : this.#collectUnblockedCalls(moved);
   }
 
-  #join(call: Call, key: string): Group<Call> {
+  #joinGroup(call: Call, key: string): KeyCallGroup<Call> {
     const { epoch } = call;
-    const last = this.#last.get(key);
+    const last = this.#lastGroupByKey.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
-      group = { key, epoch, calls: 0, writes: 0, isBlocked: last !== undefined, waiting: null, next: null };
+      group = {
+        key,
+        epoch,
+        pendingCallCount: 0,
+        pendingWriteCount: 0,
+        isBlocked: last !== undefined,
+        blockedCalls: null,
+        next: null,
+      };
       if (last !== undefined) last.next = group;
-      this.#last.set(key, group);
+      this.#lastGroupByKey.set(key, group);
     }
-    group.calls++;
-    if (!call.isRead) group.writes++;
-    if (group.isBlocked || (group.waiting !== null && group.waiting.size > 0)) call.blockedKeys++;
+    group.pendingCallCount++;
+    if (!call.isRead) group.pendingWriteCount++;
+    if (group.isBlocked || (group.blockedCalls !== null && group.blockedCalls.size > 0)) call.blockedKeyCount++;
     return group;
   }
 
   /** Unblocks the first group after `finished` that still has pending calls. */
-  #advance(finished: Group<Call>): Group<Call>[] {
+  #unblockNextGroup(finished: KeyCallGroup<Call>): KeyCallGroup<Call>[] {
     let group = finished.next;
-    while (group !== null && group.calls === 0) group = group.next;
+    while (group !== null && group.pendingCallCount === 0) group = group.next;
     if (group === null) {
-      this.#last.delete(finished.key);
-      return NONE;
+      this.#lastGroupByKey.delete(finished.key);
+      return EMPTY_ARRAY;
     }
     group.isBlocked = false;
     return [group];
@@ -99,14 +108,14 @@ export class KeyOrder<Call extends Ordered<Call>> {
    * Releases the group's key to the first waiting call in each group. If that was the call's last awaited key, the
    * release cascades to the next waiting call in each of the call's groups.
    */
-  #admit(groups: Group<Call>[]): Call[] {
+  #collectUnblockedCalls(groups: KeyCallGroup<Call>[]): Call[] {
     const ready: Call[] = [];
     for (const group of groups) {
-      for (const call of group.waiting ?? NONE) {
-        if (--call.blockedKeys > 0) break;
+      for (const call of group.blockedCalls ?? EMPTY_ARRAY) {
+        if (--call.blockedKeyCount > 0) break;
         ready.push(call);
         for (const each of call.groups) {
-          each.waiting?.delete(call);
+          each.blockedCalls?.delete(call);
           if (each !== group) groups.push(each);
         }
       }

@@ -31,7 +31,7 @@ export function createLineReader(
     }
     const line = bytes.toString(encoding, start, lineEnd).replace(/\r$/, '');
     const next = lineEnd + LINE_BREAK.length;
-    const length = valueLengthIn(line);
+    const length = parseValueLength(line);
     if (length === null) {
       onLine(line, null);
       return next;
@@ -64,7 +64,7 @@ export function createLineReader(
 }
 
 /** Null if no value follows the line. */
-function valueLengthIn(line: string): number | null {
+function parseValueLength(line: string): number | null {
   const isClassic = line.startsWith('VALUE ');
   if (!isClassic && !line.startsWith('VA ')) return null;
   const length = Number(line.split(' ')[isClassic ? 3 : 1]);

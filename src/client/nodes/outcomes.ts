@@ -1,11 +1,11 @@
 /** Classifies a node's error responses, and creates the errors that tell the application what happened to a call. */
 import { RaftkvError } from '../../base/errors.ts';
 
-export function notDone(reason: string): RaftkvError {
+export function notDoneError(reason: string): RaftkvError {
   return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, 'Try again.');
 }
 
-export function noTransactions(reason: string): RaftkvError {
+export function transactionsUnsupportedError(reason: string): RaftkvError {
   return new RaftkvError(
     'NOT_DONE',
     `nothing was changed: ${reason}`,
@@ -13,12 +13,12 @@ export function noTransactions(reason: string): RaftkvError {
   );
 }
 
-export function outcomeUnknown(reason: string): RaftkvError {
+export function outcomeUnknownError(reason: string): RaftkvError {
   const remedy = 'The write may have taken effect, or may still do so. Read the item before you try again.';
   return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${reason}`, remedy);
 }
 
-export function accessRefused(reason: string): RaftkvError {
+export function accessRefusedError(reason: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', reason, 'Check the user and the password.');
 }
 
@@ -28,18 +28,18 @@ export function isDenial(line: string): boolean {
 }
 
 /** @param line a response for which `isDenial` is true */
-export function permissionDenied(line: string): RaftkvError {
+export function permissionDeniedError(line: string): RaftkvError {
   const remedy = "Connect as another user, or grant the permission in the cluster's permissionsFile.";
   return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf('permission denied')), remedy);
 }
 
-export function unreachable(reason: string): RaftkvError {
+export function unreachableError(reason: string): RaftkvError {
   return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');
 }
 
 /** The error for a connection that has closed. */
 export function connectionError({ cause, reason }: { readonly cause: string; readonly reason: string }): RaftkvError {
-  return cause === 'login-refused' ? accessRefused(reason) : unreachable(reason);
+  return cause === 'login-refused' ? accessRefusedError(reason) : unreachableError(reason);
 }
 
 /** Unlike other errors with the code NOT_DONE, this one is not worth retrying. */
@@ -52,7 +52,7 @@ export class ClientClosed extends RaftkvError {
 /** The last line from a node that shuts down. It has executed none of the requests that are still unanswered. */
 export const NODE_STOPPED = 'SERVER_ERROR node has stopped';
 /** The node did not execute the request, but another node may. */
-const UNAVAILABLE = [
+const NODE_UNAVAILABLE_REPLIES = [
   'SERVER_ERROR no quorum',
   'SERVER_ERROR node is stopping',
   NODE_STOPPED,
@@ -77,7 +77,7 @@ export function classifyReply(line: string): ReplyKind {
   if (!ERROR_REPLY.test(line)) return 'success';
   if (OUT_OF_SEQUENCE.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
-  if (UNAVAILABLE.includes(line)) return 'unavailable';
+  if (NODE_UNAVAILABLE_REPLIES.includes(line)) return 'unavailable';
   return line === DISK_FULL ? 'disk-full' : 'refused';
 }
 

@@ -14,7 +14,7 @@ import { ClusterCheck } from './cluster-check.ts';
 import { type ClientObserver, type ClientSettings, Connection, type ConnectionEvents } from './connection.ts';
 import { type Endpoint, Endpoints } from './endpoints.ts';
 import { HealthCheck } from './health-check.ts';
-import { connectionError, unreachable } from './outcomes.ts';
+import { connectionError, unreachableError } from './outcomes.ts';
 import { backoffMs } from './timers.ts';
 
 export interface PoolListener {
@@ -53,16 +53,16 @@ export class NodePool {
   readonly endpoints: Endpoints;
   readonly clusterCheck: ClusterCheck;
   readonly #states = new WeakMap<Endpoint, NodeState>();
-  readonly #inBackoff = new Set<NodeState>();
+  readonly #nodesInBackoff = new Set<NodeState>();
   readonly #listeners = new Set<PoolListener>();
   /** The start of a failover that has not reached another node yet. */
-  #lost: { readonly node: Endpoint; readonly reason: string } | null = null;
+  #failoverStart: { readonly node: Endpoint; readonly reason: string } | null = null;
 
   constructor(settings: ClientSettings) {
     this.settings = settings;
     this.endpoints = new Endpoints(settings);
     this.clusterCheck = new ClusterCheck(this.endpoints, settings, (error) => {
-      this.#notify((observer) => observer.onError(error));
+      this.#notifyObserver((observer) => observer.onError(error));
       for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
     });
   }
@@ -74,7 +74,7 @@ export class NodePool {
       this.#listeners.delete(listener);
       if (this.#listeners.size > 0) return;
       this.clusterCheck.stop();
-      for (const state of this.#inBackoff) this.#setStatus(state, 'retryable');
+      for (const state of this.#nodesInBackoff) this.#setStatus(state, 'retryable');
     };
   }
 
@@ -111,21 +111,21 @@ export class NodePool {
   }
 
   /** Records that a sender or subscriber has left `node`. Only the first to do so is reported to the observer. */
-  reportLost(node: Endpoint, reason: string, isFailure: boolean): void {
+  reportNodeLost(node: Endpoint, reason: string, isFailure: boolean): void {
     const state = this.#stateOf(node);
     if (!state.isConnected) return;
     state.isConnected = false;
-    this.#lost = { node, reason };
-    if (isFailure) this.#notify((observer) => observer.onError(unreachable(reason)));
+    this.#failoverStart = { node, reason };
+    if (isFailure) this.#notifyObserver((observer) => observer.onError(unreachableError(reason)));
   }
 
   #handleConnected(node: Endpoint): void {
     const state = this.#stateOf(node);
-    const lost = this.#lost;
-    if (!state.isConnected) this.#notify((observer) => observer.onConnect(node.label));
+    const lost = this.#failoverStart;
+    if (!state.isConnected) this.#notifyObserver((observer) => observer.onConnect(node.label));
     if (lost !== null && lost.node !== node)
-      this.#notify((observer) => observer.onFailover(lost.node.label, node.label, lost.reason));
-    this.#lost = null;
+      this.#notifyObserver((observer) => observer.onFailover(lost.node.label, node.label, lost.reason));
+    this.#failoverStart = null;
     state.isConnected = true;
     state.retries = 0;
     if (state.status !== 'up') this.#makeAvailable(state, 'up');
@@ -133,8 +133,8 @@ export class NodePool {
 
   #handleConnectFailed(node: Endpoint, error: RaftkvError): void {
     this.#startBackoff(node);
-    this.reportLost(node, error.message, false);
-    this.#notify((observer) => observer.onError(error));
+    this.reportNodeLost(node, error.message, false);
+    this.#notifyObserver((observer) => observer.onError(error));
     for (const listener of this.#listeners) listener.onConnectFailed?.(error);
   }
 
@@ -157,7 +157,7 @@ export class NodePool {
     const reason = `${node.label} does not answer, while ${alternative.label} does`;
     state.slowConnections.clear();
     state.healthCheck = null;
-    this.#handleConnectFailed(node, unreachable(reason));
+    this.#handleConnectFailed(node, unreachableError(reason));
     this.#makeAvailable(this.#stateOf(alternative), 'up');
     for (const listener of [...this.#listeners]) listener.onNodeFailed(node, alternative, reason);
   }
@@ -167,7 +167,7 @@ export class NodePool {
     const state = this.#stateOf(node);
     this.#setStatus(state, this.#listeners.size === 0 ? 'retryable' : 'backoff');
     if (state.status !== 'backoff') return;
-    this.#inBackoff.add(state);
+    this.#nodesInBackoff.add(state);
     state.cancelBackoff = clock.after(backoffMs(state.retries++, random), () =>
       this.#makeAvailable(state, 'retryable'),
     );
@@ -179,7 +179,7 @@ export class NodePool {
   }
 
   #setStatus(state: NodeState, status: NodeState['status']): void {
-    if (this.#inBackoff.delete(state)) state.cancelBackoff();
+    if (this.#nodesInBackoff.delete(state)) state.cancelBackoff();
     state.status = status;
   }
 
@@ -200,7 +200,7 @@ export class NodePool {
   }
 
   /** Defers the call, so that an observer that throws or closes the client cannot interrupt a state change. */
-  #notify(call: (observer: ClientObserver) => void): void {
+  #notifyObserver(call: (observer: ClientObserver) => void): void {
     const { observer } = this.settings;
     if (observer !== undefined) queueMicrotask(() => call(observer));
   }

@@ -27,11 +27,11 @@ export class NodeSelector {
   readonly #pool: NodePool;
   readonly #events: SelectorEvents;
   readonly #removeListener: () => void;
-  #node: Endpoint;
+  #currentNode: Endpoint;
   /** Failures since the last success or backoff. */
-  #failures = 0;
+  #consecutiveFailures = 0;
   /** Backoffs since the last success. */
-  #retries = 0;
+  #consecutiveBackoffs = 0;
   #cancelBackoff: (() => void) | null = null;
   #isWaitingForPool = false;
 
@@ -42,7 +42,7 @@ export class NodeSelector {
     // Clients that start together should not all choose the same node.
     const first = all[Math.floor(pool.settings.random() * all.length)];
     if (first === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'the client has no nodes');
-    this.#node = first;
+    this.#currentNode = first;
     this.#removeListener = pool.addListener({
       onNodeAvailable: () => {
         if (!this.#isWaitingForPool) return;
@@ -55,7 +55,7 @@ export class NodeSelector {
         events.onConnectFailed(error);
       },
       onNodeFailed: (node, alternative, reason) => {
-        if (node === this.#node) this.#node = alternative;
+        if (node === this.#currentNode) this.#currentNode = alternative;
         events.onNodeFailed(node, reason);
       },
       onClusterMismatch: events.onClusterMismatch,
@@ -65,11 +65,11 @@ export class NodeSelector {
   /** Returns the node to connect to now, or null if the caller has to wait for `onRetry`. */
   select(): Endpoint | null {
     const pool = this.#pool;
-    if (this.#failures >= pool.endpoints.all.length) this.#startBackoff();
+    if (this.#consecutiveFailures >= pool.endpoints.all.length) this.#startBackoff();
     if (this.#cancelBackoff !== null) return null;
-    const node = pool.endpoints.from(this.#node).find((each) => pool.isAvailable(each)) ?? null;
+    const node = pool.endpoints.roundRobinFrom(this.#currentNode).find((each) => pool.isAvailable(each)) ?? null;
     this.#isWaitingForPool = node === null;
-    this.#node = node ?? this.#node;
+    this.#currentNode = node ?? this.#currentNode;
     return node;
   }
 
@@ -84,16 +84,16 @@ export class NodeSelector {
   }
 
   recordSuccess(): void {
-    this.#failures = 0;
-    this.#retries = 0;
+    this.#consecutiveFailures = 0;
+    this.#consecutiveBackoffs = 0;
   }
 
   /** Moves on from `node`. Only a failure counts toward the backoff; closing an idle connection is not one. */
-  leave(node: Endpoint, reason: string, isFailure: boolean): void {
+  moveOnFrom(node: Endpoint, reason: string, isFailure: boolean): void {
     this.lastFailure = reason;
-    if (isFailure) this.#failures++;
-    if (node === this.#node) this.#node = this.#pool.endpoints.after(node);
-    this.#pool.reportLost(node, reason, isFailure);
+    if (isFailure) this.#consecutiveFailures++;
+    if (node === this.#currentNode) this.#currentNode = this.#pool.endpoints.nextAfter(node);
+    this.#pool.reportNodeLost(node, reason, isFailure);
   }
 
   close(): void {
@@ -103,8 +103,8 @@ export class NodeSelector {
 
   #startBackoff(): void {
     const { clock, random } = this.#pool.settings;
-    this.#failures = 0;
-    this.#cancelBackoff ??= clock.after(backoffMs(this.#retries++, random), () => {
+    this.#consecutiveFailures = 0;
+    this.#cancelBackoff ??= clock.after(backoffMs(this.#consecutiveBackoffs++, random), () => {
       this.#cancelBackoff = null;
       this.#events.onRetry();
     });

@@ -1,5 +1,5 @@
 /** A call that can be part of a session. Only `SessionWindow` changes its number. */
-export interface Numbered {
+export interface SequencedCall {
   readonly isRead: boolean;
   /** The sequence number of a write, starting at 1; 0 if the call has none. */
   number: number;
@@ -14,63 +14,63 @@ const CACHED_RESPONSES_MAX = 256;
  * write therefore stays here while an older write is pending: the cluster would reject writes after a gap in the
  * sequence.
  */
-export class SessionWindow<Call extends Numbered> {
+export class SessionWindow<Call extends SequencedCall> {
   /** The session id; empty if there is none. */
   session = '';
   /** The sequence number of the newest write; 0 if there was none. */
-  last = 0;
-  readonly #calls = new Set<Call>();
+  lastSequenceNumber = 0;
+  readonly #unsettledCalls = new Set<Call>();
   /** All writes up to this number are settled. */
-  #settled = 0;
-  /** The numbers above `#settled` that were settled out of order. */
-  readonly #settledAhead = new Set<number>();
+  #settledUpToSequence = 0;
+  /** The numbers above `#settledUpToSequence` that were settled out of order. */
+  readonly #settledOutOfOrder = new Set<number>();
 
   /** Whether one more write may be sent. */
   get hasCapacity(): boolean {
-    return this.last - this.#settled < CACHED_RESPONSES_MAX;
+    return this.lastSequenceNumber - this.#settledUpToSequence < CACHED_RESPONSES_MAX;
   }
 
   /** Adds a call that is about to be sent. A write gets the next sequence number. */
   add(call: Call): void {
-    this.#calls.add(call);
+    this.#unsettledCalls.add(call);
     if (call.isRead) return;
-    call.number = ++this.last;
+    call.number = ++this.lastSequenceNumber;
   }
 
   /** Removes a call that will not be resent. */
-  settle(call: Call): void {
-    if (!this.#calls.delete(call) || call.isRead) return;
-    this.#settledAhead.add(call.number);
-    while (this.#settledAhead.delete(this.#settled + 1)) this.#settled++;
+  markSettled(call: Call): void {
+    if (!this.#unsettledCalls.delete(call) || call.isRead) return;
+    this.#settledOutOfOrder.add(call.number);
+    while (this.#settledOutOfOrder.delete(this.#settledUpToSequence + 1)) this.#settledUpToSequence++;
   }
 
   /** Drops the oldest writes that are no longer wanted. Returns the sequence number to resume from. */
-  next(isWanted: (call: Call) => boolean): number {
-    for (const call of this.#calls) {
+  findResumeSequence(isWanted: (call: Call) => boolean): number {
+    for (const call of this.#unsettledCalls) {
       if (call.isRead) continue;
       if (isWanted(call)) return call.number;
-      this.settle(call);
+      this.markSettled(call);
     }
-    return this.last + 1;
+    return this.lastSequenceNumber + 1;
   }
 
   /** Whether the call would be resent after a failure. */
   has(call: Call): boolean {
-    return this.#calls.has(call);
+    return this.#unsettledCalls.has(call);
   }
 
   values(): IterableIterator<Call> {
-    return this.#calls.values();
+    return this.#unsettledCalls.values();
   }
 
   /** Forgets the session. Returns its unsettled calls, with their sequence numbers cleared. */
   reset(): Call[] {
-    const calls = [...this.#calls];
+    const calls = [...this.#unsettledCalls];
     for (const call of calls) call.number = 0;
-    this.#calls.clear();
-    this.#settledAhead.clear();
-    this.#settled = 0;
-    this.last = 0;
+    this.#unsettledCalls.clear();
+    this.#settledOutOfOrder.clear();
+    this.#settledUpToSequence = 0;
+    this.lastSequenceNumber = 0;
     this.session = '';
     return calls;
   }

@@ -2,10 +2,10 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { CloseInfo, Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import { accessRefused, isDenial, notDone, permissionDenied } from './outcomes.ts';
+import { accessRefusedError, isDenial, notDoneError, permissionDeniedError } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 
-interface Attempt extends CloseInfo {
+interface StreamAttemptResult extends CloseInfo {
   readonly hasStarted: boolean;
   /** The node's response if it was not `OK`; otherwise empty. */
   readonly refusal: string;
@@ -25,29 +25,29 @@ export async function watchStream(
 ): Promise<void> {
   const isAborted = () => signals.some(({ aborted }) => aborted);
   const tried = new Set<Endpoint>();
-  let error = notDone('no node has answered yet');
+  let error = notDoneError('no node has answered yet');
   while (!isAborted()) {
     // Resolving a host name can add endpoints.
     const node = pool.endpoints.all.find((each) => !tried.has(each));
     if (node === undefined) throw error;
     tried.add(node);
-    const { hasStarted, refusal, cause, reason } = await streamFrom(pool, node, request, onLine, signals);
+    const { hasStarted, refusal, cause, reason } = await streamFromNode(pool, node, request, onLine, signals);
     if (isAborted()) return;
     if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${reason}`, 'Watch again.');
-    if (isDenial(refusal)) throw permissionDenied(refusal);
-    if (cause === 'login-refused') error = accessRefused(reason);
-    else if (error.code !== 'ACCESS_REFUSED') error = notDone(reason);
+    if (isDenial(refusal)) throw permissionDeniedError(refusal);
+    if (cause === 'login-refused') error = accessRefusedError(reason);
+    else if (error.code !== 'ACCESS_REFUSED') error = notDoneError(reason);
   }
 }
 
 /** Resolves when the connection has closed. */
-function streamFrom(
+function streamFromNode(
   pool: NodePool,
   node: Endpoint,
   request: Buffer,
   onLine: (line: string) => void,
   signals: readonly AbortSignal[],
-): Promise<Attempt> {
+): Promise<StreamAttemptResult> {
   return new Promise((resolve) => {
     let hasStarted = false;
     let refusal = '';

@@ -2,7 +2,7 @@
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import { connectionError, ERROR_REPLY, isDenial, permissionDenied, unreachable } from './outcomes.ts';
+import { connectionError, ERROR_REPLY, isDenial, permissionDeniedError, unreachableError } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
@@ -25,7 +25,11 @@ const HEARTBEAT_TIMEOUT_MS = 10_000;
 export class Subscriber {
   readonly #events: SubscriberEvents;
   readonly #selector: NodeSelector;
-  #current: { readonly node: Endpoint; readonly connection: Connection<string>; isSubscribed: boolean } | null = null;
+  #currentConnection: {
+    readonly node: Endpoint;
+    readonly connection: Connection<string>;
+    isSubscribed: boolean;
+  } | null = null;
   #isClosed = false;
 
   constructor(pool: NodePool, events: SubscriberEvents) {
@@ -34,7 +38,7 @@ export class Subscriber {
       onRetry: () => this.#connect(),
       onConnectFailed: events.onDisconnected,
       onNodeFailed: (node, reason) => {
-        if (this.#current?.node === node) this.#failOver(unreachable(reason));
+        if (this.#currentConnection?.node === node) this.#failOver(unreachableError(reason));
       },
       onClusterMismatch: (error) => this.#failOver(error),
     });
@@ -43,21 +47,21 @@ export class Subscriber {
 
   /** Asks the node to send everything up to now. Does nothing while disconnected: repeat it in `onSubscribed`. */
   requestSync(): void {
-    const current = this.#current;
+    const current = this.#currentConnection;
     if (current?.isSubscribed && current.connection.isOpen) current.connection.send('', Buffer.from('mn\r\n'));
   }
 
   /** Declares that the node has sent everything requested, so only heartbeats are due. */
   markCaughtUp(): void {
-    this.#current?.connection.markStreamIdle();
+    this.#currentConnection?.connection.markStreamIdle();
     this.#selector.recordSuccess();
   }
 
   close(): void {
     this.#isClosed = true;
     this.#selector.close();
-    this.#current?.connection.destroy();
-    this.#current = null;
+    this.#currentConnection?.connection.destroy();
+    this.#currentConnection = null;
   }
 
   #connect(): void {
@@ -72,7 +76,7 @@ export class Subscriber {
           this.#events.onSubscribed();
         },
         hasMoreLines: (_, reply) => {
-          if (isDenial(reply.line)) this.#events.onDenied(permissionDenied(reply.line));
+          if (isDenial(reply.line)) this.#events.onDenied(permissionDeniedError(reply.line));
           else if (ERROR_REPLY.test(reply.line)) connection.fail(`the node answered "${reply.line}"`);
           else this.#events.onLine(reply);
           // After `MN`, the stream counts as the response to that `mn`, which keeps the request queue from growing.
@@ -80,19 +84,19 @@ export class Subscriber {
         },
         onTimeout: () => connection.fail(`no heartbeat within ${HEARTBEAT_TIMEOUT_MS} ms`),
         onClosed: (info) => {
-          if (this.#current === current) this.#failOver(connectionError(info));
+          if (this.#currentConnection === current) this.#failOver(connectionError(info));
         },
       },
       HEARTBEAT_TIMEOUT_MS,
     );
     const current = { node, connection, isSubscribed: false };
-    this.#current = current;
+    this.#currentConnection = current;
   }
 
   #failOver(error: RaftkvError): void {
-    const current = this.#current;
-    this.#current = null;
-    if (current !== null) this.#selector.leave(current.node, error.message, true);
+    const current = this.#currentConnection;
+    this.#currentConnection = null;
+    if (current !== null) this.#selector.moveOnFrom(current.node, error.message, true);
     current?.connection.destroy();
     this.#events.onDisconnected(error);
     if (current !== null) this.#connect();

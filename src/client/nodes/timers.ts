@@ -11,7 +11,7 @@ export class IdleTimer {
   readonly #onTimeout: () => void;
   /** Null while the timer is paused. */
   #deadlineMs: number | null = null;
-  #cancel: (() => void) | null = null;
+  #cancelTimer: (() => void) | null = null;
 
   constructor(clock: Clock, timeoutMs: number, onTimeout: () => void) {
     this.#clock = clock;
@@ -21,7 +21,7 @@ export class IdleTimer {
 
   restart(): void {
     this.#deadlineMs = this.#clock.monotonicMs() + this.#timeoutMs;
-    if (this.#cancel === null) this.#schedule(this.#timeoutMs);
+    if (this.#cancelTimer === null) this.#schedule(this.#timeoutMs);
   }
 
   /** Like `stop`, but keeps the underlying timer for the next `restart`. */
@@ -31,19 +31,19 @@ export class IdleTimer {
 
   stop(): void {
     this.pause();
-    this.#cancel?.();
-    this.#cancel = null;
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
   }
 
   #schedule(delayMs: number): void {
-    this.#cancel = this.#clock.after(delayMs, () => {
-      this.#cancel = null;
-      this.#clock.endOfIteration(() => this.#check());
+    this.#cancelTimer = this.#clock.after(delayMs, () => {
+      this.#cancelTimer = null;
+      this.#clock.endOfIteration(() => this.#checkDeadline());
     });
   }
 
-  #check(): void {
-    if (this.#deadlineMs === null || this.#cancel !== null) return;
+  #checkDeadline(): void {
+    if (this.#deadlineMs === null || this.#cancelTimer !== null) return;
     const remainingMs = this.#deadlineMs - this.#clock.monotonicMs();
     if (remainingMs > 0) {
       this.#schedule(remainingMs);

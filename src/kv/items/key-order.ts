@@ -1,23 +1,23 @@
 import {
-  type Location,
   locationOf,
   offsetOf,
   type RecordAllocator,
+  type RecordLocation,
   type SegmentCursor,
 } from '../records/record-allocator.ts';
-import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from '../records/segment.ts';
+import { DEAD_RECORD_FLAG, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from '../records/segment.ts';
 import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 
 /** An ordered index over the store's keys, built on demand for prefix listings and subscriptions. */
 
 /** The capacity of a block; a full block is split in two. Larger blocks sort slower, smaller ones use more memory. */
-const BLOCK_KEYS = SORT_RECORDS_MAX;
+const KEYS_PER_BLOCK = SORT_RECORDS_MAX;
 
 /** The records in one key range, which ends at the next block's lower bound. */
-class Block {
+class KeyRangeBlock {
   /** The inclusive lower bound of this block's keys, as a latin1 string. */
   readonly lowerBound: string;
-  readonly locations = new Uint32Array(BLOCK_KEYS);
+  readonly locations = new Uint32Array(KEYS_PER_BLOCK);
   count = 0;
   isSorted = true;
 
@@ -26,13 +26,13 @@ class Block {
   }
 
   /** Returns the slot that holds `location`, or -1. Slots from `count` on hold stale data and are ignored. */
-  slotOf(location: Location): number {
+  slotOf(location: RecordLocation): number {
     const slot = this.locations.indexOf(location);
     return slot < this.count ? slot : -1;
   }
 
   /** Moves the records from `slot` onward to the end of `target`. */
-  moveTo(target: Block, slot: number): void {
+  moveTo(target: KeyRangeBlock, slot: number): void {
     target.locations.set(this.locations.subarray(slot, this.count), target.count);
     target.count += this.count - slot;
     this.count = slot;
@@ -40,45 +40,44 @@ class Block {
 }
 
 /**
- * The records in bytewise key order. The index is filled incrementally by a scan of the segments while the store keeps
- * changing, so the store reports every record that it creates, moves or removes.
+ * An index of the store's records in bytewise key order. It is built incrementally by scanning the segments. The store
+ * keeps changing during the scan, so it notifies the index of every record that it creates, moves or removes.
  *
- * ```
- *  blocks:   '' │ c a b ── 'd' │ f d ── 'k' │ k m p       a new key is appended to its block;
- *                 sorted lazily, when read or full        within a block, records are found by location
- * ```
+ * The index is a sorted list of blocks, each covering one key range. A new key is appended to its block, and the block
+ * is sorted only when it is read or becomes full. To move or remove a record, the index searches the record's block for
+ * its memory location, which works whether or not the block is sorted.
  */
 export class KeyOrder {
-  readonly #memory: RecordAllocator;
-  #blocks: Block[] = [new Block('')];
-  #cursors: SegmentCursor[];
+  readonly #allocator: RecordAllocator;
+  #blocks: KeyRangeBlock[] = [new KeyRangeBlock('')];
+  #buildCursors: SegmentCursor[];
 
   constructor(memory: RecordAllocator) {
-    this.#memory = memory;
-    this.#cursors = memory.createCursors();
+    this.#allocator = memory;
+    this.#buildCursors = memory.createCursors();
   }
 
   get isComplete(): boolean {
-    return this.#cursors.length === 0;
+    return this.#buildCursors.length === 0;
   }
 
   /** The memory used by the index. */
   get bytes(): number {
-    return this.#blocks.length * BLOCK_KEYS * Uint32Array.BYTES_PER_ELEMENT;
+    return this.#blocks.length * KEYS_PER_BLOCK * Uint32Array.BYTES_PER_ELEMENT;
   }
 
   /** Scans up to `records` more records into the index. Returns whether the index is complete. */
-  fill(records: number): boolean {
+  indexMoreRecords(records: number): boolean {
     for (let remaining = records; remaining > 0; ) {
-      const cursor = this.#cursors.at(-1);
+      const cursor = this.#buildCursors.at(-1);
       if (cursor === undefined) return true;
-      const { segment, at } = cursor;
-      if (at >= cursor.end) {
-        this.#cursors.pop();
+      const { segment, nextOffset: at } = cursor;
+      if (at >= cursor.endOffset) {
+        this.#buildCursors.pop();
         continue;
       }
-      cursor.at += segment.word(at, WordField.size);
-      if ((segment.word(at, WordField.lengths) & DEAD) === 0) this.add(segment, at);
+      cursor.nextOffset += segment.word(at, WordField.size);
+      if ((segment.word(at, WordField.lengths) & DEAD_RECORD_FLAG) === 0) this.add(segment, at);
       remaining--;
     }
     return this.isComplete;
@@ -87,15 +86,15 @@ export class KeyOrder {
   /** Adds a record to the index. */
   add(segment: Segment, at: number): void {
     const index = this.#blockIndexOf(keyOf(segment, at));
-    const block = this.#blocks[index] as Block;
+    const block = this.#blocks[index] as KeyRangeBlock;
     block.locations[block.count++] = locationOf(segment, at);
     block.isSorted = false;
-    if (block.count === BLOCK_KEYS) this.#split(index);
+    if (block.count === KEYS_PER_BLOCK) this.#split(index);
   }
 
   /** Reports that the record at `location` was copied to `at` in `segment`. The original is about to be freed. */
-  moved(segment: Segment, at: number, location: Location): void {
-    const block = this.#blocks[this.#blockIndexOf(keyOf(segment, at))] as Block;
+  onRecordMoved(segment: Segment, at: number, location: RecordLocation): void {
+    const block = this.#blocks[this.#blockIndexOf(keyOf(segment, at))] as KeyRangeBlock;
     const slot = block.slotOf(location);
     // The initial scan had not reached the original yet, and will skip it once it is freed, so add the copy now.
     if (slot === -1) this.add(segment, at);
@@ -105,30 +104,30 @@ export class KeyOrder {
   /** Removes a record from the index. Must be called before the record is freed. */
   remove(segment: Segment, at: number): void {
     const index = this.#blockIndexOf(keyOf(segment, at));
-    const block = this.#blocks[index] as Block;
+    const block = this.#blocks[index] as KeyRangeBlock;
     const slot = block.slotOf(locationOf(segment, at));
     if (slot === -1) return;
     block.locations.copyWithin(slot, slot + 1, block.count);
     block.count--;
     // Merging ensures that two adjacent blocks are never both nearly empty, which bounds the memory per key.
-    if (!this.#merge(index)) this.#merge(index - 1);
+    if (!this.#tryMergeWithNext(index)) this.#tryMergeWithNext(index - 1);
   }
 
   /** Empties the index after the store was cleared. */
   clear(): void {
-    this.#blocks = [new Block('')];
-    this.#cursors = [];
+    this.#blocks = [new KeyRangeBlock('')];
+    this.#buildCursors = [];
   }
 
   /** Calls `visit` for each record in key order, starting at the key `from`, until it returns false. */
-  read(from: Buffer, visit: (segment: Segment, at: number) => boolean): void {
+  forEachFrom(from: Buffer, visit: (segment: Segment, at: number) => boolean): void {
     const key = from.toString('latin1');
     let index = this.#blockIndexOf(key);
     for (let slot = this.#findSlot(key, this.#sortedBlock(index)); index < this.#blocks.length; slot = 0) {
       const { locations, count } = this.#sortedBlock(index++);
       for (; slot < count; slot++) {
-        const location = locations[slot] as Location;
-        if (!visit(this.#memory.segmentOf(location), offsetOf(location))) return;
+        const location = locations[slot] as RecordLocation;
+        if (!visit(this.#allocator.segmentOf(location), offsetOf(location))) return;
       }
     }
   }
@@ -138,33 +137,33 @@ export class KeyOrder {
     let low = 0;
     for (let high = this.#blocks.length; high - low > 1; ) {
       const middle = (low + high) >>> 1;
-      if ((this.#blocks[middle] as Block).lowerBound <= key) low = middle;
+      if ((this.#blocks[middle] as KeyRangeBlock).lowerBound <= key) low = middle;
       else high = middle;
     }
     return low;
   }
 
   /** Returns the slot of the first record in a sorted block whose key is not less than `key`. */
-  #findSlot(key: string, { locations, count }: Block): number {
+  #findSlot(key: string, { locations, count }: KeyRangeBlock): number {
     let low = 0;
     for (let high = count; low < high; ) {
       const middle = (low + high) >>> 1;
-      if (this.#keyAt(locations[middle] as Location) < key) low = middle + 1;
+      if (this.#keyAt(locations[middle] as RecordLocation) < key) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
-  #keyAt(location: Location): string {
-    return keyOf(this.#memory.segmentOf(location), offsetOf(location));
+  #keyAt(location: RecordLocation): string {
+    return keyOf(this.#allocator.segmentOf(location), offsetOf(location));
   }
 
-  #sortedBlock(index: number): Block {
-    const block = this.#blocks[index] as Block;
+  #sortedBlock(index: number): KeyRangeBlock {
+    const block = this.#blocks[index] as KeyRangeBlock;
     if (!block.isSorted) {
       const next = this.#blocks[index + 1];
       const depth = next === undefined ? 0 : commonPrefixLength(block.lowerBound, next.lowerBound);
-      sortByKey(this.#memory, block.locations, 0, block.count, depth);
+      sortByKey(this.#allocator, block.locations, 0, block.count, depth);
       block.isSorted = true;
     }
     return block;
@@ -172,16 +171,16 @@ export class KeyOrder {
 
   #split(index: number): void {
     const block = this.#sortedBlock(index);
-    const upper = new Block(this.#keyAt(block.locations[BLOCK_KEYS / 2] as Location));
-    block.moveTo(upper, BLOCK_KEYS / 2);
+    const upper = new KeyRangeBlock(this.#keyAt(block.locations[KEYS_PER_BLOCK / 2] as RecordLocation));
+    block.moveTo(upper, KEYS_PER_BLOCK / 2);
     this.#blocks.splice(index + 1, 0, upper);
   }
 
   /** Merges the block at `index` with the next block if together they fill at most half a block. */
-  #merge(index: number): boolean {
+  #tryMergeWithNext(index: number): boolean {
     const lower = this.#blocks[index];
     const upper = this.#blocks[index + 1];
-    if (lower === undefined || upper === undefined || lower.count + upper.count > BLOCK_KEYS / 2) return false;
+    if (lower === undefined || upper === undefined || lower.count + upper.count > KEYS_PER_BLOCK / 2) return false;
     upper.moveTo(lower, 0);
     lower.isSorted &&= upper.isSorted;
     this.#blocks.splice(index + 1, 1);

@@ -1,4 +1,4 @@
-import { type Location, offsetOf, type RecordAllocator } from '../records/record-allocator.ts';
+import { offsetOf, type RecordAllocator, type RecordLocation } from '../records/record-allocator.ts';
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, WordField } from '../records/segment.ts';
 
 /** Sorts records by key without a comparison callback, by packing key bytes into doubles and sorting those natively. */
@@ -7,12 +7,12 @@ import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, WordField } from '../records/segm
 export const SORT_RECORDS_MAX = 512;
 
 /** The key bytes compared per pass (one radix digit). Packed with their count and a slot, they stay below 2^53. */
-const DIGIT_BYTES = 5;
+const RADIX_DIGIT_BYTES = 5;
 const LENGTH_RADIX = 8;
 
 /** Scratch arrays, reused across calls. */
 const sortKeys = new Float64Array(SORT_RECORDS_MAX);
-const unsorted = new Uint32Array(SORT_RECORDS_MAX);
+const unsortedLocations = new Uint32Array(SORT_RECORDS_MAX);
 
 /**
  * Sorts `locations` from `start` to `end` in bytewise key order. The keys must be distinct and share their first
@@ -29,36 +29,38 @@ export function sortByKey(
   depth: number,
 ): void {
   for (let slot = start; slot < end; slot++) {
-    const location = locations[slot] as Location;
-    unsorted[slot] = location;
-    sortKeys[slot] = keyDigitOf(memory, location, depth) * SORT_RECORDS_MAX + slot;
+    const location = locations[slot] as RecordLocation;
+    unsortedLocations[slot] = location;
+    sortKeys[slot] = packRadixDigit(memory, location, depth) * SORT_RECORDS_MAX + slot;
   }
   sortKeys.subarray(start, end).sort();
   for (let slot = start; slot < end; slot++) {
-    locations[slot] = unsorted[(sortKeys[slot] as number) - digitAt(slot) * SORT_RECORDS_MAX] as Location;
+    locations[slot] = unsortedLocations[
+      (sortKeys[slot] as number) - radixDigitAt(slot) * SORT_RECORDS_MAX
+    ] as RecordLocation;
   }
   for (let first = start; first < end; ) {
-    const digit = digitAt(first);
+    const digit = radixDigitAt(first);
     let next = first + 1;
-    while (next < end && digitAt(next) === digit) next++;
-    if (next - first > 1) sortByKey(memory, locations, first, next, depth + DIGIT_BYTES);
+    while (next < end && radixDigitAt(next) === digit) next++;
+    if (next - first > 1) sortByKey(memory, locations, first, next, depth + RADIX_DIGIT_BYTES);
     first = next;
   }
 }
 
 /** Returns the key digit packed into the sort key at `slot`. */
-function digitAt(slot: number): number {
+function radixDigitAt(slot: number): number {
   return Math.floor((sortKeys[slot] as number) / SORT_RECORDS_MAX);
 }
 
 /** Packs the key bytes at `depth` with their count, so that a key sorts before the same key followed by zeros. */
-function keyDigitOf(memory: RecordAllocator, location: Location, depth: number): number {
+function packRadixDigit(memory: RecordAllocator, location: RecordLocation, depth: number): number {
   const segment = memory.segmentOf(location);
   const at = offsetOf(location);
   const length = (segment.word(at, WordField.lengths) & KEY_LENGTH_MASK) - depth;
   const { bytes } = segment;
   const from = at + RECORD_HEADER_BYTES + depth;
   let digit = 0;
-  for (let i = 0; i < DIGIT_BYTES; i++) digit = digit * 256 + (i < length ? (bytes[from + i] as number) : 0);
-  return digit * LENGTH_RADIX + Math.min(length, DIGIT_BYTES);
+  for (let i = 0; i < RADIX_DIGIT_BYTES; i++) digit = digit * 256 + (i < length ? (bytes[from + i] as number) : 0);
+  return digit * LENGTH_RADIX + Math.min(length, RADIX_DIGIT_BYTES);
 }

@@ -6,7 +6,7 @@ import type { StoredItem } from './stored-item.ts';
 /** Reads selected items in key order and in bounded steps, for listings and for subscribers that mirror the store. */
 
 /** The items covered by a listing or a mirror: a single key, or all keys with a given prefix. */
-export interface Selection {
+export interface KeySelection {
   readonly key: Buffer;
   /** Whether `key` must match exactly rather than as a prefix. */
   readonly isExact: boolean;
@@ -19,7 +19,7 @@ export interface ItemWriter {
   /** The byte budget of one step. It also limits the memory for changed keys that are waiting to be written. */
   readonly bytesMax: number;
   /** Reports that an expired item was skipped, so that the time spent on it counts against the step's budget. */
-  skipped(): void;
+  onExpiredItemSkipped(): void;
   item(item: StoredItem): void;
   /** Reports a changed item, or a removed one (null). Within a step, changes come before all other items. */
   changed(key: string, item: StoredItem | null): void;
@@ -27,8 +27,8 @@ export interface ItemWriter {
   restart(): void;
 }
 
-const FIRST_KEY = Buffer.alloc(0);
-const keyBytes = Buffer.alloc(KEY_BYTES_MAX);
+const LOWEST_KEY = Buffer.alloc(0);
+const keyScratchBuffer = Buffer.alloc(KEY_BYTES_MAX);
 
 /** The number of change records that one step scans, which takes about a millisecond. */
 export const CHANGES_PER_STEP = 16 * 1024;
@@ -46,20 +46,20 @@ const PENDING_KEY_OVERHEAD_BYTES = 64;
  * ```
  */
 export class MirrorCursor {
-  readonly selection: Selection;
-  /** All changes before this offset have been written to the mirror or are in `#pending`. */
+  readonly selection: KeySelection;
+  /** All changes before this offset have been written to the mirror or are in `#pendingKeys`. */
   changeOffset: ChangeOffset;
   /** The key at which the initial scan resumes; all lower keys are mirrored. Null once the scan is complete. */
   #nextKey: Buffer | null;
   /** Keys whose changes were scanned but not yet written, oldest first. Empty whenever the mirror is up to date. */
-  readonly #pending = new Set<string>();
+  readonly #pendingKeys = new Set<string>();
   #pendingBytes = 0;
 
   /** @param since the offset of the first change that an existing mirror is missing; null for an empty mirror */
-  constructor(selection: Selection, store: Store, since: ChangeOffset | null) {
+  constructor(selection: KeySelection, store: Store, since: ChangeOffset | null) {
     this.selection = selection;
     this.changeOffset = since ?? store.changes.end;
-    this.#nextKey = since === null ? FIRST_KEY : null;
+    this.#nextKey = since === null ? LOWEST_KEY : null;
   }
 
   /** Whether the initial scan may have written items. Before it can, the key order may have to be built. */
@@ -78,21 +78,21 @@ export class MirrorCursor {
    */
   step(store: Store, timeMs: number, writer: ItemWriter): boolean {
     const { changes } = store;
-    if (!changes.has(this.changeOffset)) {
+    if (!changes.hasChangesFrom(this.changeOffset)) {
       writer.restart();
       this.changeOffset = changes.end;
-      this.#nextKey = FIRST_KEY;
-      this.#pending.clear();
+      this.#nextKey = LOWEST_KEY;
+      this.#pendingKeys.clear();
       this.#pendingBytes = 0;
     }
     this.#scanChanges(store, writer.bytesMax);
     // Write nothing until the scan of changes has caught up. Otherwise a slow subscriber would never catch up: while it
     // reads the items of one partial scan, they change again and the backlog grows by more than a scan covers.
     if (this.changeOffset < changes.end && this.#pendingBytes < writer.bytesMax) return false;
-    this.#writePending(store, timeMs, writer);
-    if (this.changeOffset < changes.end || this.#pending.size > 0) return false;
+    this.#writePendingKeys(store, timeMs, writer);
+    if (this.changeOffset < changes.end || this.#pendingKeys.size > 0) return false;
     if (this.#nextKey !== null && ensureKeyOrder(store, this.selection)) {
-      this.#nextKey = writeItems(store, this.selection, this.#nextKey, timeMs, writer);
+      this.#nextKey = writeSelectedItems(store, this.selection, this.#nextKey, timeMs, writer);
     }
     return this.#nextKey === null;
   }
@@ -104,18 +104,18 @@ export class MirrorCursor {
       if (remaining-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
       if (!this.#isMirrored(block, start, end)) return true;
       const key = block.toString('latin1', start, end);
-      if (!this.#pending.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
-      this.#pending.add(key);
+      if (!this.#pendingKeys.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
+      this.#pendingKeys.add(key);
       return true;
     });
   }
 
-  #writePending(store: Store, timeMs: number, writer: ItemWriter): void {
-    for (const key of this.#pending) {
+  #writePendingKeys(store: Store, timeMs: number, writer: ItemWriter): void {
+    for (const key of this.#pendingKeys) {
       if (writer.isFull) return;
-      this.#pending.delete(key);
+      this.#pendingKeys.delete(key);
       this.#pendingBytes -= key.length + PENDING_KEY_OVERHEAD_BYTES;
-      const item = store.find(keyBytes, 0, keyBytes.write(key, 'latin1'));
+      const item = store.find(keyScratchBuffer, 0, keyScratchBuffer.write(key, 'latin1'));
       writer.changed(key, item === undefined || item.expiresAtMs <= timeMs ? null : item);
     }
   }
@@ -130,10 +130,10 @@ export class MirrorCursor {
 const INDEXED_RECORDS_PER_STEP = 256;
 
 /**
- * Builds a little more of the key order if `selection` needs it. Returns true once `writeItems` may be called; until
- * then, call it again in a later step.
+ * Builds a little more of the key order if `selection` needs it. Returns true once `writeSelectedItems` may be called;
+ * until then, call it again in a later step.
  */
-export function ensureKeyOrder(store: Store, selection: Selection): boolean {
+export function ensureKeyOrder(store: Store, selection: KeySelection): boolean {
   return selection.isExact || store.buildKeyOrder(INDEXED_RECORDS_PER_STEP);
 }
 
@@ -141,9 +141,9 @@ export function ensureKeyOrder(store: Store, selection: Selection): boolean {
  * Writes the selected items in key order, starting at the key `from`, until `writer` is full. Returns the key to resume
  * at, or null if there are no more items.
  */
-export function writeItems(
+export function writeSelectedItems(
   store: Store,
-  selection: Selection,
+  selection: KeySelection,
   from: Buffer,
   timeMs: number,
   writer: ItemWriter,
@@ -156,14 +156,14 @@ export function writeItems(
   }
   let next: Buffer | null = null;
   store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, (item) => {
-    const { segment, keyAt, valueAt } = item;
+    const { segment, keyOffset: keyAt, valueOffset: valueAt } = item;
     if (!isSelected(selection, segment.bytes, keyAt, valueAt)) return false;
     if (writer.isFull) {
       next = Buffer.from(segment.bytes.subarray(keyAt, valueAt));
       return false;
     }
     if (item.expiresAtMs > timeMs) writer.item(item);
-    else writer.skipped();
+    else writer.onExpiredItemSkipped();
     return true;
   });
   return next;
@@ -171,8 +171,8 @@ export function writeItems(
 
 /** The progress of an interrupted scan: as of change offset `at`, there was no matching item before key `next`. */
 export interface ScanProgress {
-  readonly next: Buffer;
-  readonly at: ChangeOffset;
+  readonly nextKey: Buffer;
+  readonly changeOffset: ChangeOffset;
 }
 
 /**
@@ -181,12 +181,12 @@ export interface ScanProgress {
  */
 export function findResumeKey(
   store: Store,
-  selection: Selection,
+  selection: KeySelection,
   from: Buffer,
   timeMs: number,
-  { next, at }: ScanProgress,
+  { nextKey: next, changeOffset: at }: ScanProgress,
 ): Buffer {
-  if (!store.changes.has(at)) return from;
+  if (!store.changes.hasChangesFrom(at)) return from;
   let first = next;
   store.changes.read(at, (block, start, end) => {
     const wasScanned = first.compare(block, start, end) > 0 && from.compare(block, start, end) <= 0;
@@ -198,7 +198,7 @@ export function findResumeKey(
   return first;
 }
 
-function isSelected({ key, isExact }: Selection, bytes: Uint8Array, start: number, end: number): boolean {
+function isSelected({ key, isExact }: KeySelection, bytes: Uint8Array, start: number, end: number): boolean {
   const length = end - start;
   if (isExact ? length !== key.length : length < key.length) return false;
   for (let i = 0; i < key.length; i++) if (bytes[start + i] !== key[i]) return false;

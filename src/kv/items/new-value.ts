@@ -29,7 +29,7 @@ export class NewValue {
     return this.length > INLINE_VALUE_BYTES_MAX;
   }
 
-  ofBytes(bytes: Buffer, start: number, end: number): this {
+  setToBytes(bytes: Buffer, start: number, end: number): this {
     this.bytes = bytes;
     this.start = start;
     this.end = end;
@@ -37,28 +37,28 @@ export class NewValue {
     return this;
   }
 
-  ofText(text: string): this {
-    if (text.length > INLINE_VALUE_BYTES_MAX) return this.ofLargeValue(LargeValue.of(Buffer.from(text, 'latin1')));
-    return this.ofBytes(this.#scratch, 0, this.#scratch.write(text, 'latin1'));
+  setToText(text: string): this {
+    if (text.length > INLINE_VALUE_BYTES_MAX) return this.setToLargeValue(LargeValue.of(Buffer.from(text, 'latin1')));
+    return this.setToBytes(this.#scratch, 0, this.#scratch.write(text, 'latin1'));
   }
 
   /** `value` must be longer than `INLINE_VALUE_BYTES_MAX`. */
-  ofLargeValue(value: LargeValue): this {
-    this.ofBytes(value.bytes, 0, value.bytes.length);
+  setToLargeValue(value: LargeValue): this {
+    this.setToBytes(value.bytes, 0, value.bytes.length);
     this.largeValue = value;
     return this;
   }
 
   /** Sets this to the item's value with `bytes` from `start` to `end` appended or, if `isPrepend`, prepended. */
-  ofConcatenation(item: StoredItem, isPrepend: boolean, bytes: Buffer, start: number, end: number): this {
+  setToConcatenation(item: StoredItem, isPrepend: boolean, bytes: Buffer, start: number, end: number): this {
     const { largeValue, valueLength } = item;
-    if (largeValue !== null) return this.ofLargeValue(largeValue.concat(isPrepend, bytes, start, end));
+    if (largeValue !== null) return this.setToLargeValue(largeValue.concat(isPrepend, bytes, start, end));
     const length = valueLength + end - start;
     const value = item.bytes;
     if (length > INLINE_VALUE_BYTES_MAX)
-      return this.ofLargeValue(LargeValue.concatenated(value, isPrepend, bytes, start, end));
+      return this.setToLargeValue(LargeValue.concatenated(value, isPrepend, bytes, start, end));
     value.copy(this.#scratch, isPrepend ? end - start : 0);
     bytes.copy(this.#scratch, isPrepend ? 0 : valueLength, start, end);
-    return this.ofBytes(this.#scratch, 0, length);
+    return this.setToBytes(this.#scratch, 0, length);
   }
 }

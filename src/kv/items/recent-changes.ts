@@ -12,21 +12,21 @@ const BLOCK_WORDS = 16 * 1024;
 const RING_BLOCKS = 128;
 
 /** Written instead of a key length. The next two words hold the log index of the changes that follow. */
-const ENTRY_MARKER = 0xffff_ffff;
-const ENTRY_WORDS = 3;
+const LOG_ENTRY_MARKER = 0xffff_ffff;
+const LOG_ENTRY_MARKER_WORDS = 3;
 /** Written instead of a key length. The sequence continues in the next block. */
 const NEXT_BLOCK_MARKER = 0xffff_fffe;
 /** The space that one change may need: an entry marker, a length, the longest key and the end-of-block marker. */
-const RESERVED_WORDS = ENTRY_WORDS + 1 + 64 + 1;
+const WORDS_PER_CHANGE_MAX = LOG_ENTRY_MARKER_WORDS + 1 + 64 + 1;
 
 const TWO_TO_32 = 0x1_0000_0000;
 const KEY_WORD_OFFSET = RECORD_HEADER_BYTES / WORD_BYTES;
 
-class Block {
+class RingBlock {
   readonly words = new Uint32Array(BLOCK_WORDS);
   readonly bytes = Buffer.from(this.words.buffer);
 
-  entryAt(at: number): number {
+  logIndexAt(at: number): number {
     return (this.words[at + 2] as number) * TWO_TO_32 + (this.words[at + 1] as number);
   }
 }
@@ -41,23 +41,23 @@ class Block {
  * ```
  */
 export class RecentChanges {
-  readonly #blocks: (Block | null)[] = Array.from({ length: RING_BLOCKS }, () => null);
+  readonly #blocks: (RingBlock | null)[] = Array.from({ length: RING_BLOCKS }, () => null);
   /** The words of the newest block; empty until the first change. */
-  #words = new Uint32Array(0);
+  #newestBlockWords = new Uint32Array(0);
   /** The sequence number of the newest block (it never wraps), and the word offset at which its records end. */
-  #newestBlock = -1;
+  #newestBlockNumber = -1;
   #writeOffset = BLOCK_WORDS;
   /** The sequence number of the oldest block that is still in the ring. */
-  #oldestBlock = 0;
+  #oldestBlockNumber = 0;
   /** The log index being applied, and the log index of the last entry marker in the newest block. */
-  #entryIndex = 0;
-  #markedIndex = 0;
+  #applyingLogIndex = 0;
+  #lastMarkedLogIndex = 0;
   /** The ring holds all changes of the entries after this log index. `Infinity` until the next entry is applied. */
   #completeAfterIndex = Number.POSITIVE_INFINITY;
 
   /** The offset just past the newest change. */
   get end(): ChangeOffset {
-    return this.#newestBlock * BLOCK_WORDS + this.#writeOffset;
+    return this.#newestBlockNumber * BLOCK_WORDS + this.#writeOffset;
   }
 
   /** The memory used by the ring. */
@@ -71,17 +71,17 @@ export class RecentChanges {
   }
 
   /** Must be called before the log entry at `index` is applied. */
-  startEntry(index: number): void {
-    this.#entryIndex = index;
+  beginLogEntry(index: number): void {
+    this.#applyingLogIndex = index;
     if (this.#completeAfterIndex === Number.POSITIVE_INFINITY) this.#completeAfterIndex = index - 1;
   }
 
   /** Records a change to the item at `recordAt`. This runs for every write, so it copies the key word by word. */
   add(segment: Segment, recordAt: number): void {
-    if (this.#writeOffset + RESERVED_WORDS > BLOCK_WORDS) this.#startBlock();
-    if (this.#markedIndex !== this.#entryIndex) this.#writeEntryMarker();
+    if (this.#writeOffset + WORDS_PER_CHANGE_MAX > BLOCK_WORDS) this.#startBlock();
+    if (this.#lastMarkedLogIndex !== this.#applyingLogIndex) this.#writeEntryMarker();
     const from = segment.words;
-    const words = this.#words;
+    const words = this.#newestBlockWords;
     const record = recordAt >>> WORD_SHIFT;
     const length = (from[record + WordField.lengths] as number) & KEY_LENGTH_MASK;
     let at = this.#writeOffset;
@@ -93,23 +93,23 @@ export class RecentChanges {
 
   /** Drops all history because any item may have changed. Every mirror must start over, even if it was up to date. */
   invalidate(): void {
-    this.#newestBlock++;
+    this.#newestBlockNumber++;
     this.#writeOffset = BLOCK_WORDS;
-    this.#oldestBlock = this.#newestBlock + 1;
+    this.#oldestBlockNumber = this.#newestBlockNumber + 1;
     this.#completeAfterIndex = Number.POSITIVE_INFINITY;
   }
 
   /** Whether the ring still holds all changes from `offset` on. */
-  has(offset: ChangeOffset): boolean {
-    return offset >= this.#oldestBlock * BLOCK_WORDS;
+  hasChangesFrom(offset: ChangeOffset): boolean {
+    return offset >= this.#oldestBlockNumber * BLOCK_WORDS;
   }
 
   /** Returns the offset of the first change after log entry `index`, or null if some of those changes are gone. */
   offsetAfter(index: number): ChangeOffset | null {
     if (index < this.#completeAfterIndex) return null;
-    let first = this.#oldestBlock;
-    while (first < this.#newestBlock && this.#blockOf(first + 1).entryAt(0) <= index) first++;
-    return this.#walk(
+    let first = this.#oldestBlockNumber;
+    while (first < this.#newestBlockNumber && this.#blockOf(first + 1).logIndexAt(0) <= index) first++;
+    return this.#visitChanges(
       first * BLOCK_WORDS,
       (entry) => entry <= index,
       () => true,
@@ -121,11 +121,11 @@ export class RecentChanges {
    * Returns the offset of the change at which it stopped, or `end`.
    */
   read(offset: ChangeOffset, visit: (block: Buffer, start: number, end: number) => boolean): ChangeOffset {
-    return this.#walk(offset, () => true, visit);
+    return this.#visitChanges(offset, () => true, visit);
   }
 
   /** Like `read`, but also stops at the first log entry for which `shouldEnter` returns false. */
-  #walk(
+  #visitChanges(
     offset: ChangeOffset,
     shouldEnter: (entry: number) => boolean,
     visit: (block: Buffer, start: number, end: number) => boolean,
@@ -139,9 +139,9 @@ export class RecentChanges {
       if (length === NEXT_BLOCK_MARKER) {
         blockNumber++;
         at = 0;
-      } else if (length === ENTRY_MARKER) {
-        if (!shouldEnter(block.entryAt(at))) break;
-        at += ENTRY_WORDS;
+      } else if (length === LOG_ENTRY_MARKER) {
+        if (!shouldEnter(block.logIndexAt(at))) break;
+        at += LOG_ENTRY_MARKER_WORDS;
       } else {
         const start = (at + 1) * WORD_BYTES;
         if (!visit(block.bytes, start, start + length)) break;
@@ -151,31 +151,34 @@ export class RecentChanges {
     return blockNumber * BLOCK_WORDS + at;
   }
 
-  #blockOf(blockNumber: number): Block {
+  #blockOf(blockNumber: number): RingBlock {
     const slot = blockNumber % RING_BLOCKS;
-    this.#blocks[slot] ??= new Block();
+    this.#blocks[slot] ??= new RingBlock();
     return this.#blocks[slot];
   }
 
   /** Starts a new block, overwriting the oldest if the ring is full. Every block begins with an entry marker. */
   #startBlock(): void {
-    if (this.#writeOffset < BLOCK_WORDS) this.#words[this.#writeOffset] = NEXT_BLOCK_MARKER;
-    this.#newestBlock++;
+    if (this.#writeOffset < BLOCK_WORDS) this.#newestBlockWords[this.#writeOffset] = NEXT_BLOCK_MARKER;
+    this.#newestBlockNumber++;
     this.#writeOffset = 0;
-    if (this.#newestBlock - this.#oldestBlock === RING_BLOCKS) {
-      this.#oldestBlock++;
+    if (this.#newestBlockNumber - this.#oldestBlockNumber === RING_BLOCKS) {
+      this.#oldestBlockNumber++;
       // The first entry of the new oldest block may have had earlier changes in the block being overwritten.
-      this.#completeAfterIndex = Math.max(this.#completeAfterIndex, this.#blockOf(this.#oldestBlock).entryAt(0));
+      this.#completeAfterIndex = Math.max(
+        this.#completeAfterIndex,
+        this.#blockOf(this.#oldestBlockNumber).logIndexAt(0),
+      );
     }
-    this.#words = this.#blockOf(this.#newestBlock).words;
+    this.#newestBlockWords = this.#blockOf(this.#newestBlockNumber).words;
     this.#writeEntryMarker();
   }
 
   #writeEntryMarker(): void {
-    this.#markedIndex = this.#entryIndex;
-    this.#words[this.#writeOffset] = ENTRY_MARKER;
-    this.#words[this.#writeOffset + 1] = this.#entryIndex;
-    this.#words[this.#writeOffset + 2] = this.#entryIndex / TWO_TO_32;
-    this.#writeOffset += ENTRY_WORDS;
+    this.#lastMarkedLogIndex = this.#applyingLogIndex;
+    this.#newestBlockWords[this.#writeOffset] = LOG_ENTRY_MARKER;
+    this.#newestBlockWords[this.#writeOffset + 1] = this.#applyingLogIndex;
+    this.#newestBlockWords[this.#writeOffset + 2] = this.#applyingLogIndex / TWO_TO_32;
+    this.#writeOffset += LOG_ENTRY_MARKER_WORDS;
   }
 }

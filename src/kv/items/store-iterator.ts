@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { LargeValue } from '../records/large-value.ts';
 import type { SegmentCursor } from '../records/record-allocator.ts';
-import { DEAD, Segment, WordField } from '../records/segment.ts';
+import { DEAD_RECORD_FLAG, Segment, WordField } from '../records/segment.ts';
 import { ItemView, type StoredItem } from './stored-item.ts';
 
 /** A point-in-time iterator over the store, used for snapshots and state digests. */
@@ -12,7 +12,7 @@ const PRESERVED_SEGMENT_BYTES = 128 * 1024;
 /**
  * Returns each item exactly once, as it was when the snapshot began, while the store keeps changing. The iterator scans
  * the store's segments. Before the store changes, moves or removes an item that the scan has not reached, it passes the
- * item to `preserve` (copy-on-write).
+ * item to `copyBeforeChange` (copy-on-write).
  *
  * ```
  *  segments at start ── scan ──────────────────────────────▶ step() ─▶ the item as it was
@@ -25,15 +25,15 @@ export class StoreIterator {
   isOpen = true;
   readonly #snapshotNumber: number;
   readonly #cursors: SegmentCursor[];
-  /** Segments with copies of the records passed to `preserve`, and the read offset in the first segment. */
-  readonly #preserved: Segment[] = [];
+  /** Segments with copies of the records passed to `copyBeforeChange`, and the read offset in the first segment. */
+  readonly #preservedSegments: Segment[] = [];
   #preservedOffset = 0;
-  /** A fully consumed segment, kept for reuse by `preserve`. */
-  #spare: Segment | null = null;
+  /** A fully consumed segment, kept for reuse by `copyBeforeChange`. */
+  #spareSegment: Segment | null = null;
   /** The large value of the most recently returned item, which stays pinned until the next step. */
-  #pinned: LargeValue | null = null;
+  #pinnedLargeValue: LargeValue | null = null;
   /** Large values that were overwritten during the snapshot and have since been read. New values reuse the memory. */
-  readonly unusedValues: LargeValue[] = [];
+  readonly reusableLargeValues: LargeValue[] = [];
   /** The number of items not yet returned, and the total size of their keys and values. */
   itemsLeft: number;
   bytesLeft: number;
@@ -47,18 +47,18 @@ export class StoreIterator {
   }
 
   /** Saves a copy of an item that is about to change, so that the snapshot still sees its original state. */
-  preserve({ segment, at }: StoredItem): void {
+  copyBeforeChange({ segment, recordOffset: at }: StoredItem): void {
     const size = segment.word(at, WordField.size);
-    let last = this.#preserved.at(-1);
+    let last = this.#preservedSegments.at(-1);
     if (last === undefined || last.end + size > last.bytes.length) {
-      last = this.#spare ?? new Segment(0, PRESERVED_SEGMENT_BYTES);
-      this.#spare = null;
+      last = this.#spareSegment ?? new Segment(0, PRESERVED_SEGMENT_BYTES);
+      this.#spareSegment = null;
       last.end = 0;
       last.largeValues.length = 0;
-      this.#preserved.push(last);
+      this.#preservedSegments.push(last);
     }
     segment.largeValue(at)?.pin();
-    last.copy(segment, at, size);
+    last.appendRecordCopy(segment, at, size);
     last.end += size;
   }
 
@@ -69,21 +69,21 @@ export class StoreIterator {
    * @throws RaftkvError INVARIANT_BROKEN if the items' count or total size is less than when the snapshot began
    */
   step(): StoredItem | null {
-    this.#pinned?.unpin();
-    if (this.#pinned?.isUnused) this.unusedValues.push(this.#pinned);
-    this.#pinned = null;
-    const [preserved] = this.#preserved;
+    this.#pinnedLargeValue?.unpin();
+    if (this.#pinnedLargeValue?.isUnused) this.reusableLargeValues.push(this.#pinnedLargeValue);
+    this.#pinnedLargeValue = null;
+    const [preserved] = this.#preservedSegments;
     if (preserved !== undefined) return this.#emit(this.#nextPreserved(preserved));
     const cursor = this.#cursors.at(-1);
     if (cursor === undefined) throw this.#countMismatchError();
-    if (cursor.at >= cursor.end) {
+    if (cursor.nextOffset >= cursor.endOffset) {
       this.#cursors.pop();
       return null;
     }
-    const { segment, at } = cursor;
-    cursor.at += segment.word(at, WordField.size);
+    const { segment, nextOffset: at } = cursor;
+    cursor.nextOffset += segment.word(at, WordField.size);
     if (
-      (segment.word(at, WordField.lengths) & DEAD) !== 0 ||
+      (segment.word(at, WordField.lengths) & DEAD_RECORD_FLAG) !== 0 ||
       segment.word(at, WordField.snapshotNumber) === this.#snapshotNumber
     )
       return null;
@@ -95,25 +95,25 @@ export class StoreIterator {
   /** Stops the iteration and frees the preserved items that have not been returned. */
   close(): void {
     this.isOpen = false;
-    this.#spare = null;
-    this.#preserved.length = 0;
+    this.#spareSegment = null;
+    this.#preservedSegments.length = 0;
     this.#cursors.length = 0;
-    this.unusedValues.length = 0;
+    this.reusableLargeValues.length = 0;
   }
 
   #nextPreserved(segment: Segment): ItemView {
     const item = new ItemView(segment, this.#preservedOffset);
     this.#preservedOffset += segment.word(this.#preservedOffset, WordField.size);
     if (this.#preservedOffset === segment.end) {
-      this.#preserved.shift();
+      this.#preservedSegments.shift();
       this.#preservedOffset = 0;
-      this.#spare = segment;
+      this.#spareSegment = segment;
     }
     return item;
   }
 
   #emit(item: StoredItem): StoredItem {
-    this.#pinned = item.largeValue;
+    this.#pinnedLargeValue = item.largeValue;
     this.itemsLeft--;
     this.bytesLeft -= item.keyLength + item.valueLength;
     if (this.itemsLeft === 0) {

@@ -2,12 +2,19 @@ import { copyBytes } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { type BatchHeader, KEY_BYTES_MAX } from '../operations/batch.ts';
 import type { Cas } from '../operations/operations.ts';
-import { ExpiryQueue, UNQUEUED } from '../records/expiry-queue.ts';
+import { ExpiryQueue, NO_QUEUE_INDEX } from '../records/expiry-queue.ts';
 import { hashOf, hashSecret } from '../records/key-hash.ts';
 import { KeyTable } from '../records/key-table.ts';
 import { LargeValue } from '../records/large-value.ts';
-import { type Location, NO_LOCATION, offsetOf, RecordAllocator } from '../records/record-allocator.ts';
-import { LARGE, NO_LARGE_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, WordField } from '../records/segment.ts';
+import { NO_LOCATION, offsetOf, RecordAllocator, type RecordLocation } from '../records/record-allocator.ts';
+import {
+  LARGE_VALUE_FLAG,
+  NO_LARGE_VALUE,
+  RECORD_HEADER_BYTES,
+  recordSize,
+  type Segment,
+  WordField,
+} from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
 import type { NewValue } from './new-value.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -36,7 +43,7 @@ export const ITEM_BYTES_CEILING = 256 * 1024 * 1024;
  * The per-item overhead charged against the store limit, in addition to key and value. It covers the 56-byte record
  * header, alignment, up to 40 bytes in the hash table and expiry queue, and dead records awaiting compaction.
  */
-export const STORE_OVERHEAD_BYTES = 200;
+export const STORE_OVERHEAD_BYTES_PER_ITEM = 200;
 
 /**
  * The hard limit on store size, regardless of the limit in a batch. A `Location` can address 64 GiB, and dead records
@@ -45,7 +52,7 @@ export const STORE_OVERHEAD_BYTES = 200;
 const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 
 /** A record is overwritten in place if the new value leaves at most this fraction of it unused. */
-const UNUSED_FRACTION_MAX = 0.2;
+const IN_PLACE_WASTE_FRACTION_MAX = 0.2;
 
 export function isTooLarge(keyAndValueBytes: number, { itemBytesMax }: Pick<BatchHeader, 'itemBytesMax'>): boolean {
   return keyAndValueBytes + ITEM_OVERHEAD_BYTES > Math.min(itemBytesMax, ITEM_BYTES_CEILING);
@@ -53,12 +60,12 @@ export function isTooLarge(keyAndValueBytes: number, { itemBytesMax }: Pick<Batc
 
 /** Returns the bytes that the item is charged against the store limit. */
 export function accountedBytesOf({ keyLength, valueLength }: StoredItem): number {
-  return keyLength + valueLength + STORE_OVERHEAD_BYTES;
+  return keyLength + valueLength + STORE_OVERHEAD_BYTES_PER_ITEM;
 }
 
 /** Returns how many bytes the store grows by when a value of this length is inserted or replaces that of `item`. */
-export function growthOf(keyLength: number, item: StoredItem | undefined, valueLength: number): number {
-  return item === undefined ? keyLength + valueLength + STORE_OVERHEAD_BYTES : valueLength - item.valueLength;
+export function storeGrowthBytes(keyLength: number, item: StoredItem | undefined, valueLength: number): number {
+  return item === undefined ? keyLength + valueLength + STORE_OVERHEAD_BYTES_PER_ITEM : valueLength - item.valueLength;
 }
 
 /**
@@ -69,32 +76,32 @@ export function growthOf(keyLength: number, item: StoredItem | undefined, valueL
 export class Store {
   /** Records the key of every inserted, updated or removed item. The store's owner may replace this object. */
   changes = new RecentChanges();
-  readonly #secret = hashSecret();
-  readonly #memory = new RecordAllocator();
-  readonly #table = new KeyTable(this.#memory);
-  readonly #expiry = new ExpiryQueue(this.#memory);
-  readonly #keyBytes = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
-  #items = 0;
-  /** The sum of key length, value length and `STORE_OVERHEAD_BYTES` over all items. */
-  #bytes = 0;
+  readonly #hashSecret = hashSecret();
+  readonly #allocator = new RecordAllocator();
+  readonly #keyTable = new KeyTable(this.#allocator);
+  readonly #expiryQueue = new ExpiryQueue(this.#allocator);
+  readonly #keyScratchBuffer = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
+  #itemCount = 0;
+  /** The sum of key length, value length and `STORE_OVERHEAD_BYTES_PER_ITEM` over all items. */
+  #accountedBytes = 0;
   /** The number of the newest snapshot. Items stamped with a lower number have not been captured by it yet. */
   #snapshotNumber = 0;
-  #iterator: StoreIterator | null = null;
+  #snapshotIterator: StoreIterator | null = null;
   /** The ordered key index. Built on demand, and null while no listing or subscription needs it. */
   #keyOrder: KeyOrder | null = null;
   #wasKeyOrderUsed = false;
 
   get items(): number {
-    return this.#items;
+    return this.#itemCount;
   }
 
   get bytes(): number {
-    return this.#bytes;
+    return this.#accountedBytes;
   }
 
   /** The earliest expiration of any item, in cluster time; `Infinity` if no item expires. */
   get earliestExpiryMs(): number {
-    return this.#expiry.earliestMs;
+    return this.#expiryQueue.earliestMs;
   }
 
   /** Looks up an item by its key, given as a latin1 string. */
@@ -105,7 +112,7 @@ export class Store {
 
   /** Looks up an item by its key, given as the range of `bytes` from `start` to `end`. */
   find(bytes: Buffer, start: number, end: number): StoredItem | undefined {
-    const location = this.#table.find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
+    const location = this.#keyTable.find(hashOf(this.#hashSecret, bytes, start, end), bytes, start, end);
     return location === NO_LOCATION ? undefined : this.#itemAt(location);
   }
 
@@ -124,49 +131,49 @@ export class Store {
     nowMs: number,
   ): ItemView {
     const size = recordSize(end - start + (value.isLarge ? 0 : value.length));
-    const segment = this.#memory.reserve(size);
+    const segment = this.#allocator.reserve(size);
     const at = segment.end;
-    const hash = hashOf(this.#secret, keys, start, end);
+    const hash = hashOf(this.#hashSecret, keys, start, end);
     segment.setWord(at, WordField.size, size);
     segment.setWord(at, WordField.hash, hash);
     segment.setWord(at, WordField.lengths, end - start);
     segment.setWord(at, WordField.snapshotNumber, this.#snapshotNumber);
-    segment.setWord(at, WordField.queueIndex, UNQUEUED);
+    segment.setWord(at, WordField.queueIndex, NO_QUEUE_INDEX);
     segment.setWord(at, WordField.largeValueIndex, NO_LARGE_VALUE);
     copyBytes(keys, start, end, segment.bytes, at + RECORD_HEADER_BYTES);
-    this.#memory.commit(segment, size);
+    this.#allocator.commit(segment, size);
     const item = new ItemView(segment, at);
-    this.#table.add(hash, item.location);
+    this.#keyTable.add(hash, item.location);
     this.#keyOrder?.add(segment, at);
     this.changes.add(segment, at);
-    this.#items++;
-    this.#bytes += end - start + value.length + STORE_OVERHEAD_BYTES;
+    this.#itemCount++;
+    this.#accountedBytes += end - start + value.length + STORE_OVERHEAD_BYTES_PER_ITEM;
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
-    this.#memory.addCompactionDebt(size);
+    this.#allocator.addCompactionDebt(size);
     return item;
   }
 
   /** Replaces the item's value, clears its STALE and WON bits, and marks it as not fetched since this write. */
   update(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
-    this.changes.add(item.segment, item.at);
-    this.#bytes += value.length - item.valueLength;
+    this.changes.add(item.segment, item.recordOffset);
+    this.#accountedBytes += value.length - item.valueLength;
     const size = recordSize(item.keyLength + (value.isLarge ? 0 : value.length));
-    const currentSize = item.segment.word(item.at, WordField.size);
-    if (size > currentSize || currentSize - size > UNUSED_FRACTION_MAX * currentSize) {
-      this.#move(item, size);
-      this.#memory.addCompactionDebt(size);
+    const currentSize = item.segment.word(item.recordOffset, WordField.size);
+    if (size > currentSize || currentSize - size > IN_PLACE_WASTE_FRACTION_MAX * currentSize) {
+      this.#moveToNewRecord(item, size);
+      this.#allocator.addCompactionDebt(size);
     }
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
   }
 
   /** Changes the item's expiration time. This does not notify subscribers. */
-  reschedule(item: ItemView, expiresAtMs: number): void {
+  setExpiry(item: ItemView, expiresAtMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
-    this.#expiry.schedule(item.segment, item.at, item.location, expiresAtMs);
+    this.#expiryQueue.schedule(item.segment, item.recordOffset, item.location, expiresAtMs);
   }
 
-  setTokens(item: ItemView, tokens: number): void {
+  setRecacheFlags(item: ItemView, tokens: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     item.tokens = tokens;
   }
@@ -174,23 +181,23 @@ export class Store {
   setCas(item: ItemView, cas: Cas): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     item.cas = cas;
-    this.changes.add(item.segment, item.at);
+    this.changes.add(item.segment, item.recordOffset);
   }
 
   /** Removes the item from the store. `item` remains readable and shows its last state. */
   remove(item: ItemView): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
-    const { segment, at } = item;
+    const { segment, recordOffset: at } = item;
     // Freeing the record drops its large value, so keep a reference in the view.
-    item.removedValue = item.largeValue;
+    item.largeValueAtRemoval = item.largeValue;
     this.changes.add(segment, at);
     this.#keyOrder?.remove(segment, at);
-    this.#expiry.remove(segment, at);
-    this.#table.remove(segment.word(at, WordField.hash), item.location);
-    this.#items--;
-    this.#bytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES;
-    this.#memory.free(segment, at);
-    this.#memory.addCompactionDebt(segment.word(at, WordField.size));
+    this.#expiryQueue.remove(segment, at);
+    this.#keyTable.remove(segment.word(at, WordField.hash), item.location);
+    this.#itemCount--;
+    this.#accountedBytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES_PER_ITEM;
+    this.#allocator.free(segment, at);
+    this.#allocator.addCompactionDebt(segment.word(at, WordField.size));
   }
 
   /**
@@ -207,43 +214,43 @@ export class Store {
    * therefore remove the same items, regardless of their memory layout.
    */
   removeExpired(nowMs: number, itemsMax: number): void {
-    for (let remaining = itemsMax; remaining > 0 && this.#expiry.earliestMs <= nowMs; remaining--) {
-      this.remove(this.#itemAt(this.#expiry.first()));
+    for (let remaining = itemsMax; remaining > 0 && this.#expiryQueue.earliestMs <= nowMs; remaining--) {
+      this.remove(this.#itemAt(this.#expiryQueue.first()));
     }
   }
 
   /**
    * Whether growing by `growthBytes` would exceed the store limit. A write that does not grow the store always fits,
    * because the limit may have been lowered. Expired items are removed first to free space; each frees at least
-   * `STORE_OVERHEAD_BYTES`, which bounds how many one command removes.
+   * `STORE_OVERHEAD_BYTES_PER_ITEM`, which bounds how many one command removes.
    */
   lacksCapacity(growthBytes: number, storeBytesMax: number, nowMs: number): boolean {
     const bytesMax = Math.min(storeBytesMax, STORE_BYTES_CEILING);
-    if (growthBytes <= 0 || this.#bytes + growthBytes <= bytesMax) return false;
-    this.removeExpired(nowMs, Math.ceil(growthBytes / STORE_OVERHEAD_BYTES));
-    return this.#bytes + growthBytes > bytesMax;
+    if (growthBytes <= 0 || this.#accountedBytes + growthBytes <= bytesMax) return false;
+    this.removeExpired(nowMs, Math.ceil(growthBytes / STORE_OVERHEAD_BYTES_PER_ITEM));
+    return this.#accountedBytes + growthBytes > bytesMax;
   }
 
   clear(): void {
-    this.#memory.clear(this.#iterator?.isOpen === true);
-    this.#table.clear();
-    this.#expiry.clear();
+    this.#allocator.clear(this.#snapshotIterator?.isOpen === true);
+    this.#keyTable.clear();
+    this.#expiryQueue.clear();
     this.#keyOrder?.clear();
     this.changes.invalidate();
-    this.#items = 0;
-    this.#bytes = 0;
+    this.#itemCount = 0;
+    this.#accountedBytes = 0;
   }
 
   /** Does a small amount of memory compaction, if any is due. Must be called between commands. */
   compactStep(): void {
-    if (this.#memory.needsCompaction) this.#memory.compactStep(this.#relocate);
+    if (this.#allocator.needsCompaction) this.#allocator.compactStep(this.#relocateRecord);
   }
 
-  readonly #relocate = (segment: Segment, at: number): void => {
+  readonly #relocateRecord = (segment: Segment, at: number): void => {
     const item = new ItemView(segment, at);
     // An open snapshot scans the segments as they were, so it would miss a moved item or see it twice.
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
-    this.#move(item, segment.word(at, WordField.size));
+    this.#moveToNewRecord(item, segment.word(at, WordField.size));
   };
 
   /**
@@ -251,22 +258,22 @@ export class Store {
    * @throws RaftkvError INVARIANT_BROKEN if another snapshot is open
    */
   beginSnapshot(): StoreIterator {
-    if (this.#iterator?.isOpen)
+    if (this.#snapshotIterator?.isOpen)
       throw new RaftkvError('INVARIANT_BROKEN', 'cannot start a snapshot while another is open');
     this.#snapshotNumber++;
-    const keyAndValueBytes = this.#bytes - this.#items * STORE_OVERHEAD_BYTES;
-    this.#iterator = new StoreIterator(
+    const keyAndValueBytes = this.#accountedBytes - this.#itemCount * STORE_OVERHEAD_BYTES_PER_ITEM;
+    this.#snapshotIterator = new StoreIterator(
       this.#snapshotNumber,
-      this.#memory.createCursors(),
-      this.#items,
+      this.#allocator.createCursors(),
+      this.#itemCount,
       keyAndValueBytes,
     );
-    return this.#iterator;
+    return this.#snapshotIterator;
   }
 
   /** Iterates over the items in no particular order. Items written during the iteration may or may not appear. */
   *entries(): IterableIterator<[string, StoredItem]> {
-    for (const locations of this.#table.locations()) {
+    for (const locations of this.#keyTable.locations()) {
       // Records may move while the generator is suspended, so look each one up again by its key.
       for (const key of locations.map((location) => this.#itemAt(location).key)) {
         const item = this.get(key);
@@ -278,8 +285,8 @@ export class Store {
   /** Adds up to `records` more records to the ordered key index. Returns whether the index is complete. */
   buildKeyOrder(records: number): boolean {
     this.#wasKeyOrderUsed = true;
-    this.#keyOrder ??= new KeyOrder(this.#memory);
-    return this.#keyOrder.fill(records);
+    this.#keyOrder ??= new KeyOrder(this.#allocator);
+    return this.#keyOrder.indexMoreRecords(records);
   }
 
   /** Frees the ordered key index if it has not been used since the previous call. */
@@ -298,55 +305,55 @@ export class Store {
    * right after `buildKeyOrder` has returned true.
    */
   forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
-    this.#keyOrder?.read(from, (segment, at) => visit(new ItemView(segment, at)));
+    this.#keyOrder?.forEachFrom(from, (segment, at) => visit(new ItemView(segment, at)));
   }
 
   #encodeKey(key: string): Buffer {
-    for (let i = 0; i < key.length; i++) this.#keyBytes[i] = key.charCodeAt(i);
-    return this.#keyBytes;
+    for (let i = 0; i < key.length; i++) this.#keyScratchBuffer[i] = key.charCodeAt(i);
+    return this.#keyScratchBuffer;
   }
 
-  #itemAt(location: Location): ItemView {
-    return new ItemView(this.#memory.segmentOf(location), offsetOf(location));
+  #itemAt(location: RecordLocation): ItemView {
+    return new ItemView(this.#allocator.segmentOf(location), offsetOf(location));
   }
 
   /** Gives an open snapshot a copy of the item. Must be called before changing an item that it has not captured. */
   #preserveForSnapshot(item: ItemView): void {
-    if (this.#iterator?.isOpen) this.#iterator.preserve(item);
+    if (this.#snapshotIterator?.isOpen) this.#snapshotIterator.copyBeforeChange(item);
     item.snapshotNumber = this.#snapshotNumber;
   }
 
   /** Moves the item to a new record of `size` bytes, truncating an inline value that does not fit. */
-  #move(item: ItemView, size: number): void {
-    const { segment, at, location } = item;
-    const target = this.#memory.reserve(size);
-    target.copy(segment, at, size);
+  #moveToNewRecord(item: ItemView, size: number): void {
+    const { segment, recordOffset: at, location } = item;
+    const target = this.#allocator.reserve(size);
+    target.appendRecordCopy(segment, at, size);
     item.segment = target;
-    item.at = target.end;
-    this.#memory.commit(target, size);
-    this.#table.moved(segment.word(at, WordField.hash), location, item.location);
-    this.#expiry.moved(target, item.at, item.location);
-    this.#keyOrder?.moved(target, item.at, location);
-    this.#memory.free(segment, at);
+    item.recordOffset = target.end;
+    this.#allocator.commit(target, size);
+    this.#keyTable.onRecordMoved(segment.word(at, WordField.hash), location, item.location);
+    this.#expiryQueue.onRecordMoved(target, item.recordOffset, item.location);
+    this.#keyOrder?.onRecordMoved(target, item.recordOffset, location);
+    this.#allocator.free(segment, at);
   }
 
   #write(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
-    const { segment, at } = item;
+    const { segment, recordOffset: at } = item;
     const { keyLength } = item;
     const { bytes, start, end, isLarge } = value;
     if (isLarge) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.largeValue));
     else segment.dropLargeValue(at);
     segment.setWord(at, WordField.valueLength, value.length);
     // This also clears the STALE and WON bits, which share the word.
-    segment.setWord(at, WordField.lengths, isLarge ? keyLength | LARGE : keyLength);
-    if (!isLarge) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
+    segment.setWord(at, WordField.lengths, isLarge ? keyLength | LARGE_VALUE_FLAG : keyLength);
+    if (!isLarge) copyBytes(bytes, start, end, segment.bytes, item.valueOffset);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);
-    this.#expiry.schedule(segment, at, item.location, expiresAtMs);
+    this.#expiryQueue.schedule(segment, at, item.location, expiresAtMs);
   }
 
   #copyLargeValue({ bytes, start, end }: NewValue, previous: LargeValue | null): LargeValue {
-    return LargeValue.copyOf(bytes, start, end, previous, this.#iterator?.unusedValues ?? []);
+    return LargeValue.copyOf(bytes, start, end, previous, this.#snapshotIterator?.reusableLargeValues ?? []);
   }
 }

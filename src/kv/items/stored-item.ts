@@ -1,12 +1,12 @@
 import { copyBytes } from '../../base/bytes.ts';
-import { casOf } from '../operations/meta.ts';
+import { casFromHalves } from '../operations/meta.ts';
 import type { Cas, Item } from '../operations/operations.ts';
 import type { LargeValue } from '../records/large-value.ts';
-import { type Location, locationOf } from '../records/record-allocator.ts';
+import { locationOf, type RecordLocation } from '../records/record-allocator.ts';
 import {
   DoubleField,
   KEY_LENGTH_MASK,
-  LARGE,
+  LARGE_VALUE_FLAG,
   RECORD_HEADER_BYTES,
   type Segment,
   WordField,
@@ -18,8 +18,8 @@ import {
 export type StoredItem = Readonly<ItemView>;
 
 const TWO_TO_32 = 0x1_0000_0000;
-const TOKENS_SHIFT = 8;
-const TOKENS_MASK = 0xff << TOKENS_SHIFT;
+const RECACHE_FLAGS_SHIFT = 8;
+const RECACHE_FLAGS_MASK = 0xff << RECACHE_FLAGS_SHIFT;
 
 /**
  * A mutable view of a record, created by each lookup. It is invalid after the next command, which may move the record.
@@ -27,111 +27,118 @@ const TOKENS_MASK = 0xff << TOKENS_SHIFT;
 export class ItemView implements Item {
   segment: Segment;
   /** The byte offset of the record in its segment. */
-  at: number;
+  recordOffset: number;
   /** The large value that the item had when it was removed, so that the view remains readable. */
-  removedValue: LargeValue | null = null;
+  largeValueAtRemoval: LargeValue | null = null;
 
-  constructor(segment: Segment, at: number) {
+  constructor(segment: Segment, recordOffset: number) {
     this.segment = segment;
-    this.at = at;
+    this.recordOffset = recordOffset;
   }
 
-  get location(): Location {
-    return locationOf(this.segment, this.at);
+  get location(): RecordLocation {
+    return locationOf(this.segment, this.recordOffset);
   }
 
   get keyLength(): number {
-    return this.segment.word(this.at, WordField.lengths) & KEY_LENGTH_MASK;
+    return this.segment.word(this.recordOffset, WordField.lengths) & KEY_LENGTH_MASK;
   }
 
   /** The offset of the key in `segment.bytes`. */
-  get keyAt(): number {
-    return this.at + RECORD_HEADER_BYTES;
+  get keyOffset(): number {
+    return this.recordOffset + RECORD_HEADER_BYTES;
   }
 
   get key(): string {
-    return this.segment.bytes.toString('latin1', this.keyAt, this.valueAt);
+    return this.segment.bytes.toString('latin1', this.keyOffset, this.valueOffset);
   }
 
   get valueLength(): number {
-    return this.segment.word(this.at, WordField.valueLength);
+    return this.segment.word(this.recordOffset, WordField.valueLength);
   }
 
   /** The offset of an inline value in `segment.bytes`, which is also the end of the key. */
-  get valueAt(): number {
-    return this.keyAt + this.keyLength;
+  get valueOffset(): number {
+    return this.keyOffset + this.keyLength;
   }
 
   /** The separately allocated value, or null if the value is stored inline. */
   get largeValue(): LargeValue | null {
-    const isLarge = (this.segment.word(this.at, WordField.lengths) & LARGE) !== 0;
-    return isLarge ? (this.removedValue ?? this.segment.largeValue(this.at)) : null;
+    const isLarge = (this.segment.word(this.recordOffset, WordField.lengths) & LARGE_VALUE_FLAG) !== 0;
+    return isLarge ? (this.largeValueAtRemoval ?? this.segment.largeValue(this.recordOffset)) : null;
   }
 
   /** The value's bytes, valid until the next command. */
   get bytes(): Buffer {
-    const { segment, valueAt, valueLength } = this;
-    return this.largeValue?.bytes ?? segment.bytes.subarray(valueAt, valueAt + valueLength);
+    const { segment, valueOffset, valueLength } = this;
+    return this.largeValue?.bytes ?? segment.bytes.subarray(valueOffset, valueOffset + valueLength);
   }
 
   get value(): string {
-    const { segment, valueAt, valueLength, largeValue } = this;
+    const { segment, valueOffset, valueLength, largeValue } = this;
     if (largeValue !== null) return largeValue.bytes.toString('latin1');
-    return segment.bytes.toString('latin1', valueAt, valueAt + valueLength);
+    return segment.bytes.toString('latin1', valueOffset, valueOffset + valueLength);
   }
 
   get stableValue(): string | Buffer {
-    return this.largeValue?.share() ?? this.value;
+    return this.largeValue?.pinPermanently() ?? this.value;
   }
 
-  copyValue(target: Buffer, at: number): void {
-    const { segment, valueAt, valueLength, largeValue } = this;
-    if (largeValue !== null) largeValue.bytes.copy(target, at);
-    else copyBytes(segment.bytes, valueAt, valueAt + valueLength, target, at);
+  copyValue(target: Buffer, targetOffset: number): void {
+    const { segment, valueOffset, valueLength, largeValue } = this;
+    if (largeValue !== null) largeValue.bytes.copy(target, targetOffset);
+    else copyBytes(segment.bytes, valueOffset, valueOffset + valueLength, target, targetOffset);
   }
 
   get flags(): number {
-    return this.segment.word(this.at, WordField.flags);
+    return this.segment.word(this.recordOffset, WordField.flags);
   }
 
   set flags(flags: number) {
-    this.segment.setWord(this.at, WordField.flags, flags);
+    this.segment.setWord(this.recordOffset, WordField.flags, flags);
   }
 
   get expiresAtMs(): number {
-    return this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] as number;
+    return this.segment.doubles[(this.recordOffset >>> 3) + DoubleField.expiresAtMs] as number;
   }
 
   /** Use only on a removed item. For a live item, the expiry queue must set the time. */
   set expiresAtMs(expiresAtMs: number) {
-    this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] = expiresAtMs;
+    this.segment.doubles[(this.recordOffset >>> 3) + DoubleField.expiresAtMs] = expiresAtMs;
   }
 
   get accessedAtSeconds(): number {
-    return this.segment.doubles[(this.at >>> 3) + DoubleField.accessedAtSeconds] as number;
+    return this.segment.doubles[(this.recordOffset >>> 3) + DoubleField.accessedAtSeconds] as number;
   }
 
   set accessedAtSeconds(seconds: number) {
-    this.segment.doubles[(this.at >>> 3) + DoubleField.accessedAtSeconds] = seconds;
+    this.segment.doubles[(this.recordOffset >>> 3) + DoubleField.accessedAtSeconds] = seconds;
   }
 
   get cas(): Cas {
-    return casOf(this.segment.word(this.at, WordField.casHigh), this.segment.word(this.at, WordField.casLow));
+    return casFromHalves(
+      this.segment.word(this.recordOffset, WordField.casHigh),
+      this.segment.word(this.recordOffset, WordField.casLow),
+    );
   }
 
   set cas(cas: Cas) {
     const isNumber = typeof cas === 'number';
-    this.segment.setWord(this.at, WordField.casHigh, isNumber ? cas / TWO_TO_32 : Number(cas >> 32n));
-    this.segment.setWord(this.at, WordField.casLow, isNumber ? cas : Number(BigInt.asUintN(32, cas)));
+    this.segment.setWord(this.recordOffset, WordField.casHigh, isNumber ? cas / TWO_TO_32 : Number(cas >> 32n));
+    this.segment.setWord(this.recordOffset, WordField.casLow, isNumber ? cas : Number(BigInt.asUintN(32, cas)));
   }
 
   get tokens(): number {
-    return (this.segment.word(this.at, WordField.lengths) & TOKENS_MASK) >>> TOKENS_SHIFT;
+    return (this.segment.word(this.recordOffset, WordField.lengths) & RECACHE_FLAGS_MASK) >>> RECACHE_FLAGS_SHIFT;
   }
 
   set tokens(tokens: number) {
-    const lengths = this.segment.word(this.at, WordField.lengths);
-    this.segment.setWord(this.at, WordField.lengths, (lengths & ~TOKENS_MASK) | (tokens << TOKENS_SHIFT));
+    const lengths = this.segment.word(this.recordOffset, WordField.lengths);
+    this.segment.setWord(
+      this.recordOffset,
+      WordField.lengths,
+      (lengths & ~RECACHE_FLAGS_MASK) | (tokens << RECACHE_FLAGS_SHIFT),
+    );
   }
 
   /**
@@ -139,10 +146,10 @@ export class ItemView implements Item {
    * before the item was created. Never greater than the store's snapshot number.
    */
   get snapshotNumber(): number {
-    return this.segment.word(this.at, WordField.snapshotNumber);
+    return this.segment.word(this.recordOffset, WordField.snapshotNumber);
   }
 
   set snapshotNumber(number: number) {
-    this.segment.setWord(this.at, WordField.snapshotNumber, number);
+    this.segment.setWord(this.recordOffset, WordField.snapshotNumber, number);
   }
 }

@@ -7,13 +7,13 @@ import {
   type BatchHeader,
   COMMAND_BYTES_MAX,
   COMMAND_HEADER_BYTES,
-  invalidBatch,
+  invalidBatchError,
   KEY_BYTES_MAX,
   readBatchHeader,
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
 import { findMetaBlockProblem, META_BLOCK_BYTES } from './meta.ts';
-import { AUTHOR_LEVEL, Op, opTraits, traitsOfNumber } from './operations.ts';
+import { AUTHOR_LEVEL, findOpTraits, Op, opTraits } from './operations.ts';
 
 /** Validates the structure of a write batch before any of it is applied, so that a malformed batch has no effect. */
 
@@ -34,7 +34,7 @@ export function validateBatch(bytes: Buffer, offset: number): BatchHeader {
  * Validates a command that was assembled from parts, with the same rules as `validateBatch`. Returns the cluster level
  * that the command requires, or null if it is malformed.
  */
-export function levelOfAssembledCommand(bytes: Buffer): number | null {
+export function validateAssembledCommand(bytes: Buffer): number | null {
   if (bytes[0] === Op.part || bytes[0] === Op.author) return null;
   try {
     return validateCommands(bytes, 0, bytes.length, 1, false, 0);
@@ -59,32 +59,32 @@ function validateCommands(
     if (at + AUTHOR_HEADER_BYTES <= end && bytes[at] === Op.author && !isInTransaction) {
       // The length includes the 8 reserved bits, so this also rejects a marker in which they are not zero.
       const authorLength = view.getUint32(at, true) >>> 8;
-      if (authorLength > AUTHOR_BYTES_MAX) throw invalidBatch('has an author that is too long', offset);
+      if (authorLength > AUTHOR_BYTES_MAX) throw invalidBatchError('has an author that is too long', offset);
       level = Math.max(level, AUTHOR_LEVEL);
       at += AUTHOR_HEADER_BYTES + authorLength;
     }
-    if (at + COMMAND_HEADER_BYTES > end) throw invalidBatch('ends in the middle of a command', offset);
+    if (at + COMMAND_HEADER_BYTES > end) throw invalidBatchError('ends in the middle of a command', offset);
     const head = view.getUint32(at, true);
     const op = head & 0xff;
     const keyLength = head >>> 8;
     const isInSession = op === Op.inSession;
-    const effectiveOp = isInSession && !isInTransaction ? opInSession(bytes, at, offset) : op;
-    const traits = traitsOfNumber(effectiveOp);
-    if (traits === undefined) throw invalidBatch(`has a command with unknown operation ${effectiveOp}`, offset);
+    const effectiveOp = isInSession && !isInTransaction ? readSessionWrappedOp(bytes, at, offset) : op;
+    const traits = findOpTraits(effectiveOp);
+    if (traits === undefined) throw invalidBatchError(`has a command with unknown operation ${effectiveOp}`, offset);
     if (!(isInTransaction ? traits.isAllowedInTransaction : traits.isAllowedStandalone))
-      throw invalidBatch(`has operation ${effectiveOp} where it is not allowed`, offset);
+      throw invalidBatchError(`has operation ${effectiveOp} where it is not allowed`, offset);
     // `keyLength` includes the 16 reserved bits, so this also rejects a command in which they are not zero.
-    if (keyLength > KEY_BYTES_MAX) throw invalidBatch('has a key that is too long', offset);
-    if (keyLength === 0 && traits.hasKey) throw invalidBatch('has a command without a key', offset);
+    if (keyLength > KEY_BYTES_MAX) throw invalidBatchError('has a key that is too long', offset);
+    if (keyLength === 0 && traits.hasKey) throw invalidBatchError('has a command without a key', offset);
     if (!Number.isInteger(view.getFloat64(at + 8, true)))
-      throw invalidBatch('has an exptime that is not an integer', offset);
+      throw invalidBatchError('has an exptime that is not an integer', offset);
     const valueAt = at + COMMAND_HEADER_BYTES + (isInSession ? SESSION_BLOCK_BYTES : 0) + keyLength;
     const valueLength = view.getUint32(at + 16, true);
     if (
       effectiveOp === Op.part &&
       view.getUint32(at + 24, true) + valueLength > Math.min(view.getUint32(at + 20, true), COMMAND_BYTES_MAX)
     )
-      throw invalidBatch('has a part that extends beyond its command', offset);
+      throw invalidBatchError('has a part that extends beyond its command', offset);
     const innerCount = effectiveOp === Op.transaction ? view.getUint32(at + 24, true) : 0;
     if (traits.hasMetaBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
     level = Math.max(level, traits.level, isInSession ? opTraits(op).level : FIRST_LEVEL);
@@ -92,22 +92,23 @@ function validateCommands(
     if (effectiveOp === Op.transaction && at <= end)
       level = Math.max(level, validateCommands(bytes, valueAt, at, innerCount, true, offset));
   }
-  if (at > end) throw invalidBatch('ends in the middle of a value', offset);
-  if (at < end) throw invalidBatch('has extra bytes after its commands', offset);
+  if (at > end) throw invalidBatchError('ends in the middle of a value', offset);
+  if (at < end) throw invalidBatchError('has extra bytes after its commands', offset);
   return level;
 }
 
 /** Returns the actual operation of a write in a client session. The session's numbers need no validation. */
-function opInSession(bytes: Buffer, at: number, offset: number): number {
+function readSessionWrappedOp(bytes: Buffer, at: number, offset: number): number {
   const op = bytes[at + COMMAND_HEADER_BYTES + SESSION_BLOCK_BYTES - 1] ?? 0;
   if (op === Op.beginSession || op === Op.inSession || op === Op.part)
-    throw invalidBatch(`has operation ${op} in a session, where it is not allowed`, offset);
+    throw invalidBatchError(`has operation ${op} in a session, where it is not allowed`, offset);
   return op;
 }
 
 function validateMetaBlock(bytes: Buffer, blockStart: number, valueLength: number, offset: number): void {
-  if (valueLength < META_BLOCK_BYTES) throw invalidBatch('has a meta command without its block', offset);
-  if (blockStart + META_BLOCK_BYTES > bytes.length) throw invalidBatch('ends in the middle of a meta command', offset);
+  if (valueLength < META_BLOCK_BYTES) throw invalidBatchError('has a meta command without its block', offset);
+  if (blockStart + META_BLOCK_BYTES > bytes.length)
+    throw invalidBatchError('ends in the middle of a meta command', offset);
   const problem = findMetaBlockProblem(bytes, blockStart);
-  if (problem !== '') throw invalidBatch(`has a meta command that ${problem}`, offset);
+  if (problem !== '') throw invalidBatchError(`has a meta command that ${problem}`, offset);
 }

@@ -70,7 +70,7 @@ export const KEY_BYTES_MAX = 250;
 /** The maximum length of a command that is split into parts, which equals the maximum size of a log entry. */
 export const COMMAND_BYTES_MAX = 16 * 1024 * 1024;
 /** The proposer id of clock and checkpoint batches. No node has this id. */
-export const CLOCK_PROPOSER = 0;
+export const CLOCK_BATCH_PROPOSER_ID = 0;
 /** The sequence number that distinguishes a checkpoint from a clock batch. */
 export const CHECKPOINT_SEQUENCE = 1;
 /** The sequence number that marks a batch as a session registration. */
@@ -100,21 +100,21 @@ export interface BatchHeader {
 }
 
 /** Returns a batch without commands, which the leader proposes to advance cluster time while there are no writes. */
-export function clockBatch(headroomBytes: number): Buffer {
-  return emptyBatch(headroomBytes, CLOCK_PROPOSER, 0, 0);
+export function createClockBatch(headroomBytes: number): Buffer {
+  return createEmptyBatch(headroomBytes, CLOCK_BATCH_PROPOSER_ID, 0, 0);
 }
 
 /** Returns a checkpoint batch, at which all replicas compute a digest of their state for comparison. */
-export function checkpointBatch(headroomBytes: number): Buffer {
-  return emptyBatch(headroomBytes, CLOCK_PROPOSER, 0, CHECKPOINT_SEQUENCE);
+export function createCheckpointBatch(headroomBytes: number): Buffer {
+  return createEmptyBatch(headroomBytes, CLOCK_BATCH_PROPOSER_ID, 0, CHECKPOINT_SEQUENCE);
 }
 
 /** Returns the batch that starts the proposer session of one incarnation of a node. */
-export function registrationBatch(headroomBytes: number, proposer: number, incarnation: number): Buffer {
-  return emptyBatch(headroomBytes, proposer, incarnation, REGISTRATION_SEQUENCE);
+export function createRegistrationBatch(headroomBytes: number, proposer: number, incarnation: number): Buffer {
+  return createEmptyBatch(headroomBytes, proposer, incarnation, REGISTRATION_SEQUENCE);
 }
 
-function emptyBatch(headroomBytes: number, proposer: number, sessionId: number, sequence: number): Buffer {
+function createEmptyBatch(headroomBytes: number, proposer: number, sessionId: number, sequence: number): Buffer {
   const bytes = Buffer.alloc(headroomBytes + BATCH_HEADER_BYTES);
   writeBatchHeader(bytes, headroomBytes, proposer, sessionId, sequence, 0, 0, 0);
   return bytes;
@@ -130,7 +130,7 @@ export function stampBatchTime(bytes: Buffer, offset: number, timeMs: number): v
  * @throws RaftkvError MESSAGE_INVALID if the bytes are not a valid header
  */
 export function readBatchHeader(bytes: Buffer, offset: number): BatchHeader {
-  if (offset + BATCH_HEADER_BYTES > bytes.length) throw invalidBatch('is truncated', offset);
+  if (offset + BATCH_HEADER_BYTES > bytes.length) throw invalidBatchError('is truncated', offset);
   const timeMs = bytes.readDoubleLE(offset);
   const sessionId = readUint64(bytes, offset + 8);
   const sequence = readUint64(bytes, offset + 16);
@@ -138,19 +138,19 @@ export function readBatchHeader(bytes: Buffer, offset: number): BatchHeader {
   const count = readUint32(bytes, offset + 28);
   const storeBytesMax = bytes.readDoubleLE(offset + 32);
   const itemBytesMax = readUint32(bytes, offset + 40);
-  if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw invalidBatch('has an invalid time', offset);
-  if (!(storeBytesMax >= 0)) throw invalidBatch('has an invalid store limit', offset);
-  if (!Number.isSafeInteger(sequence)) throw invalidBatch('has a sequence out of range', offset);
-  if (!Number.isSafeInteger(sessionId)) throw invalidBatch('has a session id out of range', offset);
-  if (proposer === CLOCK_PROPOSER) {
+  if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw invalidBatchError('has an invalid time', offset);
+  if (!(storeBytesMax >= 0)) throw invalidBatchError('has an invalid store limit', offset);
+  if (!Number.isSafeInteger(sequence)) throw invalidBatchError('has a sequence out of range', offset);
+  if (!Number.isSafeInteger(sessionId)) throw invalidBatchError('has a session id out of range', offset);
+  if (proposer === CLOCK_BATCH_PROPOSER_ID) {
     if (count > 0 || sessionId > 0 || sequence > CHECKPOINT_SEQUENCE)
-      throw invalidBatch('has a session or commands but no proposer', offset);
+      throw invalidBatchError('has a session or commands but no proposer', offset);
   } else if (sequence === REGISTRATION_SEQUENCE) {
-    if (count > 0) throw invalidBatch('registers a session, but has commands', offset);
+    if (count > 0) throw invalidBatchError('registers a session, but has commands', offset);
     if (sessionId === 0 || sessionId >= INCARNATION_LIMIT)
-      throw invalidBatch('registers an invalid incarnation', offset);
+      throw invalidBatchError('registers an invalid incarnation', offset);
   } else if (sessionId === 0) {
-    throw invalidBatch('has a proposer but no session', offset);
+    throw invalidBatchError('has a proposer but no session', offset);
   }
   return { timeMs, proposer, sessionId, sequence, count, itemBytesMax, storeBytesMax, level: FIRST_LEVEL };
 }
@@ -180,6 +180,6 @@ export function writeBatchHeader(
 }
 
 /** Creates the error for a malformed batch. */
-export function invalidBatch(problem: string, offset: number): RaftkvError {
+export function invalidBatchError(problem: string, offset: number): RaftkvError {
   return new RaftkvError('MESSAGE_INVALID', `the batch at byte ${offset} ${problem}`);
 }

@@ -2,7 +2,7 @@ import { cachedViewOf } from '../../base/bytes.ts';
 import { readUint64 } from '../../base/uint64.ts';
 import { CurrentAuthor } from './author.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
-import { casOf } from './meta.ts';
+import { casFromHalves } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
 
 /** Decodes the commands of a validated batch without copying. Its fields describe the most recently read command. */
@@ -17,8 +17,8 @@ export class CommandReader {
   valueStart = 0;
   /** The command's position in a client session (see `SessionPosition`). `sessionId` is 0 if it has no session. */
   sessionId = 0;
-  epoch = 0;
-  number = 0;
+  sessionEpoch = 0;
+  writeNumber = 0;
   /** Carries over from one command to the next. Clear it before reusing the reader for another batch. */
   readonly author = new CurrentAuthor();
 
@@ -45,8 +45,8 @@ export class CommandReader {
 
   #readSessionBlock(bytes: Buffer, at: number): void {
     this.sessionId = readUint64(bytes, at);
-    this.epoch = readUint64(bytes, at + 8);
-    this.number = readUint64(bytes, at + 16);
+    this.sessionEpoch = readUint64(bytes, at + 8);
+    this.writeNumber = readUint64(bytes, at + 16);
     this.op = bytes.readUInt8(at + 24) as AppliedOp;
     this.keyStart = at + SESSION_BLOCK_BYTES;
   }
@@ -60,11 +60,11 @@ export class CommandReader {
   }
 
   /** Returns the 64-bit argument as a number. A value of 2^53 or more is rounded, but never to less than 2^53. */
-  arg(): number {
+  argAsNumber(): number {
     return this.argHigh * 0x1_0000_0000 + this.argLow;
   }
 
   cas(): Cas {
-    return casOf(this.argHigh, this.argLow);
+    return casFromHalves(this.argHigh, this.argLow);
   }
 }

@@ -42,8 +42,8 @@ export const MetaMode = { set: 0, add: 1, replace: 2, append: 3, prepend: 4 } as
 export type MetaMode = (typeof MetaMode)[keyof typeof MetaMode];
 
 /** Bits of `Item.tokens`. STALE: the item was invalidated. WON: a client has won the right to recache it. */
-export const STALE = 1;
-export const WON = 2;
+export const STALE_FLAG = 1;
+export const RECACHE_WON_FLAG = 2;
 
 /** The decoded meta block of one command. Callers reuse one instance for all commands. */
 export class MetaBlock {
@@ -101,6 +101,6 @@ export function findMetaBlockProblem(bytes: Buffer, offset: number): string {
 }
 
 /** Combines two 32-bit halves into a CAS value: a number if it is below 2^53, otherwise a bigint. */
-export function casOf(high: number, low: number): Cas {
+export function casFromHalves(high: number, low: number): Cas {
   return high < 0x20_0000 ? high * 0x1_0000_0000 + low : (BigInt(high) << 32n) | BigInt(low);
 }

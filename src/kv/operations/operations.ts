@@ -53,8 +53,8 @@ export type ClassicOp = Exclude<
 >;
 
 /**
- * The static properties of an operation. A new operation needs a number in `Op`, a row in `TRAITS`, and a handler in
- * the state machine.
+ * The static properties of an operation. A new operation needs a number in `Op`, a row in `TRAITS_BY_OP`, and a handler
+ * in the state machine.
  */
 export interface OpTraits {
   readonly hasKey: boolean;
@@ -73,7 +73,7 @@ export interface OpTraits {
 /** The cluster level from which the log records authors, and client sessions belong to them. */
 export const AUTHOR_LEVEL = 6;
 
-const STORES: OpTraits = {
+const STORAGE_TRAITS: OpTraits = {
   hasKey: true,
   storesValue: true,
   hasExptime: true,
@@ -83,51 +83,51 @@ const STORES: OpTraits = {
   level: FIRST_LEVEL,
 };
 /** Not allowed in transactions, where a thousand appends to a large value would stall every node for seconds. */
-const CONCATENATES: OpTraits = { ...STORES, isAllowedInTransaction: false };
-const KEY_ONLY: OpTraits = { ...STORES, storesValue: false, hasExptime: false };
-const SETS_EXPIRY: OpTraits = { ...STORES, storesValue: false };
-const READS: OpTraits = { ...KEY_ONLY, isAllowedInTransaction: false };
-const NO_KEY: OpTraits = { ...READS, hasKey: false };
-const META: OpTraits = { ...SETS_EXPIRY, hasMetaBlock: true, isAllowedInTransaction: false };
-const SESSION: OpTraits = { ...NO_KEY, level: 5 };
+const CONCAT_TRAITS: OpTraits = { ...STORAGE_TRAITS, isAllowedInTransaction: false };
+const KEY_ONLY_TRAITS: OpTraits = { ...STORAGE_TRAITS, storesValue: false, hasExptime: false };
+const TOUCH_TRAITS: OpTraits = { ...STORAGE_TRAITS, storesValue: false };
+const READ_TRAITS: OpTraits = { ...KEY_ONLY_TRAITS, isAllowedInTransaction: false };
+const KEYLESS_TRAITS: OpTraits = { ...READ_TRAITS, hasKey: false };
+const META_TRAITS: OpTraits = { ...TOUCH_TRAITS, hasMetaBlock: true, isAllowedInTransaction: false };
+const SESSION_TRAITS: OpTraits = { ...KEYLESS_TRAITS, level: 5 };
 
-const TRAITS: Readonly<Record<Op, OpTraits>> = {
-  [Op.set]: STORES,
-  [Op.add]: STORES,
-  [Op.replace]: STORES,
-  [Op.append]: CONCATENATES,
-  [Op.prepend]: CONCATENATES,
-  [Op.cas]: STORES,
-  [Op.delete]: KEY_ONLY,
-  [Op.incr]: KEY_ONLY,
-  [Op.decr]: KEY_ONLY,
-  [Op.touch]: SETS_EXPIRY,
-  [Op.getAndTouch]: { ...SETS_EXPIRY, isAllowedInTransaction: false },
-  [Op.flushAll]: NO_KEY,
-  [Op.metaGet]: META,
-  [Op.metaSet]: META,
-  [Op.metaDelete]: META,
-  [Op.metaArithmetic]: META,
-  [Op.get]: { ...READS, level: 5 },
-  [Op.beginSession]: SESSION,
-  [Op.resumeSession]: SESSION,
-  [Op.endSession]: SESSION,
-  [Op.inSession]: SESSION,
-  [Op.transaction]: { ...NO_KEY, level: 5 },
-  [Op.check]: { ...KEY_ONLY, isAllowedStandalone: false, level: 5 },
-  [Op.part]: { ...NO_KEY, level: 5 },
-  [Op.put]: { ...STORES, level: 6 },
-  [Op.putKeepTtl]: { ...STORES, level: 6 },
-  [Op.casKeepTtl]: { ...STORES, level: 6 },
-  [Op.author]: { ...NO_KEY, isAllowedStandalone: false, level: AUTHOR_LEVEL },
+const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
+  [Op.set]: STORAGE_TRAITS,
+  [Op.add]: STORAGE_TRAITS,
+  [Op.replace]: STORAGE_TRAITS,
+  [Op.append]: CONCAT_TRAITS,
+  [Op.prepend]: CONCAT_TRAITS,
+  [Op.cas]: STORAGE_TRAITS,
+  [Op.delete]: KEY_ONLY_TRAITS,
+  [Op.incr]: KEY_ONLY_TRAITS,
+  [Op.decr]: KEY_ONLY_TRAITS,
+  [Op.touch]: TOUCH_TRAITS,
+  [Op.getAndTouch]: { ...TOUCH_TRAITS, isAllowedInTransaction: false },
+  [Op.flushAll]: KEYLESS_TRAITS,
+  [Op.metaGet]: META_TRAITS,
+  [Op.metaSet]: META_TRAITS,
+  [Op.metaDelete]: META_TRAITS,
+  [Op.metaArithmetic]: META_TRAITS,
+  [Op.get]: { ...READ_TRAITS, level: 5 },
+  [Op.beginSession]: SESSION_TRAITS,
+  [Op.resumeSession]: SESSION_TRAITS,
+  [Op.endSession]: SESSION_TRAITS,
+  [Op.inSession]: SESSION_TRAITS,
+  [Op.transaction]: { ...KEYLESS_TRAITS, level: 5 },
+  [Op.check]: { ...KEY_ONLY_TRAITS, isAllowedStandalone: false, level: 5 },
+  [Op.part]: { ...KEYLESS_TRAITS, level: 5 },
+  [Op.put]: { ...STORAGE_TRAITS, level: 6 },
+  [Op.putKeepTtl]: { ...STORAGE_TRAITS, level: 6 },
+  [Op.casKeepTtl]: { ...STORAGE_TRAITS, level: 6 },
+  [Op.author]: { ...KEYLESS_TRAITS, isAllowedStandalone: false, level: AUTHOR_LEVEL },
 };
 
 export function opTraits(op: Op): OpTraits {
-  return TRAITS[op];
+  return TRAITS_BY_OP[op];
 }
 
 export function isMetaOp(op: Op): op is MetaOp {
-  return TRAITS[op].hasMetaBlock;
+  return TRAITS_BY_OP[op].hasMetaBlock;
 }
 
 export function isSessionOp(op: Op): op is SessionOp {
@@ -135,8 +135,8 @@ export function isSessionOp(op: Op): op is SessionOp {
 }
 
 /** Returns undefined for an unknown operation number, which may come from a peer or a file. */
-export function traitsOfNumber(op: number): OpTraits | undefined {
-  return TRAITS[op as Op];
+export function findOpTraits(op: number): OpTraits | undefined {
+  return TRAITS_BY_OP[op as Op];
 }
 
 export type ResultCode =
@@ -156,9 +156,9 @@ export type ResultCode =
   | 'value'
   | 'tooLarge'
   | 'outOfMemory'
-  /** A transaction took effect; see `CommitDetail`. */
+  /** A transaction took effect; see `TransactionCommitDetail`. */
   | 'committed'
-  /** A transaction was rejected and changed nothing; see `RejectionDetail`. */
+  /** A transaction was rejected and changed nothing; see `TransactionRejectionDetail`. */
   | 'notCommitted'
   /** Used only as a reason for `notCommitted`: an earlier command of the transaction writes the same key. */
   | 'writtenTwice'
@@ -211,7 +211,7 @@ export interface Item {
 }
 
 /** The part of a result that only some operations have. */
-export type ResultDetail = MetaDetail | SessionDetail | CommitDetail | RejectionDetail;
+export type ResultDetail = MetaDetail | SessionDetail | TransactionCommitDetail | TransactionRejectionDetail;
 
 /** The extra result of a metaGet or metaArithmetic that found or created its item. */
 export interface MetaDetail {
@@ -219,9 +219,9 @@ export interface MetaDetail {
   /** Whether this command won the right to recache the item, or created the item. */
   readonly won: boolean;
   /** The item's expiration time before the command. */
-  readonly beforeMs: number;
+  readonly previousExpiryMs: number;
   /** The item's expiration time after only the first of the N and T flags, if the command has both. */
-  readonly betweenMs: number;
+  readonly intermediateExpiryMs: number;
 }
 
 /** The extra result of opening or resuming a session. The result's `text` is the session id. */
@@ -234,7 +234,7 @@ interface SessionDetail {
   readonly last: number;
 }
 
-interface CommitDetail {
+interface TransactionCommitDetail {
   readonly kind: 'commit';
   /** The new CAS value, shared by all items that the transaction wrote. */
   readonly cas: number;
@@ -242,7 +242,7 @@ interface CommitDetail {
   readonly results: readonly Result[];
 }
 
-export interface RejectionDetail {
+export interface TransactionRejectionDetail {
   readonly kind: 'refusal';
   /** The 1-based position of the first rejected command in the transaction. */
   readonly position: number;
@@ -299,7 +299,7 @@ export const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 60 * 60;
  * Converts a client's exptime to an expiration in cluster time; `Infinity` means never. For a negative exptime or a
  * Unix time in the past, the result is at most `nowMs`, so the item expires immediately.
  */
-export function expiryOf(exptimeSeconds: number, nowMs: number): number {
+export function exptimeToExpiryMs(exptimeSeconds: number, nowMs: number): number {
   if (exptimeSeconds === 0) return Number.POSITIVE_INFINITY;
   if (exptimeSeconds > RELATIVE_EXPTIME_SECONDS_MAX) return exptimeSeconds * 1000;
   return nowMs + exptimeSeconds * 1000;
@@ -355,7 +355,7 @@ export class WriteCommand {
   }
 
   /** Sets the fields of a storage command: flags, expiration time and value. */
-  store(flags: number, exptimeSeconds: number, valueStart: number, valueEnd: number): this {
+  setStorageFields(flags: number, exptimeSeconds: number, valueStart: number, valueEnd: number): this {
     this.flags = flags;
     this.exptimeSeconds = exptimeSeconds;
     this.valueStart = valueStart;
@@ -363,7 +363,7 @@ export class WriteCommand {
     return this;
   }
 
-  arg(high: number, low: number): this {
+  setArg(high: number, low: number): this {
     this.argHigh = high;
     this.argLow = low;
     return this;

@@ -1,11 +1,11 @@
 import { PagedArray } from './paged-array.ts';
-import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-allocator.ts';
+import { NO_LOCATION, offsetOf, type RecordAllocator, type RecordLocation } from './record-allocator.ts';
 import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from './segment.ts';
 
 /** A priority queue of records, ordered by expiration time. */
 
 /** The `queueIndex` of a record that never expires. */
-export const UNQUEUED = 0xffff_ffff;
+export const NO_QUEUE_INDEX = 0xffff_ffff;
 
 /**
  * The records that have an expiration time, in a binary min-heap. Each record stores its own heap index, so changing
@@ -16,13 +16,13 @@ export const UNQUEUED = 0xffff_ffff;
  * a different heap layout than the replica that wrote it.
  */
 export class ExpiryQueue {
-  readonly #memory: RecordAllocator;
+  readonly #allocator: RecordAllocator;
   readonly #locations = new PagedArray();
   /** The expiration times, parallel to `#locations`. Comparing them here is faster than reading each record. */
-  readonly #times = new PagedArray();
+  readonly #expiryTimesMs = new PagedArray();
 
   constructor(memory: RecordAllocator) {
-    this.#memory = memory;
+    this.#allocator = memory;
   }
 
   get size(): number {
@@ -31,16 +31,16 @@ export class ExpiryQueue {
 
   /** The earliest expiration of any record, in cluster time; `Infinity` if the queue is empty. */
   get earliestMs(): number {
-    return this.#times.length === 0 ? Number.POSITIVE_INFINITY : this.#times.at(0);
+    return this.#expiryTimesMs.length === 0 ? Number.POSITIVE_INFINITY : this.#expiryTimesMs.at(0);
   }
 
   /** Sets a record's expiration time and updates its position in the queue. `Infinity` means never. */
-  schedule(segment: Segment, at: number, location: Location, expiresAtMs: number): void {
+  schedule(segment: Segment, at: number, location: RecordLocation, expiresAtMs: number): void {
     const index = segment.word(at, WordField.queueIndex);
     const expiryField = (at >>> 3) + DoubleField.expiresAtMs;
     const previousExpiryMs = segment.doubles[expiryField] as number;
     segment.doubles[expiryField] = expiresAtMs;
-    if (index === UNQUEUED) {
+    if (index === NO_QUEUE_INDEX) {
       if (expiresAtMs !== Number.POSITIVE_INFINITY) this.#siftUp(location, expiresAtMs, this.#locations.length);
       return;
     }
@@ -51,76 +51,76 @@ export class ExpiryQueue {
   }
 
   /** Updates the queue after a record has moved to `location`. */
-  moved(segment: Segment, at: number, location: Location): void {
+  onRecordMoved(segment: Segment, at: number, location: RecordLocation): void {
     const index = segment.word(at, WordField.queueIndex);
-    if (index !== UNQUEUED) this.#locations.set(index, location);
+    if (index !== NO_QUEUE_INDEX) this.#locations.set(index, location);
   }
 
   /** Removes a record from the queue without changing its expiration time. */
   remove(segment: Segment, at: number): void {
     const hole = segment.word(at, WordField.queueIndex);
-    if (hole === UNQUEUED) return;
-    segment.setWord(at, WordField.queueIndex, UNQUEUED);
+    if (hole === NO_QUEUE_INDEX) return;
+    segment.setWord(at, WordField.queueIndex, NO_QUEUE_INDEX);
     const last = this.#locations.pop();
-    const lastTimeMs = this.#times.pop();
+    const lastTimeMs = this.#expiryTimesMs.pop();
     if (hole === this.#locations.length) return;
     const parent = (hole - 1) >>> 1;
-    if (hole > 0 && this.#isBefore(lastTimeMs, last, parent)) this.#siftUp(last, lastTimeMs, hole);
+    if (hole > 0 && this.#expiresBefore(lastTimeMs, last, parent)) this.#siftUp(last, lastTimeMs, hole);
     else this.#siftDown(last, lastTimeMs, hole);
   }
 
   /** Returns the location of the record that expires first, or `NO_LOCATION` if the queue is empty. */
-  first(): Location {
+  first(): RecordLocation {
     return this.#locations.length === 0 ? NO_LOCATION : this.#locations.at(0);
   }
 
   clear(): void {
     this.#locations.clear();
-    this.#times.clear();
+    this.#expiryTimesMs.clear();
   }
 
   /** Puts the record at heap position `index`, then moves it up past all ancestors that expire later. */
-  #siftUp(location: Location, timeMs: number, index: number): void {
+  #siftUp(location: RecordLocation, timeMs: number, index: number): void {
     let hole = index;
     while (hole > 0) {
       const parent = (hole - 1) >>> 1;
-      if (!this.#isBefore(timeMs, location, parent)) break;
-      this.#place(this.#locations.at(parent), this.#times.at(parent), hole);
+      if (!this.#expiresBefore(timeMs, location, parent)) break;
+      this.#setHeapEntry(this.#locations.at(parent), this.#expiryTimesMs.at(parent), hole);
       hole = parent;
     }
-    this.#place(location, timeMs, hole);
+    this.#setHeapEntry(location, timeMs, hole);
   }
 
   /** Puts the record at heap position `index`, then moves it down past all descendants that expire earlier. */
-  #siftDown(location: Location, timeMs: number, index: number): void {
+  #siftDown(location: RecordLocation, timeMs: number, index: number): void {
     const { length } = this.#locations;
     let hole = index;
     for (let child = 2 * hole + 1; child < length; child = 2 * hole + 1) {
       const sibling = child + 1;
-      if (sibling < length && this.#isBefore(this.#times.at(sibling), this.#locations.at(sibling), child))
+      if (sibling < length && this.#expiresBefore(this.#expiryTimesMs.at(sibling), this.#locations.at(sibling), child))
         child = sibling;
-      if (this.#isBefore(timeMs, location, child)) break;
-      this.#place(this.#locations.at(child), this.#times.at(child), hole);
+      if (this.#expiresBefore(timeMs, location, child)) break;
+      this.#setHeapEntry(this.#locations.at(child), this.#expiryTimesMs.at(child), hole);
       hole = child;
     }
-    this.#place(location, timeMs, hole);
+    this.#setHeapEntry(location, timeMs, hole);
   }
 
-  #place(location: Location, timeMs: number, index: number): void {
+  #setHeapEntry(location: RecordLocation, timeMs: number, index: number): void {
     this.#locations.set(index, location);
-    this.#times.set(index, timeMs);
-    this.#memory.segmentOf(location).setWord(offsetOf(location), WordField.queueIndex, index);
+    this.#expiryTimesMs.set(index, timeMs);
+    this.#allocator.segmentOf(location).setWord(offsetOf(location), WordField.queueIndex, index);
   }
 
   /** Whether the given record sorts before the record at heap position `index`. Keys are compared only on a tie. */
-  #isBefore(timeMs: number, location: Location, index: number): boolean {
-    const otherMs = this.#times.at(index);
+  #expiresBefore(timeMs: number, location: RecordLocation, index: number): boolean {
+    const otherMs = this.#expiryTimesMs.at(index);
     return timeMs < otherMs || (timeMs === otherMs && this.#hasLowerKey(location, this.#locations.at(index)));
   }
 
   /** Compares keys bytewise. A key sorts before any longer key of which it is a prefix. */
-  #hasLowerKey(location: Location, otherLocation: Location): boolean {
-    const [segment, otherSegment] = [this.#memory.segmentOf(location), this.#memory.segmentOf(otherLocation)];
+  #hasLowerKey(location: RecordLocation, otherLocation: RecordLocation): boolean {
+    const [segment, otherSegment] = [this.#allocator.segmentOf(location), this.#allocator.segmentOf(otherLocation)];
     const [at, otherAt] = [offsetOf(location), offsetOf(otherLocation)];
     const length = segment.word(at, WordField.lengths) & KEY_LENGTH_MASK;
     const otherLength = otherSegment.word(otherAt, WordField.lengths) & KEY_LENGTH_MASK;

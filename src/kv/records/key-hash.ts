@@ -3,10 +3,10 @@
  * secret prevents hash flooding: without it, a client could choose thousands of colliding keys, and each command on one
  * of them would compare them all.
  */
-const INITIAL_2 = 0x6c796765;
-const INITIAL_3 = 0x74656462;
-const FINAL = 0xff;
-const FINAL_ROUNDS = 3;
+const SIPHASH_V2_INITIAL = 0x6c796765;
+const SIPHASH_V3_INITIAL = 0x74656462;
+const SIPHASH_FINALIZATION_XOR = 0xff;
+const SIPHASH_FINALIZATION_ROUNDS = 3;
 
 /** The hash key, as two 32-bit numbers. It affects only the layout of the hash table, never a command's result. */
 export interface HashSecret {
@@ -32,8 +32,8 @@ export function hashSecret(): HashSecret {
 export function hashOf({ first, second }: HashSecret, bytes: Uint8Array, start: number, end: number): number {
   let v0 = first | 0;
   let v1 = second | 0;
-  let v2 = INITIAL_2 ^ v0;
-  let v3 = INITIAL_3 ^ v1;
+  let v2 = SIPHASH_V2_INITIAL ^ v0;
+  let v3 = SIPHASH_V3_INITIAL ^ v1;
   let at = start;
   for (const wholeEnd = end - 3; at < wholeEnd; at += 4) {
     const word =
@@ -56,7 +56,7 @@ export function hashOf({ first, second }: HashSecret, bytes: Uint8Array, start: 
   let last = (end - start) << 24;
   for (let shift = 0; at < end; at++, shift += 8) last |= (bytes[at] as number) << shift;
   v3 ^= last;
-  for (let round = 0; round <= FINAL_ROUNDS; round++) {
+  for (let round = 0; round <= SIPHASH_FINALIZATION_ROUNDS; round++) {
     v0 = (v0 + v1) | 0;
     v2 = (v2 + v3) | 0;
     v1 = ((v1 << 5) | (v1 >>> 27)) ^ v0;
@@ -68,7 +68,7 @@ export function hashOf({ first, second }: HashSecret, bytes: Uint8Array, start: 
     v2 = (v2 << 16) | (v2 >>> 16);
     if (round > 0) continue;
     v0 ^= last;
-    v2 ^= FINAL;
+    v2 ^= SIPHASH_FINALIZATION_XOR;
   }
   return (v1 ^ v3) >>> 0;
 }

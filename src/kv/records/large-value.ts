@@ -6,22 +6,22 @@ interface Allocation {
   /**
    * The number of snapshots, digests and replies still reading the value. Its bytes must not change until this is 0.
    */
-  readers: number;
+  readerCount: number;
   /** Whether the item has moved on to another allocation, so that only readers still refer to this one. */
   isDetached: boolean;
 }
 
-function allocationOf(bytes: Buffer): Allocation {
-  return { bytes, readers: 0, isDetached: false };
+function createAllocation(bytes: Buffer): Allocation {
+  return { bytes, readerCount: 0, isDetached: false };
 }
 
 /**
  * On append or prepend, a reallocated value gets this fraction of its length as spare capacity on each side, so that
  * repeated appends have a low amortized cost.
  */
-const PADDING_FRACTION = 1 / 8;
+const CONCAT_SPARE_CAPACITY_FRACTION = 1 / 8;
 /** An allocation is reused if the new value leaves at most this fraction of it unused. */
-const UNUSED_FRACTION_MAX = 0.25;
+const REUSE_WASTE_FRACTION_MAX = 0.25;
 
 /**
  * A large value in its own off-heap allocation. The item's next value reuses the allocation if it fits, because the
@@ -30,7 +30,7 @@ const UNUSED_FRACTION_MAX = 0.25;
 export class LargeValue {
   readonly #allocation: Allocation;
   readonly #start: number;
-  /** The value's bytes. Valid until the next command, unless `share` or `pin` was called. */
+  /** The value's bytes. Valid until the next command, unless `pinPermanently` or `pin` was called. */
   readonly bytes: Buffer;
 
   private constructor(allocation: Allocation, start: number, end: number) {
@@ -41,7 +41,7 @@ export class LargeValue {
 
   /** Wraps `bytes` without copying. The caller must not modify them afterward. */
   static of(bytes: Buffer): LargeValue {
-    return new LargeValue(allocationOf(bytes), 0, bytes.length);
+    return new LargeValue(createAllocation(bytes), 0, bytes.length);
   }
 
   /**
@@ -58,7 +58,7 @@ export class LargeValue {
     const length = end - start;
     const reusable =
       LargeValue.#reusableAllocation(length, previous) ?? LargeValue.#reusableAllocation(length, unused.pop() ?? null);
-    const allocation = reusable ?? allocationOf(Buffer.allocUnsafeSlow(length));
+    const allocation = reusable ?? createAllocation(Buffer.allocUnsafeSlow(length));
     if (previous !== null) previous.#allocation.isDetached = true;
     allocation.isDetached = false;
     source.copy(allocation.bytes, 0, start, end);
@@ -68,19 +68,19 @@ export class LargeValue {
   /** Returns the allocation of `value` if it has no readers and suits a value of `length` bytes, otherwise null. */
   static #reusableAllocation(length: number, value: LargeValue | null): Allocation | null {
     if (value === null) return null;
-    const { bytes, readers } = value.#allocation;
-    const fits = length <= bytes.length && length >= (1 - UNUSED_FRACTION_MAX) * bytes.length;
+    const { bytes, readerCount: readers } = value.#allocation;
+    const fits = length <= bytes.length && length >= (1 - REUSE_WASTE_FRACTION_MAX) * bytes.length;
     return fits && readers === 0 ? value.#allocation : null;
   }
 
   /** Allocates a copy of `value` with `source` from `start` to `end` appended or, if `isPrepend`, prepended. */
   static concatenated(value: Buffer, isPrepend: boolean, source: Buffer, start: number, end: number): LargeValue {
     const length = value.length + end - start;
-    const padding = Math.ceil(PADDING_FRACTION * length);
+    const padding = Math.ceil(CONCAT_SPARE_CAPACITY_FRACTION * length);
     const bytes = Buffer.allocUnsafeSlow(length + 2 * padding);
     value.copy(bytes, isPrepend ? padding + end - start : padding);
     source.copy(bytes, isPrepend ? padding : padding + value.length, start, end);
-    return new LargeValue(allocationOf(bytes), padding, padding + length);
+    return new LargeValue(createAllocation(bytes), padding, padding + length);
   }
 
   /**
@@ -98,22 +98,22 @@ export class LargeValue {
   }
 
   /** Returns the bytes and pins them permanently, so that the allocation is never reused. */
-  share(): Buffer {
-    this.#allocation.readers = Number.POSITIVE_INFINITY;
+  pinPermanently(): Buffer {
+    this.#allocation.readerCount = Number.POSITIVE_INFINITY;
     return this.bytes;
   }
 
   /** Prevents the bytes from being overwritten until a matching call to `unpin`. */
   pin(): void {
-    this.#allocation.readers++;
+    this.#allocation.readerCount++;
   }
 
   unpin(): void {
-    this.#allocation.readers--;
+    this.#allocation.readerCount--;
   }
 
   /** Whether neither an item nor a reader refers to the allocation any longer. */
   get isUnused(): boolean {
-    return this.#allocation.isDetached && this.#allocation.readers === 0;
+    return this.#allocation.isDetached && this.#allocation.readerCount === 0;
   }
 }

@@ -1,36 +1,36 @@
-import { DEAD, Segment, UNIT_BYTES, WordField } from './segment.ts';
+import { DEAD_RECORD_FLAG, RECORD_ALIGNMENT_BYTES, Segment, WordField } from './segment.ts';
 
 /** Allocates item records in segments, and reclaims the space of freed records by incremental compaction. */
 
 /**
- * The 32-bit address of a record: its segment number in the upper 16 bits, and its offset in multiples of `UNIT_BYTES`
- * in the lower 16 bits. This addresses 64 GiB of records.
+ * The 32-bit address of a record: its segment number in the upper 16 bits, and its offset in multiples of
+ * `RECORD_ALIGNMENT_BYTES` in the lower 16 bits. This addresses 64 GiB of records.
  */
-export type Location = number;
+export type RecordLocation = number;
 
 /** The null location. It is never a valid address, because the first unit of every segment is left unused. */
-export const NO_LOCATION: Location = 0;
+export const NO_LOCATION: RecordLocation = 0;
 
-const UNIT_SHIFT = 4;
+const ALIGNMENT_SHIFT = 4;
 const SEGMENT_NUMBER_SHIFT = 16;
-const UNITS_MASK = 0xffff;
-const SEGMENT_BYTES = UNIT_BYTES * (UNITS_MASK + 1);
+const LOCATION_OFFSET_MASK = 0xffff;
+const SEGMENT_BYTES = RECORD_ALIGNMENT_BYTES * (LOCATION_OFFSET_MASK + 1);
 /** The first segment is small, because tests and simulations create many nearly empty state machines. */
 const FIRST_SEGMENT_BYTES = 64 * 1024;
 
 /** Compaction starts when dead records take up more than this fraction of the used memory, and more than a segment. */
-const DEAD_FRACTION_MAX = 0.2;
+const COMPACTION_THRESHOLD_DEAD_FRACTION = 0.2;
 /**
  * The bytes of records to move for each byte written or freed. If a fifth of the memory is dead, the segment with the
  * most dead bytes is at most four fifths live, so moving four bytes out of it reclaims at least one.
  */
-const COMPACTION_BYTES_PER_BYTE = 4;
+const COMPACTED_BYTES_PER_WRITTEN_BYTE = 4;
 
 /** A scan position in a segment. The records from `at` to `end` have not been visited yet. */
 export interface SegmentCursor {
   readonly segment: Segment;
-  at: number;
-  readonly end: number;
+  nextOffset: number;
+  readonly endOffset: number;
 }
 
 /**
@@ -42,12 +42,12 @@ export class RecordAllocator {
   /** Indexed by segment number; null for a released segment. */
   readonly #segments: (Segment | null)[] = [];
   readonly #freeSegmentNumbers: number[] = [];
-  #newest: Segment | null = null;
+  #newestSegment: Segment | null = null;
   /** The total size of all records, dead or live, and of the live records alone. */
   #usedBytes = 0;
   #liveBytes = 0;
   /** The segment being compacted, and the offset of its next record to examine. */
-  #compacting: Segment | null = null;
+  #compactingSegment: Segment | null = null;
   #compactionOffset = 0;
   /** How many bytes of records compaction still has to move to keep up with writes and frees. */
   #compactionDebtBytes = 0;
@@ -55,10 +55,10 @@ export class RecordAllocator {
   /** Returns one cursor per segment. Together they cover all records that exist now. */
   createCursors(): SegmentCursor[] {
     const segments = this.#segments.filter((segment) => segment !== null);
-    return segments.map((segment) => ({ segment, at: segment.start, end: segment.end }));
+    return segments.map((segment) => ({ segment, nextOffset: segment.start, endOffset: segment.end }));
   }
 
-  segmentOf(location: Location): Segment {
+  segmentOf(location: RecordLocation): Segment {
     // `location` refers to a live record, so its segment has not been released.
     return this.#segments[location >>> SEGMENT_NUMBER_SHIFT] as Segment;
   }
@@ -68,16 +68,16 @@ export class RecordAllocator {
    * `commit`.
    */
   reserve(size: number): Segment {
-    const newest = this.#newest;
+    const newest = this.#newestSegment;
     if (newest !== null && newest.end + size <= newest.bytes.length) return newest;
     const isFirst = newest === null && size <= FIRST_SEGMENT_BYTES / 2;
     const number = this.#freeSegmentNumbers.pop() ?? this.#segments.length;
     const segment = new Segment(number, isFirst ? FIRST_SEGMENT_BYTES : SEGMENT_BYTES);
-    segment.start = UNIT_BYTES;
-    segment.end = UNIT_BYTES;
+    segment.start = RECORD_ALIGNMENT_BYTES;
+    segment.end = RECORD_ALIGNMENT_BYTES;
     this.#segments[number] = segment;
-    this.#newest = segment;
-    if (newest !== null && newest.liveBytes === 0) this.#drop(newest);
+    this.#newestSegment = segment;
+    if (newest !== null && newest.liveBytes === 0) this.#releaseSegment(newest);
     return segment;
   }
 
@@ -94,10 +94,10 @@ export class RecordAllocator {
     const size = segment.word(at, WordField.size);
     const lengths = segment.word(at, WordField.lengths);
     segment.dropLargeValue(at);
-    segment.setWord(at, WordField.lengths, lengths | DEAD);
+    segment.setWord(at, WordField.lengths, lengths | DEAD_RECORD_FLAG);
     segment.liveBytes -= size;
     this.#liveBytes -= size;
-    if (segment.liveBytes === 0 && segment !== this.#newest) this.#drop(segment);
+    if (segment.liveBytes === 0 && segment !== this.#newestSegment) this.#releaseSegment(segment);
   }
 
   /**
@@ -105,14 +105,14 @@ export class RecordAllocator {
    * segment is reused, because a batch may clear a nearly empty store thousands of times.
    */
   clear(preservesBytes: boolean): void {
-    const newest = this.#newest;
-    for (const segment of this.#segments) if (segment !== null && segment !== newest) this.#drop(segment);
+    const newest = this.#newestSegment;
+    for (const segment of this.#segments) if (segment !== null && segment !== newest) this.#releaseSegment(segment);
     if (newest !== null && preservesBytes && newest.largeValues.length > 0) {
       // Keeping this segment would keep its large values in memory after the snapshot is done.
-      this.#drop(newest);
-      this.#newest = null;
+      this.#releaseSegment(newest);
+      this.#newestSegment = null;
     } else if (newest !== null) {
-      if (!preservesBytes) newest.end = UNIT_BYTES;
+      if (!preservesBytes) newest.end = RECORD_ALIGNMENT_BYTES;
       newest.largeValues.length = 0;
       newest.start = newest.end;
       newest.liveBytes = 0;
@@ -124,8 +124,8 @@ export class RecordAllocator {
   /** Reports that a command wrote or freed `bytes`. If enough memory is dead, schedules proportional compaction. */
   addCompactionDebt(bytes: number): void {
     const deadBytes = this.#usedBytes - this.#liveBytes;
-    if (deadBytes > SEGMENT_BYTES && deadBytes > DEAD_FRACTION_MAX * this.#usedBytes) {
-      this.#compactionDebtBytes += COMPACTION_BYTES_PER_BYTE * bytes;
+    if (deadBytes > SEGMENT_BYTES && deadBytes > COMPACTION_THRESHOLD_DEAD_FRACTION * this.#usedBytes) {
+      this.#compactionDebtBytes += COMPACTED_BYTES_PER_WRITTEN_BYTE * bytes;
     }
   }
 
@@ -136,7 +136,7 @@ export class RecordAllocator {
   /** Calls `move` for live records of the segment being compacted, until the compaction debt is paid. */
   compactStep(move: (segment: Segment, at: number) => void): void {
     while (this.#compactionDebtBytes > 0) {
-      const segment = this.#compacting;
+      const segment = this.#compactingSegment;
       if (segment === null || segment.liveBytes === 0 || this.#compactionOffset >= segment.end) {
         if (!this.#selectSegmentToCompact()) return;
         continue;
@@ -144,8 +144,8 @@ export class RecordAllocator {
       const at = this.#compactionOffset;
       const size = segment.word(at, WordField.size);
       this.#compactionOffset += size;
-      const isDead = (segment.word(at, WordField.lengths) & DEAD) !== 0;
-      this.#compactionDebtBytes -= isDead ? UNIT_BYTES : size;
+      const isDead = (segment.word(at, WordField.lengths) & DEAD_RECORD_FLAG) !== 0;
+      this.#compactionDebtBytes -= isDead ? RECORD_ALIGNMENT_BYTES : size;
       if (!isDead) move(segment, at);
     }
   }
@@ -153,32 +153,32 @@ export class RecordAllocator {
   /** Selects the segment with the most dead bytes. Returns false if there is nothing to compact. */
   #selectSegmentToCompact(): boolean {
     let mostDeadBytes = 0;
-    this.#compacting = null;
+    this.#compactingSegment = null;
     for (const segment of this.#segments) {
-      if (segment === null || segment === this.#newest) continue;
+      if (segment === null || segment === this.#newestSegment) continue;
       const deadBytes = segment.end - segment.start - segment.liveBytes;
       if (deadBytes <= mostDeadBytes) continue;
       mostDeadBytes = deadBytes;
-      this.#compacting = segment;
+      this.#compactingSegment = segment;
       this.#compactionOffset = segment.start;
     }
-    if (this.#compacting === null) this.#compactionDebtBytes = 0;
-    return this.#compacting !== null;
+    if (this.#compactingSegment === null) this.#compactionDebtBytes = 0;
+    return this.#compactingSegment !== null;
   }
 
-  #drop(segment: Segment): void {
+  #releaseSegment(segment: Segment): void {
     this.#usedBytes -= segment.end - segment.start;
     this.#segments[segment.number] = null;
     this.#freeSegmentNumbers.push(segment.number);
-    if (this.#compacting === segment) this.#compacting = null;
+    if (this.#compactingSegment === segment) this.#compactingSegment = null;
   }
 }
 
-export function locationOf(segment: Segment, at: number): Location {
-  return ((segment.number << SEGMENT_NUMBER_SHIFT) | (at >>> UNIT_SHIFT)) >>> 0;
+export function locationOf(segment: Segment, at: number): RecordLocation {
+  return ((segment.number << SEGMENT_NUMBER_SHIFT) | (at >>> ALIGNMENT_SHIFT)) >>> 0;
 }
 
 /** Returns a record's byte offset within its segment. */
-export function offsetOf(location: Location): number {
-  return (location & UNITS_MASK) << UNIT_SHIFT;
+export function offsetOf(location: RecordLocation): number {
+  return (location & LOCATION_OFFSET_MASK) << ALIGNMENT_SHIFT;
 }

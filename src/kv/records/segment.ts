@@ -11,8 +11,8 @@ import type { LargeValue } from './large-value.ts';
  *                            store.ts ─────┘ finds items by key and by expiration time
  * ```
  *
- * A record starts at a multiple of `UNIT_BYTES`, so all its fields are naturally aligned. They use the machine's native
- * byte order:
+ * A record starts at a multiple of `RECORD_ALIGNMENT_BYTES`, so all its fields are naturally aligned. They use the
+ * machine's native byte order:
  *
  * ```
  *  0  u32 size            of the record, including trailing padding
@@ -54,11 +54,11 @@ export const DoubleField = { expiresAtMs: 5, accessedAtSeconds: 6 } as const;
 /** Extracts the key length from the `lengths` word. */
 export const KEY_LENGTH_MASK = 0xff;
 /** A flag in the `lengths` word: the record has been freed. */
-export const DEAD = 0x1_0000;
+export const DEAD_RECORD_FLAG = 0x1_0000;
 /** A flag in the `lengths` word: the value is not inline, but in `Segment.largeValues`. */
-export const LARGE = 0x2_0000;
+export const LARGE_VALUE_FLAG = 0x2_0000;
 
-export const UNIT_BYTES = 16;
+export const RECORD_ALIGNMENT_BYTES = 16;
 
 /** The `largeValueIndex` of a record that has never had a large value. */
 export const NO_LARGE_VALUE = 0xffff_ffff;
@@ -110,20 +110,21 @@ export class Segment {
 
   /** Releases the large value of the record at `at`, if it has one. */
   dropLargeValue(at: number): void {
-    if ((this.word(at, WordField.lengths) & LARGE) !== 0) this.setLargeValue(at, null);
+    if ((this.word(at, WordField.lengths) & LARGE_VALUE_FLAG) !== 0) this.setLargeValue(at, null);
   }
 
   /** Copies a record to this segment's `end`, resized to `size` bytes. The caller must then advance `end`. */
-  copy(from: Segment, recordAt: number, size: number): void {
+  appendRecordCopy(from: Segment, recordAt: number, size: number): void {
     const at = this.end;
     from.bytes.copy(this.bytes, at, recordAt, recordAt + Math.min(size, from.word(recordAt, WordField.size)));
     this.setWord(at, WordField.size, size);
     this.setWord(at, WordField.largeValueIndex, NO_LARGE_VALUE);
-    if ((from.word(recordAt, WordField.lengths) & LARGE) !== 0) this.setLargeValue(at, from.largeValue(recordAt));
+    if ((from.word(recordAt, WordField.lengths) & LARGE_VALUE_FLAG) !== 0)
+      this.setLargeValue(at, from.largeValue(recordAt));
   }
 }
 
 /** Returns the aligned size of a record whose key and inline value take up `bytes`. */
 export function recordSize(bytes: number): number {
-  return (RECORD_HEADER_BYTES + bytes + UNIT_BYTES - 1) & -UNIT_BYTES;
+  return (RECORD_HEADER_BYTES + bytes + RECORD_ALIGNMENT_BYTES - 1) & -RECORD_ALIGNMENT_BYTES;
 }

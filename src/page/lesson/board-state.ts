@@ -3,9 +3,9 @@ import { isMember, isVoter } from '../../raft/state/configuration.ts';
 import type { Core } from '../../raft/state/core.ts';
 import { type Entry, type Message, NO_NODE } from '../../raft/state/types.ts';
 import type { ClusterNode } from '../../scenario/cluster-node.ts';
-import { describeMessage, payloadOf } from '../../scenario/describe.ts';
+import { describeMessage, describePayload } from '../../scenario/describe.ts';
 import type { DiskWrite } from '../../scenario/simulated-disk.ts';
-import { stateOf, type Transcript } from '../../scenario/transcript.ts';
+import { describeNodeState, type Transcript } from '../../scenario/transcript.ts';
 
 /** Converts the state of a simulated cluster into the data that the lesson board displays. */
 
@@ -35,11 +35,11 @@ export interface NodeRow {
   readonly details: readonly string[];
   /** The node's full state in transcript notation. */
   readonly state: string;
-  readonly boxes: readonly EntryBox[];
+  readonly entryBoxes: readonly EntryBox[];
   readonly isStalled: boolean;
   /** Whether the node is partitioned from all other nodes in both directions. */
   readonly isCutOff: boolean;
-  readonly others: readonly number[];
+  readonly otherNodeIds: readonly number[];
   /** A summary of the node's pending disk writes; null if there are none. */
   readonly pendingWrites: string | null;
   /** Messages in flight to this node, oldest first. */
@@ -86,27 +86,27 @@ export function buildBoardState(transcript: Transcript): BoardState {
     const isCutOff = othersOf(node.id).every((other) => isPartitioned(node.id, other));
     return {
       id: node.id,
-      others: othersOf(node.id),
+      otherNodeIds: othersOf(node.id),
       isCutOff,
       role: node.core?.role ?? 'down',
-      details: [...detailsOf(node), isCutOff ? 'isolated' : ''].filter((text) => text !== ''),
-      state: stateOf(node),
-      boxes: boxesOf(node, from),
+      details: [...nodeDetailLines(node), isCutOff ? 'isolated' : ''].filter((text) => text !== ''),
+      state: describeNodeState(node),
+      entryBoxes: buildEntryBoxes(node, from),
       isStalled: stalled.has(node.id),
       pendingWrites: describePendingWrites([...node.disk.completed, ...node.disk.pending]),
       inbox: messages.filter(({ to }) => to === node.id),
-      reads: readsOf(node, transcript),
+      reads: buildClientReads(node, transcript),
     };
   });
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
     const term = cluster.checks.committed[from + i - 1] ?? -1;
     const conflicts = (box?: EntryBox) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
-    return { term, isLost: rows.some(({ boxes }) => conflicts(boxes[i])) };
+    return { term, isLost: rows.some(({ entryBoxes: boxes }) => conflicts(boxes[i])) };
   });
   return { from, to, committed, nodes: rows };
 }
 
-function detailsOf({ id, core, disk }: ClusterNode): string[] {
+function nodeDetailLines({ id, core, disk }: ClusterNode): string[] {
   const { term, vote } = core ?? disk.hardState;
   const follows = core?.role === 'follower' && core.leader !== NO_NODE;
   return [
@@ -125,13 +125,13 @@ function describeMembership(core: Core, id: number): string {
   return isMember(current, id) ? 'learner' : 'not a member';
 }
 
-function boxesOf({ core, disk }: ClusterNode, from: number): EntryBox[] {
+function buildEntryBoxes({ core, disk }: ClusterNode, from: number): EntryBox[] {
   const start = core?.log.snapshotIndex ?? disk.start.index;
   const end = core?.log.lastIndex ?? disk.start.index + disk.entries.length;
   const committed = core?.log.commitIndex ?? disk.hardState.commitIndex;
   return Array.from({ length: Math.max(0, end - from + 1) }, (_, i) => {
     const index = from + i;
-    const entry = index > start ? (core?.log.cached(index) ?? disk.entryAt(index)) : undefined;
+    const entry = index > start ? (core?.log.cachedEntryAt(index) ?? disk.entryAt(index)) : undefined;
     return {
       term: entry?.term ?? -1,
       payload: entry === undefined ? '' : payloadText(entry),
@@ -141,7 +141,7 @@ function boxesOf({ core, disk }: ClusterNode, from: number): EntryBox[] {
   });
 }
 
-function readsOf(node: ClusterNode, { reads, cluster }: Transcript): ClientRead[] {
+function buildClientReads(node: ClusterNode, { reads, cluster }: Transcript): ClientRead[] {
   const { core } = node;
   if (core === null) return [];
   const describe = (id: number): ClientRead => {
@@ -149,7 +149,7 @@ function readsOf(node: ClusterNode, { reads, cluster }: Transcript): ClientRead[
     if (index === undefined) return { status: 'pending', label: `read #${id}: waiting` };
     if (index < 0) return { status: 'rejected', label: `read #${id}: rejected` };
     if (index > core.log.commitIndex) return { status: 'pending', label: `read #${id}: waiting for entry ${index}` };
-    const label = `read #${id}: returns ${valueAt(node, index)}`;
+    const label = `read #${id}: returns ${lastWrittenValueAt(node, index)}`;
     return cluster.checks.isStaleRead(id, index)
       ? { status: 'stale', label: `${label} (stale)` }
       : { status: 'served', label };
@@ -159,17 +159,17 @@ function readsOf(node: ClusterNode, { reads, cluster }: Transcript): ClientRead[
 }
 
 /** The last write at or before `index`. The lessons treat the store as a single value that each write replaces. */
-function valueAt({ core, disk }: ClusterNode, index: number): string {
+function lastWrittenValueAt({ core, disk }: ClusterNode, index: number): string {
   for (let at = index; at > 0; at--) {
-    const entry = core?.log.cached(at) ?? disk.entryAt(at);
+    const entry = core?.log.cachedEntryAt(at) ?? disk.entryAt(at);
     if (entry === undefined) return 'a value from the snapshot';
-    if (entry.kind === 'data') return payloadOf(entry) || `entry ${at}`;
+    if (entry.kind === 'data') return describePayload(entry) || `entry ${at}`;
   }
   return 'nothing';
 }
 
 function payloadText(entry: Entry): string {
-  return entry.kind === 'configuration' ? 'config' : payloadOf(entry);
+  return entry.kind === 'configuration' ? 'config' : describePayload(entry);
 }
 
 function describePendingWrites(writes: readonly DiskWrite[]): string | null {

@@ -1,4 +1,4 @@
-import { type Block, blocksOf } from '../../scenario/blocks.ts';
+import { type Block, parseBlocks } from '../../scenario/blocks.ts';
 import list from './lessons.json' with { type: 'json' };
 
 /** Builds the lessons by combining their text (lessons.json) with the scenes of the corresponding Raft transcripts. */
@@ -41,7 +41,7 @@ export interface Lesson {
 const LAST_QUESTION = 'That was the last step. How would you answer the question above?';
 
 export const lessons: readonly Lesson[] = list.map((lesson, i) => {
-  const [setup, ...blocks] = blocksOf(TRANSCRIPTS[i] ?? '');
+  const [setup, ...blocks] = parseBlocks(TRANSCRIPTS[i] ?? '');
   const [first, ...scenes] = groupIntoScenes(blocks);
   const opening = `${setup?.comment} ${first?.before}`;
   return {

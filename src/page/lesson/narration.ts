@@ -2,9 +2,9 @@ import { lessons } from './lessons.ts';
 import { hasDiff } from './play.ts';
 import {
   completedSceneCount,
+  type LessonPosition,
   lastSteps,
   lessonOf,
-  type Position,
   replay,
   stepForward,
   withLineDeleted,
@@ -20,7 +20,7 @@ export interface Narration {
 const FREE_PLAY_PROMPT =
   'Click a message, a disk or any other button. With unmodified code, no committed entry is lost as long as a majority of nodes keep their disks.';
 
-export function buildNarration(position: Position): Narration {
+export function buildNarration(position: LessonPosition): Narration {
   const lesson = lessonOf(position);
   // The hidden answer is laid out in advance, so that nothing moves when it is revealed.
   const after = position.isAtQuestion ? stepForward(position) : position;

@@ -7,7 +7,7 @@ import { deletedLine } from './deleted-line.ts';
  */
 
 /** A command and its transcript output. */
-export interface Step {
+export interface CommandResult {
   readonly command: string;
   /** Whether the command was rejected instead of executed. `lines` then holds the reason. */
   readonly isRejected: boolean;
@@ -21,13 +21,13 @@ export interface OutputLine {
 }
 
 /** Whether a step's output differs from that of the unmodified code. */
-export const hasDiff = ({ lines }: Step): boolean => lines.some(({ is }) => is !== 'same');
+export const hasDiff = ({ lines }: CommandResult): boolean => lines.some(({ is }) => is !== 'same');
 
 /** Whether a step violates a Raft safety property. */
-export const hasViolation = ({ lines }: Step): boolean => lines.some(({ text }) => text.startsWith('!!'));
+export const hasViolation = ({ lines }: CommandResult): boolean => lines.some(({ text }) => text.startsWith('!!'));
 
-export interface Run {
-  readonly steps: readonly Step[];
+export interface SimulationRun {
+  readonly steps: readonly CommandResult[];
   /** Holds the state of the cluster after the last step. */
   readonly transcript: Transcript;
 }
@@ -38,7 +38,7 @@ export interface Run {
  *
  * @param deletedLesson the lesson whose line is deleted; 0 for none
  */
-export function play(commands: readonly string[], deletedLesson: number): Run {
+export function play(commands: readonly string[], deletedLesson: number): SimulationRun {
   const { transcript, output, rejected } = playOnce(commands, deletedLesson);
   const expected = deletedLesson === 0 ? output : playOnce(commands, 0).output;
   const steps = commands.map((command, i) => {

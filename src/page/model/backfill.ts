@@ -1,6 +1,6 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { sumHistograms } from './histogram.ts';
-import { gapPoint, HISTORY_MS, type History, type HistoryPoint, quantilesOf } from './history.ts';
+import { gapPoint, HISTORY_WINDOW_MS, type History, type HistoryPoint, quantilesOf } from './history.ts';
 
 /**
  * Backfills the charts from each node's recorded past, for the time before the page was opened or while it was
@@ -9,40 +9,40 @@ import { gapPoint, HISTORY_MS, type History, type HistoryPoint, quantilesOf } fr
  * whole step.
  */
 
-type Past = NonNullable<NodeSample['past']>;
-type NodePoint = NonNullable<Past['points'][number]>;
+type ReportedHistory = NonNullable<NodeSample['past']>;
+type NodePoint = NonNullable<ReportedHistory['points'][number]>;
 
 /** One step of a node's recorded past, with times converted to the watched node's clock. */
-interface Step {
+interface HistoryStep {
   readonly point: NodePoint | null;
   readonly startMs: number;
   readonly endMs: number;
 }
 
-interface NodePast {
+interface NodeHistory {
   readonly stepMs: number;
   /** Oldest first. */
-  readonly steps: readonly Step[];
+  readonly steps: readonly HistoryStep[];
   readonly boundsMs: readonly number[];
 }
 
-export type Pasts = ReadonlyMap<number, NodePast>;
+export type HistoriesByNode = ReadonlyMap<number, NodeHistory>;
 
 /**
  * Stores the recorded pasts in a view; the feed sends each node's past only once. Returns `known` itself if the view
  * has none.
  */
-export function recordPasts(known: Pasts, { nodes, atMs }: ClusterView): Pasts {
-  const reported = nodes.flatMap(({ id, sample, silentMs }): [number, NodePast][] => {
+export function recordNodeHistories(known: HistoriesByNode, { nodes, atMs }: ClusterView): HistoriesByNode {
+  const reported = nodes.flatMap(({ id, sample, silentMs }): [number, NodeHistory][] => {
     const past = sample?.past;
     if (!past || past.points.length === 0) return [];
     const { boundsMs } = sample.requestDurations;
-    return [[id, { stepMs: past.stepMs, steps: stepsOf(past, atMs - silentMs), boundsMs }]];
+    return [[id, { stepMs: past.stepMs, steps: toHistorySteps(past, atMs - silentMs), boundsMs }]];
   });
   return reported.length === 0 ? known : new Map([...known, ...reported]);
 }
 
-function stepsOf({ stepMs, newestMs, points }: Past, reportedAtMs: number): Step[] {
+function toHistorySteps({ stepMs, newestMs, points }: ReportedHistory, reportedAtMs: number): HistoryStep[] {
   return points.map((point, i) => {
     const later = points.length - 1 - i;
     const startMs = reportedAtMs - newestMs - later * stepMs;
@@ -51,14 +51,14 @@ function stepsOf({ stepMs, newestMs, points }: Past, reportedAtMs: number): Step
 }
 
 /** Adds points for the periods that the page did not observe live. */
-export function backfillHistory(history: History, pasts: Pasts): History {
+export function backfillHistory(history: History, pasts: HistoriesByNode): History {
   const observed = history.points.filter((point) => !point.isBackfilled && point.readsPerSecond !== null);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
   const stepMs = Math.max(...[...pasts.values()].map((backfilled) => backfilled.stepMs));
   const backfilled: HistoryPoint[] = [];
-  for (let atMs = nowMs - HISTORY_MS + stepMs; atMs <= nowMs; atMs += stepMs) {
+  for (let atMs = nowMs - HISTORY_WINDOW_MS + stepMs; atMs <= nowMs; atMs += stepMs) {
     if (observed.some((point) => point.atMs > atMs - stepMs && point.atMs <= atMs)) continue;
-    const point = pointAt(atMs, stepMs, pasts);
+    const point = buildPointEndingAt(atMs, stepMs, pasts);
     if (point !== null) backfilled.push(point);
     else if (backfilled.length > 0) backfilled.push({ ...gapPoint(atMs), isBackfilled: true });
   }
@@ -69,20 +69,21 @@ export function backfillHistory(history: History, pasts: Pasts): History {
 interface MatchedPoint {
   readonly id: number;
   readonly point: NodePoint;
-  readonly seconds: number;
+  readonly durationSeconds: number;
   readonly boundsMs: readonly number[];
 }
 
 /** Builds the point for the step that ends at `atMs`; null if no node has data for it. */
-function pointAt(atMs: number, stepMs: number, pasts: Pasts): HistoryPoint | null {
-  const foundAt = (momentMs: number) => [...pasts].flatMap(([id, remembered]) => findAt(id, remembered, momentMs));
+function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode): HistoryPoint | null {
+  const foundAt = (momentMs: number) =>
+    [...pasts].flatMap(([id, remembered]) => findNodePointAt(id, remembered, momentMs));
   const atMiddle = foundAt(atMs - stepMs / 2);
   // Fall back to the end of the step, in case all nodes started after its midpoint.
   const found = atMiddle.length > 0 ? atMiddle : foundAt(atMs);
   const boundsMs = found[0]?.boundsMs;
   if (boundsMs === undefined) return null;
   const rate = (count: (point: NodePoint) => number) =>
-    found.reduce((sum, { point, seconds }) => sum + count(point) / seconds, 0);
+    found.reduce((sum, { point, durationSeconds: seconds }) => sum + count(point) / seconds, 0);
   const reads = sumHistograms(found.map(({ point }) => point.readDurations));
   const writes = sumHistograms(found.map(({ point }) => point.writeDurations));
   const lags = found.flatMap(({ point }) => (point.lagEntries === null ? [] : [point.lagEntries]));
@@ -106,16 +107,16 @@ function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
   return sized.find(({ lagEntries }) => lagEntries !== null) ?? sized[0];
 }
 
-function findAt(id: number, { steps, boundsMs }: NodePast, momentMs: number): MatchedPoint[] {
+function findNodePointAt(id: number, { steps, boundsMs }: NodeHistory, momentMs: number): MatchedPoint[] {
   const step = steps.find(({ startMs, endMs }) => startMs < momentMs && momentMs <= endMs);
-  return step?.point ? [{ id, point: step.point, boundsMs, seconds: (step.endMs - step.startMs) / 1000 }] : [];
+  return step?.point ? [{ id, point: step.point, boundsMs, durationSeconds: (step.endMs - step.startMs) / 1000 }] : [];
 }
 
 /**
  * Returns the nodes that every other node reported as disconnected at some point in the interval. A node that lost all
  * of its connections is thus reported itself, instead of its peers.
  */
-function unreachableBetween(pasts: Pasts, fromMs: number, toMs: number): number[] {
+function unreachableBetween(pasts: HistoriesByNode, fromMs: number, toMs: number): number[] {
   const missed = [...pasts].flatMap(([id, { steps }]) => {
     const overlapping = steps.filter(({ point, startMs, endMs }) => point !== null && startMs < toMs && endMs > fromMs);
     return overlapping.length === 0

@@ -7,7 +7,7 @@
 const RESOLUTION_MS = 0.2;
 
 /** Returns a function that maps a time to a position, from 0 for the earliest of `moments` to 1 for the latest. */
-export function elasticScale(moments: readonly number[]): (ms: number) => number {
+export function nonlinearTimeScale(moments: readonly number[]): (ms: number) => number {
   const sorted = [...new Set(moments)].sort((a, b) => a - b);
   const offsets = [0];
   for (const [i, ms] of sorted.entries()) {

@@ -1,4 +1,4 @@
-import type { Campaign, Cause, Election } from './election.ts';
+import type { Campaign, Election, LeaderLossCause } from './election.ts';
 import { capitalize, countText, nodesText } from './text.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
@@ -45,12 +45,12 @@ export function electionPhases(election: Election): ElectionPhase[] {
   ];
 }
 
-function describeLeaderLoss(causes: readonly Cause[]): string {
-  const causesOfKind = (what: Cause['what']) => causes.filter((cause) => cause.what === what);
+function describeLeaderLoss(causes: readonly LeaderLossCause[]): string {
+  const causesOfKind = (what: LeaderLossCause['what']) => causes.filter((cause) => cause.what === what);
   const lost = causesOfKind('linkLost');
   const leader = causes[0]?.leader;
   const connections = lost.length === 1 ? 'its connection' : 'their connections';
-  return paragraph(
+  return joinSentences(
     ...causesOfKind('resigned').map(
       ({ node }) => `Node ${node} stepped down as leader because a majority stopped responding.`,
     ),
@@ -73,14 +73,14 @@ function describeFailedCampaigns(failed: readonly Campaign[], omittedCampaigns: 
   });
   const more =
     omittedCampaigns === 0 ? '' : `${countText(omittedCampaigns)} earlier attempts failed to get a majority.`;
-  return paragraph(more, ...attempts, `After another timeout, node ${next} campaigned.`);
+  return joinSentences(more, ...attempts, `After another timeout, node ${next} campaigned.`);
 }
 
 function describePreVote({ node, preVotes }: Campaign, rivals: readonly Campaign[]): string {
   const yes = preVotes.filter(({ isGranted }) => isGranted).map((roundTrip) => roundTrip.node);
   const no = preVotes.filter(({ isGranted }) => !isGranted).map((roundTrip) => roundTrip.node);
   const yielded = distinctNodeIds(rivals.filter(({ candidateMs }) => candidateMs === null));
-  return paragraph(
+  return joinSentences(
     `Node ${node} requested pre-votes.`,
     sentenceAbout(yes, 'agreed.'),
     sentenceAbout(no, 'declined.'),
@@ -96,7 +96,7 @@ function describeVote({ winner, term, causes, voters }: Election, rivals: readon
     .filter(({ isGranted, responseMs }) => isGranted && responseMs !== null)
     .map((roundTrip) => roundTrip.node);
   const candidates = distinctNodeIds(rivals.filter(({ candidateMs }) => candidateMs !== null));
-  return paragraph(
+  return joinSentences(
     invited === undefined ? '' : `The leader, node ${invited.leader}, transferred leadership to node ${node}.`,
     `Node ${node} started term ${term} and voted for itself.`,
     sentenceAbout(candidates, 'also campaigned.'),
@@ -121,7 +121,7 @@ function describeFirstEntry({ leader, persistedMs, appends, committedMs, causes 
 const sentenceAbout = (nodes: readonly number[], what: string): string =>
   nodes.length === 0 ? '' : `${capitalize(nodesText(nodes))} ${what}`;
 
-const paragraph = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
+const joinSentences = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
 
 /** Whether several nodes were candidates in the same term. */
 const isSplitVote = (failed: readonly Campaign[]): boolean =>
@@ -131,5 +131,5 @@ const isSplitVote = (failed: readonly Campaign[]): boolean =>
     ),
   );
 
-const distinctNodeIds = (all: readonly (Campaign | Cause)[]): number[] =>
+const distinctNodeIds = (all: readonly (Campaign | LeaderLossCause)[]): number[] =>
   [...new Set(all.map(({ node }) => node))].sort((a, b) => a - b);

@@ -22,7 +22,7 @@ export interface Election {
   /** The number of voters. */
   readonly voters: number;
   /** How and when each node lost the previous leader. Empty if there was no previous leader. */
-  readonly causes: readonly Cause[];
+  readonly causes: readonly LeaderLossCause[];
   readonly winner: Campaign;
   /** The unsuccessful campaigns that started before the winner was elected, in order of start time. */
   readonly otherCampaigns: readonly Campaign[];
@@ -36,7 +36,7 @@ export interface Election {
   readonly committedMs: number;
 }
 
-export interface Cause {
+export interface LeaderLossCause {
   readonly node: number;
   readonly what: 'linkLost' | 'lastHeard' | 'resigned' | 'invited';
   /** The leader that was lost or that transferred leadership. */
@@ -71,22 +71,22 @@ export interface RoundTrip {
   readonly isGranted: boolean;
 }
 
-type Traced = NonNullable<NodeSample['electionSteps']>[number];
-type StepKind = Traced['steps'][number]['what'];
+type ReportedElection = NonNullable<NodeSample['electionSteps']>[number];
+type StepKind = ReportedElection['steps'][number]['what'];
 
 interface NodeTrace {
   readonly id: number;
-  readonly traced: Traced;
+  readonly reportedElection: ReportedElection;
 }
 
-/** An election step, with the node that recorded it (`by`) and its time on the winner's clock. */
+/** An election step, with the node that recorded it (`reporterId`) and its time on the winner's clock. */
 interface TimedStep {
-  readonly by: number;
+  readonly reporterId: number;
   readonly what: StepKind;
   /** The peer involved in the step. */
   readonly node: number;
   readonly term: number;
-  readonly ms: number;
+  readonly timeOnWinnerClockMs: number;
 }
 
 /** Limit on the unsuccessful campaigns shown. Without a quorum, nodes campaign indefinitely. */
@@ -95,29 +95,31 @@ const OTHER_CAMPAIGNS_MAX = 4;
 /** Returns the latest election for which the winner's trace is available; null if there is none. */
 export function findLastElection({ nodes }: ClusterView): Election | null {
   const traces = nodes.flatMap(({ id, sample }) =>
-    (sample?.electionSteps ?? []).map((traced): NodeTrace => ({ id, traced })),
+    (sample?.electionSteps ?? []).map((traced): NodeTrace => ({ id, reportedElection: traced })),
   );
-  const won = traces.filter(({ id, traced }) => traced.leader === id).sort((a, b) => b.traced.term - a.traced.term);
+  const won = traces
+    .filter(({ id, reportedElection: traced }) => traced.leader === id)
+    .sort((a, b) => b.reportedElection.term - a.reportedElection.term);
   const [winner] = won;
   if (winner === undefined) return null;
-  const { term } = winner.traced;
+  const { term } = winner.reportedElection;
   const others = traces.filter(
-    ({ id, traced }) => id !== winner.id && traced.term === term && traced.leader === winner.id,
+    ({ id, reportedElection: traced }) => id !== winner.id && traced.term === term && traced.leader === winner.id,
   );
   const events = [
-    ...eventsOf(winner, 0),
-    ...others.flatMap((other) => eventsOf(other, clockOffsetMs(winner, other))),
-  ].sort((a, b) => a.ms - b.ms);
+    ...toTimedSteps(winner, 0),
+    ...others.flatMap((other) => toTimedSteps(other, clockOffsetMs(winner, other))),
+  ].sort((a, b) => a.timeOnWinnerClockMs - b.timeOnWinnerClockMs);
   return buildElection(events, winner);
 }
 
-function eventsOf({ id, traced }: NodeTrace, clockOffsetMs: number): TimedStep[] {
+function toTimedSteps({ id, reportedElection: traced }: NodeTrace, clockOffsetMs: number): TimedStep[] {
   return traced.steps.map(({ what, node, term, afterMs }) => ({
-    by: id,
+    reporterId: id,
     what,
     node,
     term,
-    ms: afterMs - clockOffsetMs,
+    timeOnWinnerClockMs: afterMs - clockOffsetMs,
   }));
 }
 
@@ -127,37 +129,42 @@ function eventsOf({ id, traced }: NodeTrace, clockOffsetMs: number): TimedStep[]
  * trip. Falls back to wall-clock times if the nodes exchanged no vote messages.
  */
 function clockOffsetMs(winner: NodeTrace, other: NodeTrace): number {
-  const { term } = winner.traced;
-  const timeOf = ({ traced }: NodeTrace, node: number, ...what: StepKind[]) =>
+  const { term } = winner.reportedElection;
+  const timeOf = ({ reportedElection: traced }: NodeTrace, node: number, ...what: StepKind[]) =>
     traced.steps.find((step) => step.term === term && step.node === node && what.includes(step.what))?.afterMs;
   const sent = timeOf(winner, winner.id, 'requested');
   const arrived = timeOf(other, winner.id, 'chosen', 'rejected');
-  if (sent === undefined || arrived === undefined) return winner.traced.atMs - other.traced.atMs;
+  if (sent === undefined || arrived === undefined) return winner.reportedElection.atMs - other.reportedElection.atMs;
   const left = timeOf(other, winner.id, 'voted', 'rejected');
   const back = timeOf(winner, other.id, 'granted', 'refused');
   const offsetMax = arrived - sent;
   return left === undefined || back === undefined ? offsetMax : (offsetMax + left - back) / 2;
 }
 
-function buildElection(all: readonly TimedStep[], { id, traced }: NodeTrace): Election | null {
+function buildElection(all: readonly TimedStep[], { id, reportedElection: traced }: NodeTrace): Election | null {
   const { term } = traced;
-  const led = all.find(({ by, what, term: at }) => by === id && what === 'led' && at === term);
-  const committed = all.find(({ by, what, term: at }) => by === id && what === 'committed' && at === term);
+  const led = all.find(({ reporterId: by, what, term: at }) => by === id && what === 'led' && at === term);
+  const committed = all.find(({ reporterId: by, what, term: at }) => by === id && what === 'committed' && at === term);
   if (led === undefined || committed === undefined) return null;
-  const before = all.filter(({ ms }) => ms <= led.ms);
-  const startMs = Math.min(led.ms, ...before.filter(({ what }) => isCause(what) || isStart(what)).map(({ ms }) => ms));
-  const events = all.map((event) => ({ ...event, ms: event.ms - startMs }));
-  const electedMs = led.ms - startMs;
+  const before = all.filter(({ timeOnWinnerClockMs: ms }) => ms <= led.timeOnWinnerClockMs);
+  const startMs = Math.min(
+    led.timeOnWinnerClockMs,
+    ...before
+      .filter(({ what }) => isLeaderLossStep(what) || isCampaignStartStep(what))
+      .map(({ timeOnWinnerClockMs: ms }) => ms),
+  );
+  const events = all.map((event) => ({ ...event, ms: event.timeOnWinnerClockMs - startMs }));
+  const electedMs = led.timeOnWinnerClockMs - startMs;
   const campaigns = findCampaigns(events).filter((campaign) => campaign.startMs <= electedMs);
   const winner = campaigns.findLast((campaign) => campaign.node === id && campaign.term === term);
   if (winner === undefined) return null;
   const others = campaigns.filter((campaign) => campaign !== winner);
-  const first = events.filter((event) => event.by === id && event.term === term && event.ms >= electedMs);
+  const first = events.filter((event) => event.reporterId === id && event.term === term && event.ms >= electedMs);
   return {
     ...{ key: `${id} ${term} ${traced.atMs}`, atMs: traced.atMs + startMs, leader: id, term, electedMs, winner },
     voters: traced.voters,
-    causes: events.flatMap(({ by, what, node, ms }) =>
-      isCause(what) && ms <= electedMs ? [{ node: by, what, leader: node, atMs: ms }] : [],
+    causes: events.flatMap(({ reporterId: by, what, node, ms }) =>
+      isLeaderLossStep(what) && ms <= electedMs ? [{ node: by, what, leader: node, atMs: ms }] : [],
     ),
     otherCampaigns: others.slice(-OTHER_CAMPAIGNS_MAX),
     omittedCampaigns: Math.max(0, others.length - OTHER_CAMPAIGNS_MAX),
@@ -165,13 +172,13 @@ function buildElection(all: readonly TimedStep[], { id, traced }: NodeTrace): El
     appends: first
       .filter(({ what }) => what === 'acknowledged')
       .map(({ node, ms }) => appendRoundTrip(node, electedMs, ms)),
-    committedMs: committed.ms - startMs,
+    committedMs: committed.timeOnWinnerClockMs - startMs,
   };
 }
 
-const isCause = (what: StepKind): what is Cause['what'] =>
+const isLeaderLossStep = (what: StepKind): what is LeaderLossCause['what'] =>
   what === 'linkLost' || what === 'lastHeard' || what === 'resigned' || what === 'invited';
-const isStart = (what: StepKind): boolean => what === 'asked' || what === 'stood';
+const isCampaignStartStep = (what: StepKind): boolean => what === 'asked' || what === 'stood';
 
 /**
  * Builds the round trip of the leader's first entry. Only the response time is measured; the other times are estimated.
@@ -193,16 +200,17 @@ function appendRoundTrip(node: number, sentMs: number, responseMs: number): Roun
  * pre-vote, and lasts until that node's next campaign.
  */
 function findCampaigns(events: readonly TimedStep[]): Campaign[] {
-  const nodes = [...new Set(events.map(({ by }) => by))];
+  const nodes = [...new Set(events.map(({ reporterId: by }) => by))];
   const campaigns = nodes.flatMap((node) => {
-    const own = events.filter(({ by }) => by === node);
+    const own = events.filter(({ reporterId: by }) => by === node);
     const starts = own.filter(
       ({ what }, i) =>
         what === 'asked' || (what === 'stood' && !own.slice(0, i).some((step) => isPreVoteFor(step, own[i]))),
     );
     return starts.map((start, i) => {
-      const untilMs = starts[i + 1]?.ms ?? Number.POSITIVE_INFINITY;
-      const belongs = ({ ms, term }: TimedStep) => ms >= start.ms && ms < untilMs && term === start.term;
+      const untilMs = starts[i + 1]?.timeOnWinnerClockMs ?? Number.POSITIVE_INFINITY;
+      const belongs = ({ timeOnWinnerClockMs: ms, term }: TimedStep) =>
+        ms >= start.timeOnWinnerClockMs && ms < untilMs && term === start.term;
       return buildCampaign(start, events.filter(belongs));
     });
   });
@@ -213,8 +221,12 @@ const isPreVoteFor = (step: TimedStep, stood: TimedStep | undefined): boolean =>
   step.what === 'asked' && step.term === stood?.term;
 
 /** @param events the steps of all nodes that fall within the campaign's time span and term */
-function buildCampaign({ by: node, ms: startMs, what, term }: TimedStep, events: readonly TimedStep[]): Campaign {
-  const timeOf = (step: StepKind) => events.find((event) => event.by === node && event.what === step)?.ms ?? null;
+function buildCampaign(
+  { reporterId: node, timeOnWinnerClockMs: startMs, what, term }: TimedStep,
+  events: readonly TimedStep[],
+): Campaign {
+  const timeOf = (step: StepKind) =>
+    events.find((event) => event.reporterId === node && event.what === step)?.timeOnWinnerClockMs ?? null;
   const requestedMs = timeOf('requested');
   const preVotes = findRoundTrips(node, what === 'asked' ? startMs : null, events, PRE_VOTE_STEPS);
   const voteRequests = findRoundTrips(node, requestedMs, events, VOTE_STEPS);
@@ -226,21 +238,21 @@ function buildCampaign({ by: node, ms: startMs, what, term }: TimedStep, events:
 
 /** The step kinds that the sender and the receiver record for one type of request. */
 interface ExchangeSteps {
-  readonly yes: StepKind;
-  readonly no: StepKind;
+  readonly grantReceived: StepKind;
+  readonly denialReceived: StepKind;
   /** The receiver's steps: the request arrived and was granted, the grant was sent, or the request was denied. */
-  readonly arrived: StepKind;
-  readonly left: StepKind;
-  readonly denied: StepKind;
+  readonly requestGranted: StepKind;
+  readonly grantSent: StepKind;
+  readonly requestDenied: StepKind;
 }
 
 const PRE_VOTE_STEPS: ExchangeSteps = {
-  ...{ yes: 'agreed', no: 'declined' },
-  ...{ arrived: 'wouldVote', left: 'wouldVote', denied: 'wouldNotVote' },
+  ...{ grantReceived: 'agreed', denialReceived: 'declined' },
+  ...{ requestGranted: 'wouldVote', grantSent: 'wouldVote', requestDenied: 'wouldNotVote' },
 };
 const VOTE_STEPS: ExchangeSteps = {
-  ...{ yes: 'granted', no: 'refused' },
-  ...{ arrived: 'chosen', left: 'voted', denied: 'rejected' },
+  ...{ grantReceived: 'granted', denialReceived: 'refused' },
+  ...{ requestGranted: 'chosen', grantSent: 'voted', requestDenied: 'rejected' },
 };
 
 /**
@@ -254,22 +266,33 @@ function findRoundTrips(
   names: ExchangeSteps,
 ): RoundTrip[] {
   if (sentMs === null) return [];
-  const responses = events.filter(({ by, what }) => by === from && (what === names.yes || what === names.no));
-  const received = events.filter(({ by, node, what }) => by !== from && node === from && isReceiverStep(what, names));
-  const nodes = new Set([...responses.map(({ node }) => node), ...received.map(({ by }) => by)]);
+  const responses = events.filter(
+    ({ reporterId: by, what }) => by === from && (what === names.grantReceived || what === names.denialReceived),
+  );
+  const received = events.filter(
+    ({ reporterId: by, node, what }) => by !== from && node === from && isReceiverStep(what, names),
+  );
+  const nodes = new Set([...responses.map(({ node }) => node), ...received.map(({ reporterId: by }) => by)]);
   return [...nodes].map((node): RoundTrip => {
     const response = responses.find((event) => event.node === node);
-    const receiverSteps = received.filter(({ by }) => by === node);
-    const responseMs = response?.ms ?? null;
+    const receiverSteps = received.filter(({ reporterId: by }) => by === node);
+    const responseMs = response?.timeOnWinnerClockMs ?? null;
     const middleMs = (sentMs + (responseMs ?? sentMs)) / 2;
     const clamp = (ms: number) => Math.min(Math.max(ms, sentMs), responseMs ?? Number.POSITIVE_INFINITY);
     const isGranted =
-      response === undefined ? receiverSteps.every(({ what }) => what !== names.denied) : response.what === names.yes;
-    const arrivedMs = clamp(receiverSteps[0]?.ms ?? middleMs);
-    const left = receiverSteps.find(({ what }) => what === names.left)?.ms ?? receiverSteps[0]?.ms ?? middleMs;
+      response === undefined
+        ? receiverSteps.every(({ what }) => what !== names.requestDenied)
+        : response.what === names.grantReceived;
+    const arrivedMs = clamp(receiverSteps[0]?.timeOnWinnerClockMs ?? middleMs);
+    const left =
+      receiverSteps.find(({ what }) => what === names.grantSent)?.timeOnWinnerClockMs ??
+      receiverSteps[0]?.timeOnWinnerClockMs ??
+      middleMs;
     return { node, sentMs, arrivedMs, respondedMs: clamp(left), responseMs, isGranted };
   });
 }
 
-const isReceiverStep = (what: StepKind, { arrived, left, denied }: ExchangeSteps): boolean =>
-  what === arrived || what === left || what === denied;
+const isReceiverStep = (
+  what: StepKind,
+  { requestGranted: arrived, grantSent: left, requestDenied: denied }: ExchangeSteps,
+): boolean => what === arrived || what === left || what === denied;

@@ -23,7 +23,7 @@ export function buildHeadline(view: ClusterView): Headline {
   const all = new Set([...view.voters, ...(view.joining ?? [])]).size;
   const leader = findLeader(view);
   if (leader === null) return leaderlessHeadline(view);
-  const failuresTolerated = serving.length - majorityOf(view);
+  const failuresTolerated = serving.length - quorumSizeOf(view);
   return {
     title: `Node ${leader.id} is the leader.`,
     detail: describeFaultTolerance(serving.length, all, failuresTolerated),
@@ -35,10 +35,10 @@ const findNode = ({ nodes }: ClusterView, id: number): NodeView | undefined => n
 
 const isServing = (node: NodeView | undefined): boolean => node?.reachable === true && node.sample?.ready === true;
 
-const majorityOf = ({ voters }: ClusterView): number => Math.floor(voters.length / 2) + 1;
+const quorumSizeOf = ({ voters }: ClusterView): number => Math.floor(voters.length / 2) + 1;
 
 function leaderlessHeadline(view: ClusterView): Headline {
-  const majority = majorityOf(view);
+  const majority = quorumSizeOf(view);
   const title = 'There is no leader.';
   const unreachable = view.voters.filter((id) => !findNode(view, id)?.reachable);
   const wiped = view.voters.filter((id) => !unreachable.includes(id) && hasLostData(findNode(view, id)));

@@ -8,16 +8,16 @@ import { quantileMs, sumHistograms } from './histogram.ts';
  * difference between two views.
  */
 
-export const HISTORY_MS = 10 * 60 * 1000;
+export const HISTORY_WINDOW_MS = 10 * 60 * 1000;
 /**
  * Minimum interval between points. Views arrive once per second and on leader changes, and rates over shorter intervals
  * would be noisy.
  */
 const POINT_INTERVAL_MS = 900;
 /** If no view arrives for this long, the charts show a gap. */
-const GAP_MS = 3_500;
+const CHART_GAP_THRESHOLD_MS = 3_500;
 /** Quantiles are computed over this many points, because a single second may have too few requests to be meaningful. */
-const QUANTILE_POINTS = 5;
+const QUANTILE_WINDOW_POINTS = 5;
 
 export interface HistoryPoint {
   /** The time of the point, by the watched node's clock. */
@@ -37,7 +37,7 @@ export interface HistoryPoint {
   readonly away: readonly number[];
   /** Whether the point comes from the nodes' recorded past instead of from views that this page received live. */
   readonly isBackfilled: boolean;
-  readonly durations: Durations;
+  readonly durations: LatencyHistograms;
 }
 
 export interface Quantiles {
@@ -48,14 +48,14 @@ export interface Quantiles {
 export const NO_QUANTILES: Quantiles = { median: null, p99: null };
 
 /** Latency histograms of the requests since the previous point. */
-interface Durations {
+interface LatencyHistograms {
   readonly boundsMs: readonly number[];
   readonly reads: readonly number[];
   readonly writes: readonly number[];
 }
 
 /** A node's sample and when it was taken, used as the baseline for computing rates. */
-export interface Baseline {
+export interface CounterBaseline {
   readonly atMs: number;
   readonly sample: NodeSample;
 }
@@ -63,7 +63,7 @@ export interface Baseline {
 export interface History {
   /** Oldest first. */
   readonly points: readonly HistoryPoint[];
-  readonly baselines: ReadonlyMap<number, Baseline>;
+  readonly baselines: ReadonlyMap<number, CounterBaseline>;
 }
 
 export const EMPTY_HISTORY: History = { points: [], baselines: new Map() };
@@ -71,12 +71,12 @@ export const EMPTY_HISTORY: History = { points: [], baselines: new Map() };
 export function recordView(history: History, view: ClusterView): History {
   const last = history.points.at(-1);
   // Start over if the node's clock jumped backward. A small correction only delays the next point.
-  if (last !== undefined && last.atMs - view.atMs > GAP_MS) return recordView(EMPTY_HISTORY, view);
+  if (last !== undefined && last.atMs - view.atMs > CHART_GAP_THRESHOLD_MS) return recordView(EMPTY_HISTORY, view);
   if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS)
-    return withUnreachable(history, last, unreachableIds(view));
+    return addUnreachableToLastPoint(history, last, unreachableIds(view));
   const current = updateBaselines(view, history.baselines);
-  const gap = last !== undefined && view.atMs - last.atMs > GAP_MS ? [gapPoint(last.atMs + 1)] : [];
-  const known = history.points.filter(({ atMs }) => atMs >= view.atMs - HISTORY_MS);
+  const gap = last !== undefined && view.atMs - last.atMs > CHART_GAP_THRESHOLD_MS ? [gapPoint(last.atMs + 1)] : [];
+  const known = history.points.filter(({ atMs }) => atMs >= view.atMs - HISTORY_WINDOW_MS);
   const earlier = [...known, ...gap];
   return { points: [...earlier, buildPoint(view, current, history.baselines, earlier)], baselines: current };
 }
@@ -85,7 +85,7 @@ const unreachableIds = ({ nodes }: ClusterView): number[] =>
   nodes.filter(({ reachable }) => !reachable).map(({ id }) => id);
 
 /** Adds unreachable nodes to the last point, so that an outage shorter than the point interval is still recorded. */
-function withUnreachable(history: History, last: HistoryPoint, away: readonly number[]): History {
+function addUnreachableToLastPoint(history: History, last: HistoryPoint, away: readonly number[]): History {
   const all = [...new Set([...last.away, ...away])];
   if (all.length === last.away.length) return history;
   return { ...history, points: [...history.points.slice(0, -1), { ...last, away: all }] };
@@ -99,7 +99,10 @@ export function gapPoint(atMs: number): HistoryPoint {
   };
 }
 
-function updateBaselines(view: ClusterView, earlier: ReadonlyMap<number, Baseline>): Map<number, Baseline> {
+function updateBaselines(
+  view: ClusterView,
+  earlier: ReadonlyMap<number, CounterBaseline>,
+): Map<number, CounterBaseline> {
   const baselines = new Map(earlier);
   for (const { id, sample, silentMs } of view.nodes) {
     if (sample !== null) baselines.set(id, { sample, atMs: view.atMs - silentMs });
@@ -109,8 +112,8 @@ function updateBaselines(view: ClusterView, earlier: ReadonlyMap<number, Baselin
 
 function buildPoint(
   view: ClusterView,
-  current: ReadonlyMap<number, Baseline>,
-  before: ReadonlyMap<number, Baseline>,
+  current: ReadonlyMap<number, CounterBaseline>,
+  before: ReadonlyMap<number, CounterBaseline>,
   points: readonly HistoryPoint[],
 ): HistoryPoint {
   const pairs = [...current].flatMap(([id, now]) => {
@@ -124,12 +127,12 @@ function buildPoint(
           const seconds = (now.atMs - then.atMs) / 1000;
           return sum + counterDelta(count(now.sample), count(then.sample)) / seconds;
         }, 0);
-  const durations: Durations = {
+  const durations: LatencyHistograms = {
     boundsMs: pairs[0]?.now.sample.requestDurations.boundsMs ?? [],
     reads: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('reads', now, then))),
     writes: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('writes', now, then))),
   };
-  const recent = [...points.slice(1 - QUANTILE_POINTS).map((point) => point.durations), durations];
+  const recent = [...points.slice(1 - QUANTILE_WINDOW_POINTS).map((point) => point.durations), durations];
   const { items = null, storeBytes = null } = mostAdvancedSample(view) ?? {};
   return {
     ...{ atMs: view.atMs, items, storeBytes },
@@ -145,7 +148,7 @@ function buildPoint(
 }
 
 /** Returns the latency histogram of the requests that a node served between two samples. */
-export function histogramDeltas(kind: 'reads' | 'writes', now: Baseline, then: Baseline): number[] {
+export function histogramDeltas(kind: 'reads' | 'writes', now: CounterBaseline, then: CounterBaseline): number[] {
   return counterDeltas(now.sample.requestDurations[kind], then.sample.requestDurations[kind]);
 }
 

@@ -20,11 +20,11 @@ export interface Incident {
 type Election = NodeSample['elections'][number];
 type TraceStep = NonNullable<NodeSample['electionSteps']>[number]['steps'][number];
 /** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
-type Report = NonNullable<NodeSample['incidents']>[number] & { readonly by: number };
+type IncidentReport = NonNullable<NodeSample['incidents']>[number] & { readonly by: number };
 
 export interface IncidentReports {
   /** Keyed by the event, which several nodes may report. */
-  readonly reports: ReadonlyMap<string, Report>;
+  readonly reports: ReadonlyMap<string, IncidentReport>;
   /** By term, the step that started its election. */
   readonly causes: ReadonlyMap<number, TraceStep>;
 }
@@ -32,7 +32,7 @@ export interface IncidentReports {
 export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map() };
 
 /** Why an election started. If the nodes disagree, the earliest cause in this list is shown. */
-const CAUSES: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
+const ELECTION_CAUSES_BY_PRIORITY: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
 
 /** Adds the reports in `view`, and drops those from before `sinceMs` and the causes of terms before `oldestTerm`. */
 export function recordIncidents(
@@ -55,8 +55,12 @@ export function recordIncidents(
     }
     for (const { term, leader, steps } of sample?.electionSteps ?? []) {
       const [first] = steps;
-      if (leader === null || first === undefined || !CAUSES.includes(first.what)) continue;
-      if (CAUSES.indexOf(first.what) <= CAUSES.indexOf((causes.get(term) ?? first).what)) causes.set(term, first);
+      if (leader === null || first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) continue;
+      if (
+        ELECTION_CAUSES_BY_PRIORITY.indexOf(first.what) <=
+        ELECTION_CAUSES_BY_PRIORITY.indexOf((causes.get(term) ?? first).what)
+      )
+        causes.set(term, first);
     }
   }
   return {
@@ -75,7 +79,8 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
     if (leader === null || term === lastTerm) continue;
     lastTerm = term;
     const cause = known.causes.get(term);
-    const isItsTransfer = (each: Report) => each.kind === 'transfer' && each.node === leader && each.term === term - 1;
+    const isItsTransfer = (each: IncidentReport) =>
+      each.kind === 'transfer' && each.node === leader && each.term === term - 1;
     const transfer = (cause?.what ?? 'invited') === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;
     if (transfer !== undefined) reports.delete(transfer);
     incidents.push({ atMs, ...describeLeaderChange(leader, term, cause, transfer) });
@@ -89,7 +94,7 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
 
 type Description = Omit<Incident, 'atMs'>;
 
-function describeLeaderChange(leader: number, term: number, cause?: TraceStep, transfer?: Report): Description {
+function describeLeaderChange(leader: number, term: number, cause?: TraceStep, transfer?: IncidentReport): Description {
   const transferred = (from: number) => `Node ${from} transferred leadership to node ${leader}`;
   if (transfer !== undefined) return { kind: 'Transfer', text: `${transferred(transfer.by)}${reasonText(transfer)}.` };
   if (cause?.what === 'invited')
@@ -104,7 +109,7 @@ function causeText(cause: TraceStep | undefined): string {
   return `, because node ${cause.node} lost contact with a majority and stepped down`;
 }
 
-function reasonText({ by, node, reason }: Report): string {
+function reasonText({ by, node, reason }: IncidentReport): string {
   const reasons: Record<TransferReason, string> = {
     slowDisk: `the disk of node ${by} was slow`,
     fullDisk: `the disk of node ${by} was full`,
@@ -130,7 +135,7 @@ const lookUp = (texts: Readonly<Record<string, string>>, name: string | undefine
   Object.entries(texts).find(([key]) => key === name)?.[1];
 
 /** Returns null for a kind that only a later version knows. */
-function describeReport(report: Report): Description | null {
+function describeReport(report: IncidentReport): Description | null {
   const { kind, by, node, change, count = 1, durationMs = 0, cpuMs = 0 } = report;
   const times = count === 1 ? '' : ` ${countText(count)} times`;
   switch (kind) {

@@ -22,7 +22,7 @@ export function recordElections(known: readonly Election[], view: ClusterView, s
   const own = view.nodes.find(({ id }) => id === view.seenBy);
   const longestRunning = view.nodes
     .filter(({ reachable }) => reachable)
-    .reduce((one, other) => (uptimeOf(other) > uptimeOf(one) + UPTIME_MARGIN_SECONDS ? other : one), own);
+    .reduce((one, other) => (uptimeSecondsOf(other) > uptimeSecondsOf(one) + UPTIME_MARGIN_SECONDS ? other : one), own);
   const reported = (known.length === 0 ? longestRunning : own)?.sample?.elections ?? [];
   const last = known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY;
   const all = [...known, ...reported.filter(({ atMs }) => atMs > last)];
@@ -33,7 +33,7 @@ export function recordElections(known: readonly Election[], view: ClusterView, s
 
 /** The watched node is preferred unless another node has been up for at least this much longer. */
 const UPTIME_MARGIN_SECONDS = 5;
-const uptimeOf = (node: NodeView | undefined): number => node?.sample?.uptimeSeconds ?? 0;
+const uptimeSecondsOf = (node: NodeView | undefined): number => node?.sample?.uptimeSeconds ?? 0;
 
 export interface Outage {
   readonly fromMs: number;

@@ -18,7 +18,7 @@ export interface MessageTrace {
   readonly leader: number;
   /** Time until the entry reached the leader's own disk; null if unknown, and for a heartbeat. */
   readonly leaderDiskMs: number | null;
-  readonly trips: readonly FollowerTrip[];
+  readonly trips: readonly FollowerRoundTrip[];
   readonly committedMs: number | null;
   readonly appliedMs: number | null;
   /** The end of the time axis, rounded up. The trip to a slow follower may extend beyond it. */
@@ -30,7 +30,7 @@ export interface MessageTrace {
  * A round trip from the leader to a follower. Only `responseMs` is measured, by the leader's clock; the other times are
  * estimated from the heartbeat round-trip time.
  */
-export interface FollowerTrip {
+export interface FollowerRoundTrip {
   readonly node: number;
   readonly arrivedMs: number;
   readonly respondedMs: number;
@@ -88,7 +88,7 @@ function writeTrace(leader: number, write: Write, followers: Followers, voters: 
  * Returns the followers known to have been sent the write. Version 0.1.0 does not report `sentTo`, so the currently
  * reachable followers are used instead.
  */
-function receiversOf({ sentTo, steps }: Write, followers: Followers): number[] {
+function recipientFollowerIds({ sentTo, steps }: Write, followers: Followers): number[] {
   const sent = sentTo ?? followers.flatMap(({ id, roundTripMs }) => (roundTripMs === null ? [] : [id]));
   const acknowledged = steps.filter(({ what }) => what === 'acknowledged').map(({ node }) => node);
   return [...new Set([...sent, ...acknowledged])].sort((a, b) => a - b);
@@ -96,7 +96,7 @@ function receiversOf({ sentTo, steps }: Write, followers: Followers): number[] {
 
 const isDurable = (what: Write['steps'][number]['what']) => what === 'persisted' || what === 'acknowledged';
 
-export function estimateTrip(node: number, responseMs: number, roundTripMs: number | null): FollowerTrip {
+export function estimateTrip(node: number, responseMs: number, roundTripMs: number | null): FollowerRoundTrip {
   const oneWayMs = Math.min(
     roundTripMs === null ? Number.POSITIVE_INFINITY : roundTripMs / 2,
     responseMs * ONE_WAY_SHARE_MAX,
@@ -111,7 +111,7 @@ function describeWrite(
   voters: number,
   committedMs: number | null,
 ): string {
-  const others = receiversOf(write, followers);
+  const others = recipientFollowerIds(write, followers);
   const sent = others.length === 0 ? '' : ` and sent it to ${nodesText(others)}`;
   const received = `Node ${write.proposer} received ${write.writes === 1 ? 'a write' : `${countText(write.writes)} writes at once`}`;
   const who = write.proposer === leader ? `${received}, ` : `${received}. The leader, node ${leader}, `;

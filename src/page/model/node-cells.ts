@@ -1,6 +1,6 @@
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
-import { bytesText, countText, durationText, millisecondsText, UNKNOWN } from './text.ts';
+import { bytesText, countText, durationText, millisecondsText, UNKNOWN_PLACEHOLDER } from './text.ts';
 
 /** The text of each cell in the node table, shared by the live page and `raftkv top`. */
 
@@ -18,7 +18,7 @@ interface Column {
 }
 
 const cell = (text: string, detail = '', fillRatio: number | null = null): Cell => ({ text, detail, fillRatio });
-const EMPTY = cell(UNKNOWN);
+const UNKNOWN_CELL = cell(UNKNOWN_PLACEHOLDER);
 
 export const COLUMNS: readonly Column[] = [
   {
@@ -29,9 +29,9 @@ export const COLUMNS: readonly Column[] = [
     name: 'Lag',
     cell: (_sample, { id }, view) => {
       const leader = findLeader(view);
-      if (leader?.id === id) return cell(UNKNOWN, 'leader');
+      if (leader?.id === id) return cell(UNKNOWN_PLACEHOLDER, 'leader');
       const follower = leader?.sample?.followers.find((one) => one.id === id);
-      if (follower === undefined) return EMPTY;
+      if (follower === undefined) return UNKNOWN_CELL;
       return cell(countText(follower.lagEntries), `heartbeat ${millisecondsText(follower.roundTripMs)}`);
     },
   },
@@ -52,13 +52,13 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Store',
     cell: ({ items, storeBytes, storeBytesMax }) =>
-      cell(bytesText(storeBytes), `${countText(items)} items`, ratioOf(storeBytes, storeBytesMax)),
+      cell(bytesText(storeBytes), `${countText(items)} items`, clampedRatio(storeBytes, storeBytesMax)),
   },
   {
     name: 'Disk',
     cell: ({ diskFreeBytes, diskSizeBytes }) => {
-      if (diskFreeBytes === null || diskSizeBytes === null) return EMPTY;
-      const fillRatio = ratioOf(diskSizeBytes - diskFreeBytes, diskSizeBytes);
+      if (diskFreeBytes === null || diskSizeBytes === null) return UNKNOWN_CELL;
+      const fillRatio = clampedRatio(diskSizeBytes - diskFreeBytes, diskSizeBytes);
       return cell(`${bytesText(diskFreeBytes)} free`, `of ${bytesText(diskSizeBytes)}`, fillRatio);
     },
   },
@@ -99,9 +99,9 @@ export function highestCommitIndex({ nodes }: ClusterView): number {
   return Math.max(0, ...nodes.map(({ reachable, sample }) => (reachable ? (sample?.commitIndex ?? 0) : 0)));
 }
 
-export function cellsOf(node: NodeView, view: ClusterView): readonly Cell[] {
+export function buildNodeCells(node: NodeView, view: ClusterView): readonly Cell[] {
   const { sample } = node;
-  return COLUMNS.map((column) => (sample === null ? EMPTY : column.cell(sample, node, view)));
+  return COLUMNS.map((column) => (sample === null ? UNKNOWN_CELL : column.cell(sample, node, view)));
 }
 
 const ROLE_LABELS: Record<NodeSample['role'], string> = {
@@ -119,6 +119,6 @@ export function roleText({ reachable, silentMs, sample }: NodeView): string {
   return sample === null ? 'starting' : ROLE_LABELS[sample.role];
 }
 
-function ratioOf(part: number, whole: number): number | null {
+function clampedRatio(part: number, whole: number): number | null {
   return whole > 0 ? Math.min(1, Math.max(0, part / whole)) : null;
 }

@@ -1,28 +1,28 @@
 /** Formats numbers for display, with grouped digits, a unit and only the significant decimals. */
 
-const wholeNumber = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
-const oneDigit = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
-const twoDigits = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
-const compactNumber = new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 });
+const wholeNumberFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const oneDigitFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
+const twoDigitsFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
+const compactNumberFormat = new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 });
 
-export const countText = (count: number): string => wholeNumber.format(count);
+export const countText = (count: number): string => wholeNumberFormat.format(count);
 
 /** Formats a count in few characters: `950`, `12.5K`, `3M`. */
-export const shortCountText = (count: number): string => compactNumber.format(count);
+export const shortCountText = (count: number): string => compactNumberFormat.format(count);
 
 /** Placeholder shown when a value is not available. */
-export const UNKNOWN = '–';
+export const UNKNOWN_PLACEHOLDER = '–';
 
 export function rateText(perSecond: number | null): string {
-  if (perSecond === null) return UNKNOWN;
-  return perSecond < 10 ? oneDigit.format(perSecond) : countText(perSecond);
+  if (perSecond === null) return UNKNOWN_PLACEHOLDER;
+  return perSecond < 10 ? oneDigitFormat.format(perSecond) : countText(perSecond);
 }
 
 export function millisecondsText(ms: number | null): string {
-  if (ms === null) return UNKNOWN;
-  if (ms < 1) return `${twoDigits.format(ms)} ms`;
-  if (ms < 10) return `${oneDigit.format(ms)} ms`;
-  return ms < 1000 ? `${countText(ms)} ms` : `${oneDigit.format(ms / 1000)} s`;
+  if (ms === null) return UNKNOWN_PLACEHOLDER;
+  if (ms < 1) return `${twoDigitsFormat.format(ms)} ms`;
+  if (ms < 10) return `${oneDigitFormat.format(ms)} ms`;
+  return ms < 1000 ? `${countText(ms)} ms` : `${oneDigitFormat.format(ms / 1000)} s`;
 }
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
@@ -30,7 +30,7 @@ const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 export function bytesText(bytes: number): string {
   const step = bytes < 1 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
   const amount = bytes / 1024 ** step;
-  return `${amount < 10 ? oneDigit.format(amount) : countText(amount)} ${BYTE_UNITS[step]}`;
+  return `${amount < 10 ? oneDigitFormat.format(amount) : countText(amount)} ${BYTE_UNITS[step]}`;
 }
 
 const MINUTE_SECONDS = 60;

@@ -7,7 +7,7 @@ import { createElement, prefersReducedMotion } from '../view/elements.ts';
  */
 
 /** Duration of the animation for a new message. */
-const FLIGHT_MS = 450;
+const MESSAGE_ANIMATION_MS = 450;
 
 type RunCommand = (command: string) => void;
 
@@ -56,7 +56,7 @@ function renderIndexRow({ from, committed }: BoardState): HTMLElement {
 }
 
 function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const { id, role, details, state, boxes, inbox, reads, pendingWrites, isStalled } = node;
+  const { id, role, details, state, entryBoxes: boxes, inbox, reads, pendingWrites, isStalled } = node;
   const name = createElement('h2', {}, `Node ${id} `, ...details.map((text) => createElement('small', {}, text)));
   const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...boxes.map(renderEntry));
   const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
@@ -92,7 +92,7 @@ function diskChip({ id, pendingWrites, isStalled }: NodeRow, runCommand: RunComm
   const text = `disk${isStalled ? ' stalled' : ''}${pendingWrites === null ? '' : `: ${pendingWrites}`}`;
   return runCommand === null || pendingWrites === null
     ? createElement('span', { class: 'chip disk' }, text)
-    : button(text, `disk ${id}`, id, runCommand, { class: 'chip disk', title: 'Complete the disk write' });
+    : createCommandButton(text, `disk ${id}`, id, runCommand, { class: 'chip disk', title: 'Complete the disk write' });
 }
 
 function messageChip(
@@ -103,7 +103,7 @@ function messageChip(
   const attributes = { class: 'chip', title: text, 'data-from': from, 'data-color': term % 6 };
   const caption = `${from} ▸ ${label}`;
   if (runCommand === null) return createElement('span', attributes, caption);
-  const dropButton = button('×', `drop ${name}`, to, runCommand, {
+  const dropButton = createCommandButton('×', `drop ${name}`, to, runCommand, {
     class: 'lose',
     'aria-label': `Drop ${text}`,
     title: 'Drop this message',
@@ -111,12 +111,15 @@ function messageChip(
   return createElement(
     'span',
     { class: 'pair' },
-    button(caption, `deliver ${name}`, to, runCommand, attributes),
+    createCommandButton(caption, `deliver ${name}`, to, runCommand, attributes),
     dropButton,
   );
 }
 
-function renderActions({ id, role, isStalled, isCutOff, others }: NodeRow, runCommand: RunCommand): HTMLElement {
+function renderActions(
+  { id, role, isStalled, isCutOff, otherNodeIds: others }: NodeRow,
+  runCommand: RunCommand,
+): HTMLElement {
   const commands: Record<string, string> =
     role === 'down'
       ? { 'Lose disk': `wipe ${id}`, Start: `restart ${id}` }
@@ -131,12 +134,18 @@ function renderActions({ id, role, isStalled, isCutOff, others }: NodeRow, runCo
   // Number the buttons from the end, so that a button and its opposite (crash and start, for example) share a focus
   // key.
   const buttons = Object.entries(commands).map(([label, command], i, { length }) =>
-    button(label, command, id, runCommand, { class: 'act', 'data-key': `${id}:${length - i}` }),
+    createCommandButton(label, command, id, runCommand, { class: 'act', 'data-key': `${id}:${length - i}` }),
   );
   return createElement('div', { class: 'actions' }, ...buttons);
 }
 
-function button(label: string, command: string, node: number, runCommand: RunCommand, attributes = {}): HTMLElement {
+function createCommandButton(
+  label: string,
+  command: string,
+  node: number,
+  runCommand: RunCommand,
+  attributes = {},
+): HTMLElement {
   const element = createElement('button', { type: 'button', 'data-key': `${node}:${command}`, ...attributes }, label);
   element.addEventListener('click', () => runCommand(command));
   return element;
@@ -153,6 +162,6 @@ function animateNewMessages(container: HTMLElement, shownMessages: ReadonlySet<s
       { transform: `translateY(${offsetY}px)`, opacity: 0 },
       { transform: 'none', opacity: 1 },
     ];
-    message.animate(frames, { duration: FLIGHT_MS, easing: 'ease-out' });
+    message.animate(frames, { duration: MESSAGE_ANIMATION_MS, easing: 'ease-out' });
   }
 }

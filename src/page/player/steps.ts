@@ -1,6 +1,6 @@
 import { commandExamples, describeCommand } from '../lesson/command-text.ts';
-import { hasDiff, type OutputLine, type Run, type Step } from '../lesson/play.ts';
-import { lastSteps, nextScene, type Position } from '../lesson/position.ts';
+import { type CommandResult, hasDiff, type OutputLine, type SimulationRun } from '../lesson/play.ts';
+import { type LessonPosition, lastSteps, nextScene } from '../lesson/position.ts';
 import { createElement } from '../view/elements.ts';
 
 /** Renders a list of commands, each with its description and its transcript output. */
@@ -9,7 +9,7 @@ import { createElement } from '../view/elements.ts';
  * Renders the current scene's steps. Commands that have not run yet are listed in advance, so the page only grows
  * during playback.
  */
-export function renderSteps(position: Position, run: Run): HTMLElement[] {
+export function renderSteps(position: LessonPosition, run: SimulationRun): HTMLElement[] {
   const steps = lastSteps(position, run);
   const commands = position.userCommands === null && position.isAtQuestion ? (nextScene(position)?.commands ?? []) : [];
   const upcoming = commands.slice(steps.length).map((command) => ({ command, isRejected: false, lines: null }));
@@ -25,7 +25,7 @@ export function renderSteps(position: Position, run: Run): HTMLElement[] {
   ];
 }
 
-type DisplayedStep = Omit<Step, 'lines'> & { readonly lines: readonly OutputLine[] | null };
+type DisplayedStep = Omit<CommandResult, 'lines'> & { readonly lines: readonly OutputLine[] | null };
 
 export function renderStepList(steps: readonly DisplayedStep[]): HTMLElement {
   const lines = steps.flatMap(({ command, isRejected, lines }) => [

@@ -8,7 +8,7 @@ import { createElement, setText } from './elements.ts';
  */
 
 /** One time span within a band. */
-interface BandSegment {
+interface TimelineStripSegment {
   readonly fromMs: number;
   readonly toMs: number;
   readonly kind: 'leader' | 'none' | 'away';
@@ -17,13 +17,13 @@ interface BandSegment {
   readonly detail: string;
 }
 
-export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod): BandSegment {
+export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod): TimelineStripSegment {
   const what =
     leader === null ? ({ kind: 'none', text: 'none' } as const) : ({ kind: 'leader', text: `Node ${leader}` } as const);
   return { ...what, fromMs, toMs, detail: `term ${term}` };
 }
 
-export function outageSegment({ nodes, fromMs, toMs }: Outage): BandSegment {
+export function outageSegment({ nodes, fromMs, toMs }: Outage): TimelineStripSegment {
   return { fromMs, toMs, kind: 'away', text: capitalize(nodesText(nodes)), detail: '' };
 }
 
@@ -31,7 +31,7 @@ export function outageSegment({ nodes, fromMs, toMs }: Outage): BandSegment {
  * Creates a band and returns the function that updates it. The band is hidden while it has no segments. With
  * `showsLegend`, the segment labels are also listed beside the band, since short segments cannot fit them.
  */
-export function createBand(container: HTMLElement, title: string, showsLegend = false) {
+export function createTimelineStrip(container: HTMLElement, title: string, showsLegend = false) {
   const band = createElement('div', { class: 'band' });
   const names = createElement('small');
   const strip = createElement(
@@ -41,7 +41,7 @@ export function createBand(container: HTMLElement, title: string, showsLegend = 
     band,
   );
   container.append(strip);
-  return (segments: readonly BandSegment[], fromMs: number, toMs: number) => {
+  return (segments: readonly TimelineStripSegment[], fromMs: number, toMs: number) => {
     strip.hidden = segments.length === 0;
     if (showsLegend) setText(names, [...new Set(segments.map(({ text }) => text))].join(', '));
     band.replaceChildren(

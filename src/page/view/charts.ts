@@ -1,5 +1,12 @@
 import type { HistoryPoint } from '../model/history.ts';
-import { bytesText, countText, millisecondsText, rateText, shortCountText, UNKNOWN } from '../model/text.ts';
+import {
+  bytesText,
+  countText,
+  millisecondsText,
+  rateText,
+  shortCountText,
+  UNKNOWN_PLACEHOLDER,
+} from '../model/text.ts';
 
 /** Defines the charts on the live page's timeline: their titles, series, colors and value formats. */
 
@@ -30,7 +37,7 @@ export interface Chart {
 }
 
 const orUnknown = (format: (value: number) => string) => (value: number | null) =>
-  value === null ? UNKNOWN : format(value);
+  value === null ? UNKNOWN_PLACEHOLDER : format(value);
 
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, i) => 2 ** i);
 

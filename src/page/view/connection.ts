@@ -7,8 +7,8 @@ import type { ClusterView } from '../../server/feed/types.ts';
  */
 
 /** Reconnect if no view arrives for this long. Views normally arrive once per second. */
-const SILENT_MS_MAX = 3_500;
-const RETRY_MS = 1_000;
+const FEED_IDLE_TIMEOUT_MS = 3_500;
+const RECONNECT_DELAY_MS = 1_000;
 
 /** @param onDisconnected called when the node cannot be reached or stops responding, once per outage */
 export function connectToFeed(onView: (view: ClusterView) => void, onDisconnected: () => void): void {
@@ -20,13 +20,13 @@ export function connectToFeed(onView: (view: ClusterView) => void, onDisconnecte
       clearTimeout(watchdog);
       if (!isDisconnected) onDisconnected();
       isDisconnected = true;
-      setTimeout(open, RETRY_MS);
+      setTimeout(open, RECONNECT_DELAY_MS);
     };
-    let watchdog = setTimeout(fail, SILENT_MS_MAX);
+    let watchdog = setTimeout(fail, FEED_IDLE_TIMEOUT_MS);
     source.addEventListener('error', fail);
     source.addEventListener('cluster', ({ data }) => {
       clearTimeout(watchdog);
-      watchdog = setTimeout(fail, SILENT_MS_MAX);
+      watchdog = setTimeout(fail, FEED_IDLE_TIMEOUT_MS);
       isDisconnected = false;
       onView(JSON.parse(data));
     });

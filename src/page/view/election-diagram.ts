@@ -1,5 +1,5 @@
 import type { ClusterView } from '../../server/feed/types.ts';
-import { elasticScale } from '../model/elastic-time.ts';
+import { nonlinearTimeScale } from '../model/elastic-time.ts';
 import { type Campaign, type Election, findLastElection, type RoundTrip } from '../model/election.ts';
 import { type ElectionPhase, electionPhases } from '../model/election-phases.ts';
 import { millisecondsText, timeText } from '../model/text.ts';
@@ -12,7 +12,7 @@ import {
   drawMessage,
   estimateTextWidth,
   type LaneLabel,
-  type Lanes,
+  type LaneLayout,
   layoutLanes,
   showLaneLabels,
 } from './lanes.ts';
@@ -81,7 +81,7 @@ function drawElection(
   nodes: readonly number[],
   width: number,
 ): SVGElement[] {
-  const lanes = layoutLanes(nodes, width, elasticScale(eventTimes(election)));
+  const lanes = layoutLanes(nodes, width, nonlinearTimeScale(eventTimes(election)));
   const times = [...phases.map(({ fromMs }) => fromMs), election.committedMs].map((ms) => ({
     x: lanes.x(ms),
     text: ms === 0 ? '0' : millisecondsText(ms),
@@ -99,12 +99,12 @@ function drawElection(
 }
 
 /** Shades the part of the diagram after the new leader was elected. */
-function drawTerm({ electedMs }: Election, { x, width, top, height }: Lanes): SVGElement[] {
+function drawTerm({ electedMs }: Election, { x, width, top, height }: LaneLayout): SVGElement[] {
   const at = x(electedMs);
   return [createSvg('rect', { class: 'term', x: at, y: top, width: width - at, height: height - top })];
 }
 
-function drawPhase({ name, fromMs, toMs }: ElectionPhase, index: number, lanes: Lanes): SVGElement[] {
+function drawPhase({ name, fromMs, toMs }: ElectionPhase, index: number, lanes: LaneLayout): SVGElement[] {
   const { x, height, rem } = lanes;
   const [from, to] = [x(fromMs), x(toMs)];
   const number = `${index + 1}`;
@@ -115,7 +115,7 @@ function drawPhase({ name, fromMs, toMs }: ElectionPhase, index: number, lanes: 
   ];
 }
 
-function drawEvents(election: Election, lanes: Lanes): SVGElement[] {
+function drawEvents(election: Election, lanes: LaneLayout): SVGElement[] {
   const { leader, causes, otherCampaigns, winner, electedMs, persistedMs, appends, committedMs } = election;
   const { x, y, rem } = lanes;
   const entry = [
@@ -138,7 +138,7 @@ function drawCross(x: number, y: number, size: number): SVGElement {
   return createSvg('path', { class: 'cross', d: lines });
 }
 
-function drawCampaign(campaign: Campaign, lanes: Lanes): SVGElement[] {
+function drawCampaign(campaign: Campaign, lanes: LaneLayout): SVGElement[] {
   const { node, startMs, candidateMs, requestedMs, preVotes, voteRequests } = campaign;
   const { x, y, rem } = lanes;
   const ownVote = candidateMs === null ? [] : [drawDiskWrite(node, candidateMs, requestedMs ?? candidateMs, lanes)];
@@ -162,7 +162,7 @@ function drawCampaign(campaign: Campaign, lanes: Lanes): SVGElement[] {
 function drawRoundTrip(
   { node, sentMs, arrivedMs, respondedMs, responseMs, isGranted }: RoundTrip,
   from: number,
-  lanes: Lanes,
+  lanes: LaneLayout,
 ): SVGElement[] {
   const lines = [
     drawMessage('request', { node: from, ms: sentMs }, { node, ms: arrivedMs }, lanes),

@@ -5,19 +5,19 @@ import { createElement, createSvg, prefersReducedMotion, remPixels } from './ele
  * where they fit.
  */
 
-const REVEAL_MS = 1_600;
+const REVEAL_ANIMATION_MS = 1_600;
 /** This and the following sizes are in rem. */
 const LANE_HEIGHT = 3.25;
 /** Space above the lanes for labels. */
 const HEADER_HEIGHT = 1.5;
 const AXIS_HEIGHT = 1.75;
 /** Margin at both ends of a lane, so that dots are not clipped. */
-const MARGIN = 0.5;
+const LANE_END_MARGIN_REM = 0.5;
 /** Estimated width of one character in a label, slightly above the average. */
 const CHAR_WIDTH = 0.42;
 const LABEL_GAP = 0.5;
 
-export interface Lanes {
+export interface LaneLayout {
   x(ms: number): number;
   /** The vertical center of a node's lane. */
   y(node: number): number;
@@ -29,9 +29,9 @@ export interface Lanes {
 }
 
 /** @param scale maps a time to a horizontal position from 0 to 1 */
-export function layoutLanes(nodes: readonly number[], width: number, scale: (ms: number) => number): Lanes {
+export function layoutLanes(nodes: readonly number[], width: number, scale: (ms: number) => number): LaneLayout {
   const rem = remPixels();
-  const margin = MARGIN * rem;
+  const margin = LANE_END_MARGIN_REM * rem;
   return {
     x: (ms) => margin + scale(ms) * (width - 2 * margin),
     y: (node) => (HEADER_HEIGHT + (nodes.indexOf(node) + 0.5) * LANE_HEIGHT) * rem,
@@ -46,7 +46,7 @@ export function layoutLanes(nodes: readonly number[], width: number, scale: (ms:
  * Returns two stacked SVG layers: the static lanes and background, and the events, which are revealed by an animation.
  */
 export function drawLanes(
-  lanes: Lanes,
+  lanes: LaneLayout,
   nodes: readonly number[],
   background: readonly SVGElement[],
   events: readonly SVGElement[],
@@ -75,15 +75,16 @@ export function createDiagramHost(container: Element): (drawAtWidth: (width: num
 function animateReveal(container: Element): void {
   if (prefersReducedMotion()) return;
   container.lastElementChild?.animate([{ clipPath: 'inset(0 100% 0 0)' }, { clipPath: 'inset(0 0 0 0)' }], {
-    duration: REVEAL_MS,
+    duration: REVEAL_ANIMATION_MS,
     easing: 'linear',
   });
 }
 
-export const estimateTextWidth = (text: string, { rem }: Pick<Lanes, 'rem'>): number => text.length * CHAR_WIDTH * rem;
+export const estimateTextWidth = (text: string, { rem }: Pick<LaneLayout, 'rem'>): number =>
+  text.length * CHAR_WIDTH * rem;
 
 /** Draws a label to the right of `x`, or to the left if it would otherwise be clipped. */
-export function drawLabel(text: string, x: number, y: number, lanes: Lanes): SVGElement {
+export function drawLabel(text: string, x: number, y: number, lanes: LaneLayout): SVGElement {
   const gap = LABEL_GAP * lanes.rem;
   const width = estimateTextWidth(text, lanes);
   if (x + gap + width <= lanes.width) return createSvg('text', { x: x + gap, y }, text);
@@ -92,7 +93,10 @@ export function drawLabel(text: string, x: number, y: number, lanes: Lanes): SVG
 }
 
 /** Draws the time labels below the lanes, skipping any that would overlap or repeat the previous one. */
-export function drawAxis(times: readonly { readonly x: number; readonly text: string }[], lanes: Lanes): SVGElement[] {
+export function drawAxis(
+  times: readonly { readonly x: number; readonly text: string }[],
+  lanes: LaneLayout,
+): SVGElement[] {
   const y = lanes.height + 1.25 * lanes.rem;
   let freeFrom = Number.NEGATIVE_INFINITY;
   let last = '';
@@ -108,7 +112,7 @@ export function drawAxis(times: readonly { readonly x: number; readonly text: st
 }
 
 /** Draws a disk write as a thick segment on the node's lane. */
-export function drawDiskWrite(node: number, fromMs: number, toMs: number, { x, y }: Lanes): SVGElement {
+export function drawDiskWrite(node: number, fromMs: number, toMs: number, { x, y }: LaneLayout): SVGElement {
   return createSvg('line', { class: 'disk', x1: x(fromMs), x2: x(toMs), y1: y(node), y2: y(node) });
 }
 
@@ -116,7 +120,7 @@ export function drawMessage(
   kind: 'request' | 'response',
   from: { readonly node: number; readonly ms: number },
   to: { readonly node: number; readonly ms: number },
-  { x, y }: Lanes,
+  { x, y }: LaneLayout,
 ): SVGElement {
   return createSvg('line', { class: kind, x1: x(from.ms), y1: y(from.node), x2: x(to.ms), y2: y(to.node) });
 }

@@ -1,5 +1,5 @@
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
-import { type Cell, COLUMNS, cellsOf, roleText } from '../model/node-cells.ts';
+import { buildNodeCells, type Cell, COLUMNS, roleText } from '../model/node-cells.ts';
 import { createElement, setText } from './elements.ts';
 
 /**
@@ -43,7 +43,7 @@ function createRow(): Row {
       head.title = node.addresses.client === '' ? '' : `clients: ${node.addresses.client}`;
       setText(name, `Node ${node.id}`);
       setText(role, roleText(node));
-      cellsOf(node, view).forEach((cell, i) => {
+      buildNodeCells(node, view).forEach((cell, i) => {
         cells[i]?.show(cell);
       });
     },

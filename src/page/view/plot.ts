@@ -25,7 +25,7 @@ export interface PlotOptions {
   onHover(index: number | null): void;
 }
 
-const SYNC = uPlot.sync('times');
+const CURSOR_SYNC = uPlot.sync('times');
 
 export function createPlot(container: HTMLElement, options: PlotOptions): uPlot {
   const { chart, hasTimeLabels } = options;
@@ -35,7 +35,12 @@ export function createPlot(container: HTMLElement, options: PlotOptions): uPlot 
       ...size(),
       padding: [remPixels() / 2, 0, remPixels() / 4, 0],
       legend: { show: false },
-      cursor: { y: false, drag: { setScale: false, x: false, y: false }, sync: { key: SYNC.key }, points: { size: 7 } },
+      cursor: {
+        y: false,
+        drag: { setScale: false, x: false, y: false },
+        sync: { key: CURSOR_SYNC.key },
+        points: { size: 7 },
+      },
       scales: {
         x: { time: false, range: () => [options.fromSeconds(), 0] },
         y: chart.isLogarithmic
@@ -43,7 +48,7 @@ export function createPlot(container: HTMLElement, options: PlotOptions): uPlot 
           : { range: (_plot, _min, max) => [0, Math.max(chart.axisMaxAtLeast, (max ?? 0) * 1.1)] },
       },
       axes: [timeAxis(hasTimeLabels), valueAxis(chart)],
-      series: [{}, ...chart.series.map(seriesOf)],
+      series: [{}, ...chart.series.map(toUPlotSeries)],
       bands: chart.series.flatMap((series, i) =>
         series.isThin ? [{ series: [i + 1, i], fill: faintFill(series) }] : [],
       ),
@@ -59,7 +64,7 @@ export function createPlot(container: HTMLElement, options: PlotOptions): uPlot 
   return plot;
 }
 
-function seriesOf(series: Series): uPlot.Series {
+function toUPlotSeries(series: Series): uPlot.Series {
   const fill = series.isFilled ? { fill: faintFill(series) } : {};
   const paths = series.isStepped ? uPlot.paths.stepped?.({ align: 1 }) : undefined;
   return {
@@ -79,12 +84,12 @@ function logarithmicRange(min: number | null, max: number | null, atLeast: numbe
   return [Math.min(0.1, lowerBound), 10 ** Math.ceil(Math.log10(Math.max(atLeast, max ?? atLeast)))];
 }
 
-const font = (): string => `${FONT_SIZE * remPixels()}px ${getComputedStyle(document.body).fontFamily}`;
-const grid = { stroke: () => themeColor('rule'), width: 1 };
+const axisFont = (): string => `${FONT_SIZE * remPixels()}px ${getComputedStyle(document.body).fontFamily}`;
+const gridStyle = { stroke: () => themeColor('rule'), width: 1 };
 
 function timeAxis(hasTimeLabels: boolean): uPlot.Axis {
   return {
-    ...{ grid, ticks: { show: false }, stroke: () => themeColor('soft'), font: font() },
+    ...{ grid: gridStyle, ticks: { show: false }, stroke: () => themeColor('soft'), font: axisFont() },
     size: hasTimeLabels ? AXIS_HEIGHT * remPixels() : 0,
     gap: 0.4 * remPixels(),
     splits: (_plot, _axis, min) => timeTicksSince(min),
@@ -108,18 +113,18 @@ function timeTicksSince(fromSeconds: number): number[] {
 
 function valueAxis({ format, formatTick = format, tickSteps, isLogarithmic }: Chart): uPlot.Axis {
   return {
-    ...{ side: 1, grid, ticks: { show: false }, stroke: () => themeColor('soft'), font: font() },
+    ...{ side: 1, grid: gridStyle, ticks: { show: false }, stroke: () => themeColor('soft'), font: axisFont() },
     size: VALUE_AXIS_WIDTH * remPixels(),
     gap: 0.5 * remPixels(),
     space: 1.75 * remPixels(),
-    ...(isLogarithmic ? { splits: (_plot, _axis, min, max) => powersOfTen(min, max), filter: keepAll } : {}),
+    ...(isLogarithmic ? { splits: (_plot, _axis, min, max) => powersOfTen(min, max), filter: keepAllTicks } : {}),
     ...(tickSteps === undefined ? {} : { incrs: tickSteps }),
     values: (_plot, splits) => splits.map(formatTick),
   };
 }
 
 /** A uPlot tick filter that keeps every label. By default, uPlot omits some on a logarithmic axis. */
-const keepAll = (_plot: uPlot, splits: number[]) => splits;
+const keepAllTicks = (_plot: uPlot, splits: number[]) => splits;
 
 function powersOfTen(min: number, max: number): number[] {
   const first = Math.round(Math.log10(min));

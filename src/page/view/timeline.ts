@@ -1,11 +1,11 @@
 import type uPlot from 'uplot';
 import type { ClusterView } from '../../server/feed/types.ts';
-import { backfillHistory, type Pasts, recordPasts } from '../model/backfill.ts';
-import { EMPTY_HISTORY, HISTORY_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
+import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
+import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
 import { type Incident, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
 import { findOutages, leadershipsBetween, recordElections } from '../model/leadership.ts';
 import { timeText } from '../model/text.ts';
-import { createBand, leaderSegment, outageSegment } from './bands.ts';
+import { createTimelineStrip, leaderSegment, outageSegment } from './bands.ts';
 import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';
 import { createIncidentStrips } from './incident-strips.ts';
@@ -17,8 +17,8 @@ import { createPlot } from './plot.ts';
  * Minimum visible range. The range starts this short and grows, so that the first points are not squeezed against the
  * edge.
  */
-const SHOWN_MS_MIN = 60_000;
-const NOTE = 'Point at a chart to see its values at that time.';
+const VISIBLE_RANGE_MS_MIN = 60_000;
+const HOVER_HINT = 'Point at a chart to see its values at that time.';
 
 export function createTimeline() {
   const container = requireElement('strips');
@@ -27,14 +27,15 @@ export function createTimeline() {
   let reports = NO_REPORTS;
   let incidents: readonly Incident[] = [];
   let nowMs = 0;
-  let pasts: Pasts = new Map();
+  let pasts: HistoriesByNode = new Map();
   let hovered: number | null = null;
 
-  const fromMs = () => Math.max(nowMs - HISTORY_MS, Math.min(history.points[0]?.atMs ?? nowMs, nowMs - SHOWN_MS_MIN));
+  const fromMs = () =>
+    Math.max(nowMs - HISTORY_WINDOW_MS, Math.min(history.points[0]?.atMs ?? nowMs, nowMs - VISIBLE_RANGE_MS_MIN));
   const secondsAgo = (atMs: number) => (atMs - nowMs) / 1000;
   const showIncidents = createIncidentStrips(container);
-  const showLeaders = createBand(container, 'Leader');
-  const showOutages = createBand(container, 'Unreachable', true);
+  const showLeaders = createTimelineStrip(container, 'Leader');
+  const showOutages = createTimelineStrip(container, 'Unreachable', true);
   const charts = CHARTS.map((chart, i) => {
     const { element, plotContainer, show } = createChartRow(chart);
     container.append(element);
@@ -54,10 +55,10 @@ export function createTimeline() {
     const point = history.points[hovered ?? history.points.length - 1];
     for (const { show } of charts) show(point);
     const isPast = point !== undefined && hovered !== null;
-    setText(requireElement('moment'), isPast ? `At ${timeText(point.atMs)}.` : NOTE);
+    setText(requireElement('moment'), isPast ? `At ${timeText(point.atMs)}.` : HOVER_HINT);
   };
   const show = () => {
-    incidents = listIncidents(reports, elections, nowMs - HISTORY_MS);
+    incidents = listIncidents(reports, elections, nowMs - HISTORY_WINDOW_MS);
     const xs = history.points.map(({ atMs }) => secondsAgo(atMs));
     for (const { chart, plot } of charts) {
       plot.setData([xs, ...chart.series.map(({ value }) => history.points.map(value))]);
@@ -80,11 +81,11 @@ export function createTimeline() {
     record(view: ClusterView) {
       nowMs = view.atMs;
       history = recordView(history, view);
-      const updatedPasts = recordPasts(pasts, view);
+      const updatedPasts = recordNodeHistories(pasts, view);
       if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
       pasts = updatedPasts;
-      elections = recordElections(elections, view, nowMs - HISTORY_MS);
-      reports = recordIncidents(reports, view, nowMs - HISTORY_MS, elections[0]?.term ?? 0);
+      elections = recordElections(elections, view, nowMs - HISTORY_WINDOW_MS);
+      reports = recordIncidents(reports, view, nowMs - HISTORY_WINDOW_MS, elections[0]?.term ?? 0);
     },
   };
 }

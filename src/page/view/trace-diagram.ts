@@ -1,5 +1,5 @@
 import type { ClusterView } from '../../server/feed/types.ts';
-import { buildMessageTrace, type FollowerTrip, type MessageTrace } from '../model/message-trace.ts';
+import { buildMessageTrace, type FollowerRoundTrip, type MessageTrace } from '../model/message-trace.ts';
 import { millisecondsText, timeText } from '../model/text.ts';
 import { createSvg, requireElement, setText } from './elements.ts';
 import {
@@ -11,7 +11,7 @@ import {
   drawMessage,
   estimateTextWidth,
   type LaneLabel,
-  type Lanes,
+  type LaneLayout,
   layoutLanes,
   showLaneLabels,
 } from './lanes.ts';
@@ -21,8 +21,8 @@ import {
  * or until the user resumes after pausing.
  */
 
-const SHOWN_MS = 5_000;
-const TICKS = 4;
+const TRACE_DISPLAY_MS = 5_000;
+const AXIS_TICK_COUNT = 4;
 
 export function createTraceDiagram(): (view: ClusterView) => void {
   const showDiagram = createDiagramHost(requireElement('diagram'));
@@ -40,7 +40,7 @@ export function createTraceDiagram(): (view: ClusterView) => void {
     const trace = buildMessageTrace(view);
     if (isPaused || trace === null || trace.key === shown?.key) return;
     const isSameKind = trace.kind === shown?.kind && trace.leader === shown.leader;
-    if (isSameKind && performance.now() - shownAtMs < SHOWN_MS) return;
+    if (isSameKind && performance.now() - shownAtMs < TRACE_DISPLAY_MS) return;
     shown = trace;
     shownAtMs = performance.now();
     setText(
@@ -70,8 +70,8 @@ function laneNames({ leader, trips }: MessageTrace, { nodes }: ClusterView): Lan
 function drawTrace(trace: MessageTrace, nodes: readonly number[], width: number): SVGElement[] {
   const { endMs, kind } = trace;
   const lanes = layoutLanes(nodes, width, (ms) => ms / endMs);
-  const times = Array.from({ length: TICKS + 1 }, (_, i) => {
-    const ms = (endMs * i) / TICKS;
+  const times = Array.from({ length: AXIS_TICK_COUNT + 1 }, (_, i) => {
+    const ms = (endMs * i) / AXIS_TICK_COUNT;
     return { x: lanes.x(ms), text: i === 0 ? '0' : millisecondsText(ms) };
   });
   return drawLanes(lanes, nodes, drawAxis(times, lanes), [
@@ -79,7 +79,7 @@ function drawTrace(trace: MessageTrace, nodes: readonly number[], width: number)
   ]);
 }
 
-function drawEvents(trace: MessageTrace, lanes: Lanes): SVGElement[] {
+function drawEvents(trace: MessageTrace, lanes: LaneLayout): SVGElement[] {
   const { committedMs, leader, leaderDiskMs, appliedMs, trips } = trace;
   return [
     ...(committedMs === null ? [] : [drawCommitted(committedMs, lanes)]),
@@ -91,7 +91,7 @@ function drawEvents(trace: MessageTrace, lanes: Lanes): SVGElement[] {
   ];
 }
 
-function drawCommitted(committedMs: number, lanes: Lanes): SVGElement {
+function drawCommitted(committedMs: number, lanes: LaneLayout): SVGElement {
   const { width, top, height, rem } = lanes;
   const at = lanes.x(committedMs);
   return createSvg(
@@ -104,9 +104,9 @@ function drawCommitted(committedMs: number, lanes: Lanes): SVGElement {
 }
 
 function drawTrip(
-  { node, arrivedMs, respondedMs, responseMs }: FollowerTrip,
+  { node, arrivedMs, respondedMs, responseMs }: FollowerRoundTrip,
   leader: number,
-  lanes: Lanes,
+  lanes: LaneLayout,
 ): SVGElement[] {
   return [
     drawMessage('request', { node: leader, ms: 0 }, { node, ms: arrivedMs }, lanes),
@@ -119,7 +119,7 @@ function drawTrip(
  * Labels the leader's disk write, to explain the thick lines. Omitted if the label does not fit before the commit
  * marker.
  */
-function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lanes: Lanes): SVGElement[] {
+function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lanes: LaneLayout): SVGElement[] {
   const text = 'on disk';
   const end = lanes.x(leaderDiskMs ?? 0);
   const fits = end > 2 * estimateTextWidth(text, lanes) && end < lanes.x(committedMs ?? Number.POSITIVE_INFINITY);
@@ -131,7 +131,7 @@ function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lane
  * Marks when the entry was applied. The label goes above the lane, because the leader's disk write may still be in
  * progress.
  */
-function drawApplied(node: number, ms: number, lanes: Lanes): SVGElement {
+function drawApplied(node: number, ms: number, lanes: LaneLayout): SVGElement {
   const { x, y, rem } = lanes;
   const circle = createSvg('circle', { cx: x(ms), cy: y(node), r: 0.3 * rem });
   return createSvg('g', { class: 'applied' }, circle, drawLabel('applied', x(ms), y(node) - 0.6 * rem, lanes));

@@ -14,13 +14,13 @@
  * offer until the follower has caught up. Otherwise, under continuous writes, the log could be compacted past each
  * snapshot before the follower has fetched it.
  */
-export class CatchUp {
+export class CatchUpTracker {
   /** The index that the follower must reach to finish the current phase; -1 if there is no phase. */
   #targetIndex = -1;
   /** The tick at which the current phase or snapshot transfer started. */
-  #startedAt = 0;
+  #phaseStartTick = 0;
   /** How many ticks the current phase can last before the leader stops retaining the log for this follower. */
-  #ticksMax = 0;
+  #phaseTicksMax = 0;
   #isCaughtUp = false;
   #retainsLog = false;
 
@@ -35,7 +35,7 @@ export class CatchUp {
   /** Starts timing a snapshot transfer. Its duration becomes the time limit of the first phase after it. */
   startSnapshot(now: number): void {
     this.reset();
-    this.#startedAt = now;
+    this.#phaseStartTick = now;
     this.#retainsLog = true;
   }
 
@@ -52,16 +52,16 @@ export class CatchUp {
    * another snapshot instead.
    */
   tick(now: number, matchIndex: number, lastIndex: number, electionTimeoutTicks: number): void {
-    const elapsedTicks = now - this.#startedAt;
+    const elapsedTicks = now - this.#phaseStartTick;
     if (matchIndex < this.#targetIndex) {
       this.#isCaughtUp = false;
-      if (elapsedTicks > this.#ticksMax) this.#retainsLog = false;
+      if (elapsedTicks > this.#phaseTicksMax) this.#retainsLog = false;
       return;
     }
     if (this.#targetIndex >= 0) this.#isCaughtUp = elapsedTicks < electionTimeoutTicks;
     if (this.#isCaughtUp) this.#retainsLog = false;
-    this.#ticksMax = Math.max(elapsedTicks, electionTimeoutTicks);
+    this.#phaseTicksMax = Math.max(elapsedTicks, electionTimeoutTicks);
     this.#targetIndex = lastIndex;
-    this.#startedAt = now;
+    this.#phaseStartTick = now;
   }
 }

@@ -124,14 +124,14 @@ export class ConfigurationTracker {
   }
 
   #first(): IndexedConfiguration {
-    return this.#checked(this.#entries[0]);
+    return this.#assertDefined(this.#entries[0]);
   }
 
   #last(): IndexedConfiguration {
-    return this.#checked(this.#entries.at(-1));
+    return this.#assertDefined(this.#entries.at(-1));
   }
 
-  #checked(entry: IndexedConfiguration | undefined): IndexedConfiguration {
+  #assertDefined(entry: IndexedConfiguration | undefined): IndexedConfiguration {
     if (entry === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'the log has no configuration');
     return entry;
   }

@@ -19,12 +19,12 @@ import {
 /** Well above any practical cluster size, but small enough to bound a configuration's size and a leader's fan-out. */
 export const MEMBERS_MAX = 64;
 /** How many removed node ids are remembered, to notify those nodes if they reconnect. The oldest are dropped first. */
-const REMOVED_MAX = 64;
+const REMEMBERED_REMOVED_IDS_MAX = 64;
 /** The largest configuration that is parsed: many times the size of `MEMBERS_MAX` members with long host names. */
 const CONFIGURATION_BYTES_MAX = 256 * 1024;
 const HOST_LENGTH_MAX = 255;
 /** A cluster id is 32 hex digits. It is empty only in tests, including test cases imported from other projects. */
-const CLUSTER_ID = /^([0-9a-f]{32})?$/;
+const CLUSTER_ID_PATTERN = /^([0-9a-f]{32})?$/;
 /** A directory id is a random 48-bit number. */
 const DIRECTORY_ID_MAX = 2 ** 48 - 1;
 /** The placeholder directory id of a new member that has not reported its own yet. */
@@ -42,12 +42,12 @@ export interface ConfigurationStep {
 /**
  * Builds a configuration of voters only, as at bootstrap. Members without details get directory id 0 and no address.
  */
-export function configurationOf(
+export function createVoterConfiguration(
   voters: readonly NodeId[],
   details: readonly MemberDetail[] = [],
   clusterId: ClusterId = NO_CLUSTER,
 ): Configuration {
-  return build(new Draft({ ...EMPTY_CONFIGURATION, clusterId, details, voters }));
+  return buildFromDraft(new ConfigurationDraft({ ...EMPTY_CONFIGURATION, clusterId, details, voters }));
 }
 
 /** The initial configuration of a joining node, which learns the members from the leader. */
@@ -83,12 +83,12 @@ export function isVoter(configuration: Configuration, id: NodeId): boolean {
 }
 
 /** A member's address, directory id and promotion settings; undefined if `id` is not a member. */
-export function detailOf(configuration: Configuration, id: NodeId): MemberDetail | undefined {
+export function findMemberDetail(configuration: Configuration, id: NodeId): MemberDetail | undefined {
   return configuration.details.find((detail) => detail.id === id);
 }
 
 /** Returns a copy of the configuration with one existing member's details replaced. */
-export function withDetail(configuration: Configuration, detail: MemberDetail): Configuration {
+export function withMemberDetail(configuration: Configuration, detail: MemberDetail): Configuration {
   return { ...configuration, details: configuration.details.map((each) => (each.id === detail.id ? detail : each)) };
 }
 
@@ -98,14 +98,14 @@ export function withDetail(configuration: Configuration, detail: MemberDetail): 
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function simpleChange(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
-  if (isJoint(configuration)) throw changeRejected("can't apply simple config change in joint config");
-  const draft = new Draft(configuration);
+  if (isJoint(configuration)) throw changeRejectedError("can't apply simple config change in joint config");
+  const draft = new ConfigurationDraft(configuration);
   draft.apply(steps);
   const before = new Set(configuration.voters);
   const added = [...draft.voters].filter((id) => !before.has(id)).length;
   const gone = configuration.voters.filter((id) => !draft.voters.has(id)).length;
-  if (added + gone > 1) throw changeRejected('more than one voter changed without entering joint config');
-  return build(draft);
+  if (added + gone > 1) throw changeRejectedError('more than one voter changed without entering joint config');
+  return buildFromDraft(draft);
 }
 
 /**
@@ -115,12 +115,12 @@ export function simpleChange(configuration: Configuration, steps: readonly Confi
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function enterJoint(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
-  if (isJoint(configuration)) throw changeRejected('config is already joint');
-  if (configuration.voters.length === 0) throw changeRejected("can't make a zero-voter config joint");
-  const draft = new Draft(configuration);
+  if (isJoint(configuration)) throw changeRejectedError('config is already joint');
+  if (configuration.voters.length === 0) throw changeRejectedError("can't make a zero-voter config joint");
+  const draft = new ConfigurationDraft(configuration);
   for (const id of draft.voters) draft.outgoing.add(id);
   draft.apply(steps);
-  return build(draft);
+  return buildFromDraft(draft);
 }
 
 /**
@@ -129,17 +129,17 @@ export function enterJoint(configuration: Configuration, steps: readonly Configu
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function leaveJoint(configuration: Configuration): Configuration {
-  if (!isJoint(configuration)) throw changeRejected("can't leave a non-joint config");
-  const draft = new Draft(configuration);
+  if (!isJoint(configuration)) throw changeRejectedError("can't leave a non-joint config");
+  const draft = new ConfigurationDraft(configuration);
   for (const id of draft.learnersNext) draft.learners.add(id);
   draft.learnersNext.clear();
   draft.outgoing.clear();
-  return build(draft);
+  return buildFromDraft(draft);
 }
 
-/** A mutable working copy of a configuration. `build` turns it back into an immutable value. */
-class Draft {
-  readonly before: Configuration;
+/** A mutable working copy of a configuration. `buildFromDraft` turns it back into an immutable value. */
+class ConfigurationDraft {
+  readonly original: Configuration;
   /** The voters after the change. */
   readonly voters: Set<NodeId>;
   /** In a joint configuration: the voters before the change. */
@@ -148,12 +148,12 @@ class Draft {
   /** Outgoing voters that will be learners. */
   readonly learnersNext: Set<NodeId>;
 
-  constructor(before: Configuration) {
-    this.before = before;
-    this.voters = new Set(before.voters);
-    this.outgoing = new Set(before.votersOutgoing);
-    this.learners = new Set(before.learners);
-    this.learnersNext = new Set(before.learnersNext);
+  constructor(original: Configuration) {
+    this.original = original;
+    this.voters = new Set(original.voters);
+    this.outgoing = new Set(original.votersOutgoing);
+    this.learners = new Set(original.learners);
+    this.learnersNext = new Set(original.learnersNext);
   }
 
   apply(steps: readonly ConfigurationStep[]): void {
@@ -170,7 +170,7 @@ class Draft {
           break;
       }
     }
-    if (this.voters.size === 0) throw changeRejected('removed all voters');
+    if (this.voters.size === 0) throw changeRejectedError('removed all voters');
   }
 
   #makeVoter(id: NodeId): void {
@@ -199,30 +199,30 @@ class Draft {
  * Builds a configuration from a draft. Lists are sorted so that equal configurations have equal encodings. Former
  * members are recorded in `removed`, so that peers can refuse their connections with that reason and they exit.
  */
-function build(draft: Draft): Configuration {
-  const { before } = draft;
+function buildFromDraft(draft: ConfigurationDraft): Configuration {
+  const { original: before } = draft;
   const ids = new Set([...draft.voters, ...draft.outgoing, ...draft.learners]);
   const known = new Map(before.details.map((detail) => [detail.id, detail]));
   const removed = [...before.removed, ...members(before).filter((id) => !ids.has(id))].filter((id) => !ids.has(id));
   return {
     clusterId: before.clusterId,
-    voters: ascending(draft.voters),
-    votersOutgoing: ascending(draft.outgoing),
-    learners: ascending(draft.learners),
-    learnersNext: ascending(draft.learnersNext),
+    voters: sortedIds(draft.voters),
+    votersOutgoing: sortedIds(draft.outgoing),
+    learners: sortedIds(draft.learners),
+    learnersNext: sortedIds(draft.learnersNext),
     autoLeave: draft.outgoing.size > 0,
-    details: ascending(ids).map(
+    details: sortedIds(ids).map(
       (id) => known.get(id) ?? { id, address: null, directoryId: 0, joins: false, replaces: 0 },
     ),
-    removed: removed.slice(-REMOVED_MAX),
+    removed: removed.slice(-REMEMBERED_REMOVED_IDS_MAX),
   };
 }
 
-function ascending(ids: Iterable<NodeId>): NodeId[] {
+function sortedIds(ids: Iterable<NodeId>): NodeId[] {
   return [...ids].sort((a, b) => a - b);
 }
 
-function changeRejected(message: string): RaftkvError {
+function changeRejectedError(message: string): RaftkvError {
   return new RaftkvError('MEMBER_CHANGE_REFUSED', message);
 }
 
@@ -239,25 +239,25 @@ export function encodeConfiguration(configuration: Configuration, headroomBytes:
  * @throws RaftkvError MESSAGE_INVALID if the bytes are not a valid configuration.
  */
 export function decodeConfiguration(bytes: Buffer, offset: number): Configuration {
-  if (bytes.length - offset > CONFIGURATION_BYTES_MAX) throw invalid('is too long');
+  if (bytes.length - offset > CONFIGURATION_BYTES_MAX) throw invalidConfigurationError('is too long');
   let raw: unknown;
   try {
     raw = JSON.parse(bytes.toString('utf8', offset));
   } catch {
-    throw invalid('is not valid JSON');
+    throw invalidConfigurationError('is not valid JSON');
   }
-  const object = objectOf(raw);
+  const object = expectObject(raw);
   const configuration: Configuration = {
-    clusterId: clusterIdFrom(object['clusterId']),
-    voters: idsOf(object['voters'], true),
-    votersOutgoing: idsOf(object['votersOutgoing'], true),
-    learners: idsOf(object['learners'], true),
-    learnersNext: idsOf(object['learnersNext'], true),
+    clusterId: parseClusterId(object['clusterId']),
+    voters: parseNodeIds(object['voters'], true),
+    votersOutgoing: parseNodeIds(object['votersOutgoing'], true),
+    learners: parseNodeIds(object['learners'], true),
+    learnersNext: parseNodeIds(object['learnersNext'], true),
     autoLeave: object['autoLeave'] === true,
-    details: arrayOf(object['details']).map(detailFrom),
-    removed: idsOf(object['removed'], false),
+    details: expectArray(object['details']).map(parseMemberDetail),
+    removed: parseNodeIds(object['removed'], false),
   };
-  checkShape(configuration);
+  validateConfiguration(configuration);
   return configuration;
 }
 
@@ -265,77 +265,80 @@ export function decodeConfiguration(bytes: Buffer, offset: number): Configuratio
  * Checks that a configuration's fields are consistent with each other. A configuration determines who can commit and is
  * reloaded on every restart, so a forged or corrupt one must never enter the log.
  */
-function checkShape(configuration: Configuration): void {
+function validateConfiguration(configuration: Configuration): void {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave, details, removed } = configuration;
-  const all = ascending(members(configuration));
+  const all = sortedIds(members(configuration));
   // An empty voter set satisfies any quorum (`quorum.ts`), so every node could elect itself and commit alone.
-  if (voters.length === 0) throw invalid('has no voters');
+  if (voters.length === 0) throw invalidConfigurationError('has no voters');
   // Such a member would count toward the quorum while also waiting to be promoted.
-  if (learners.some((id) => isVoter(configuration, id))) throw invalid('has a voter that is a learner');
+  if (learners.some((id) => isVoter(configuration, id)))
+    throw invalidConfigurationError('has a voter that is a learner');
   if (learnersNext.some((id) => voters.includes(id) || !votersOutgoing.includes(id))) {
-    throw invalid('has a future learner that is not an outgoing voter');
+    throw invalidConfigurationError('has a future learner that is not an outgoing voter');
   }
   // The leader would try to leave a nonexistent joint configuration on every step.
-  if (autoLeave && !isJoint(configuration)) throw invalid('has autoLeave set but is not joint');
+  if (autoLeave && !isJoint(configuration)) throw invalidConfigurationError('has autoLeave set but is not joint');
   if (details.length !== all.length || details.some(({ id }, i) => id !== all[i])) {
-    throw invalid('does not have exactly one detail record per member');
+    throw invalidConfigurationError('does not have exactly one detail record per member');
   }
-  if (removed.some((id) => all.includes(id))) throw invalid('has a member that was removed');
+  if (removed.some((id) => all.includes(id))) throw invalidConfigurationError('has a member that was removed');
 }
 
-function detailFrom(raw: unknown): MemberDetail {
-  const { id, address, directoryId, joins, replaces } = objectOf(raw);
-  if (typeof joins !== 'boolean') throw invalid('has a member whose joins field is not a boolean');
+function parseMemberDetail(raw: unknown): MemberDetail {
+  const { id, address, directoryId, joins, replaces } = expectObject(raw);
+  if (typeof joins !== 'boolean') throw invalidConfigurationError('has a member whose joins field is not a boolean');
   return {
-    id: integerOf(id, 1, NODE_ID_MAX),
-    address: address === null ? null : addressFrom(address),
-    directoryId: integerOf(directoryId, 0, DIRECTORY_ID_MAX),
+    id: expectInteger(id, 1, NODE_ID_MAX),
+    address: address === null ? null : parseNodeAddress(address),
+    directoryId: expectInteger(directoryId, 0, DIRECTORY_ID_MAX),
     joins,
-    replaces: integerOf(replaces, 0, NODE_ID_MAX),
+    replaces: expectInteger(replaces, 0, NODE_ID_MAX),
   };
 }
 
-function clusterIdFrom(raw: unknown): ClusterId {
-  if (typeof raw === 'string' && CLUSTER_ID.test(raw)) return raw;
-  throw invalid('has no cluster id');
+function parseClusterId(raw: unknown): ClusterId {
+  if (typeof raw === 'string' && CLUSTER_ID_PATTERN.test(raw)) return raw;
+  throw invalidConfigurationError('has no cluster id');
 }
 
-function addressFrom(raw: unknown): NodeAddress {
-  const { host, clientPort, peerPort, adminPort } = objectOf(raw);
+function parseNodeAddress(raw: unknown): NodeAddress {
+  const { host, clientPort, peerPort, adminPort } = expectObject(raw);
   if (typeof host !== 'string' || host.length === 0 || host.length > HOST_LENGTH_MAX)
-    throw invalid('has an invalid host');
+    throw invalidConfigurationError('has an invalid host');
   return {
     host,
-    clientPort: integerOf(clientPort, 0, PORT_MAX),
-    peerPort: integerOf(peerPort, 0, PORT_MAX),
-    adminPort: integerOf(adminPort, 0, PORT_MAX),
+    clientPort: expectInteger(clientPort, 0, PORT_MAX),
+    peerPort: expectInteger(peerPort, 0, PORT_MAX),
+    adminPort: expectInteger(adminPort, 0, PORT_MAX),
   };
 }
 
-function objectOf(raw: unknown): Record<string, unknown> {
+function expectObject(raw: unknown): Record<string, unknown> {
   if (typeof raw !== 'object' || raw === null || Array.isArray(raw))
-    throw invalid('has a value that should be an object');
+    throw invalidConfigurationError('has a value that should be an object');
   return raw as Record<string, unknown>;
 }
 
-function arrayOf(raw: unknown): readonly unknown[] {
-  if (!Array.isArray(raw) || raw.length > 2 * MEMBERS_MAX) throw invalid('has a missing or oversized list');
+function expectArray(raw: unknown): readonly unknown[] {
+  if (!Array.isArray(raw) || raw.length > 2 * MEMBERS_MAX)
+    throw invalidConfigurationError('has a missing or oversized list');
   return raw;
 }
 
-/** @param sorted whether the ids must be in ascending order, as `build` produces them */
-function idsOf(raw: unknown, sorted: boolean): NodeId[] {
-  const ids = arrayOf(raw).map((id) => integerOf(id, 1, NODE_ID_MAX));
-  if (new Set(ids).size !== ids.length) throw invalid('lists a member twice');
-  if (sorted && ids.some((id, i) => i > 0 && id < (ids[i - 1] ?? 0))) throw invalid('has ids out of order');
+/** @param sorted whether the ids must be in ascending order, as `buildFromDraft` produces them */
+function parseNodeIds(raw: unknown, sorted: boolean): NodeId[] {
+  const ids = expectArray(raw).map((id) => expectInteger(id, 1, NODE_ID_MAX));
+  if (new Set(ids).size !== ids.length) throw invalidConfigurationError('lists a member twice');
+  if (sorted && ids.some((id, i) => i > 0 && id < (ids[i - 1] ?? 0)))
+    throw invalidConfigurationError('has ids out of order');
   return ids;
 }
 
-function integerOf(raw: unknown, min: number, max: number): number {
+function expectInteger(raw: unknown, min: number, max: number): number {
   if (typeof raw === 'number' && Number.isSafeInteger(raw) && raw >= min && raw <= max) return raw;
-  throw invalid('has a number out of range');
+  throw invalidConfigurationError('has a number out of range');
 }
 
-function invalid(what: string): RaftkvError {
+function invalidConfigurationError(what: string): RaftkvError {
   return new RaftkvError('MESSAGE_INVALID', `a configuration ${what}`);
 }

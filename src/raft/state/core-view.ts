@@ -31,7 +31,7 @@ type LogView = Readonly<
     | 'firstCachedIndex'
     | 'termAt'
     | 'digestAt'
-    | 'cached'
+    | 'cachedEntryAt'
     | 'slice'
   >
 >;

@@ -7,12 +7,12 @@ import {
   type Effects,
   type HardState,
   type LifecycleStatus,
-  type LogDifference,
+  type LogDivergence,
   type Message,
   NO_NODE,
   type NodeId,
   type Role,
-  type SnapshotMark,
+  type SnapshotPosition,
 } from './types.ts';
 
 /**
@@ -35,7 +35,7 @@ export interface Core {
   /** Leader-only state; null in any other role. */
   leading: Leadership | null;
   /** This node's latest durable snapshot. The log contains every entry after it. */
-  snapshot: SnapshotMark | null;
+  snapshot: SnapshotPosition | null;
   /** The logical clock: ticks since startup. All deadlines in the core use this clock. */
   now: number;
   /** The tick at which the election timer was last reset: by a leader's message, a granted vote or a new campaign. */
@@ -43,7 +43,7 @@ export interface Core {
   /** Ticks after `timerStartedAt` at which this node campaigns. Randomized for each wait (§3.4). */
   electionTimeout: number;
   /** How many more pre-votes can use the shortened timeout after the connection to the leader was lost. */
-  quickCampaignsLeft: number;
+  fastFailoverCampaignsLeft: number;
   /** Responses to this campaign, by node: the directory id that granted the vote, or `NO_DIRECTORY` for a rejection. */
   votes: Map<NodeId, number>;
   /** The hard state last emitted for persistence. If `term` or `vote` differs from it, a new one must be emitted. */
@@ -62,7 +62,7 @@ export interface Core {
   /** Whether no quorum has free disk space, as computed by this leader or announced by the most recent one. */
   clusterFull: boolean;
   /** A detected divergence from a leader's log. Cleared when this node follows a leader again, or commits as leader. */
-  difference: LogDifference | null;
+  difference: LogDivergence | null;
   /** The effects collected during the current step. */
   effects: Effects;
 }
@@ -87,20 +87,21 @@ export interface Leadership {
   /** The index of the no-op entry that started this term. */
   readonly firstIndex: number;
   /** Reads are held until this index is committed: the no-op (§6.4), or a later entry that reads must observe. */
-  readableFrom: number;
+  readBarrierIndex: number;
   /**
-   * Pending reads: first those waiting for a quorum to confirm a heartbeat round, then those held for `readableFrom`.
+   * Pending reads: first those waiting for a quorum to confirm a heartbeat round, then those held for
+   * `readBarrierIndex`.
    */
   readonly reads: PendingRead[];
   /** The leadership transfer in progress, if any. Proposals are rejected during a transfer. */
-  transfer: Transfer | null;
+  transfer: LeadershipTransfer | null;
   heartbeatDueAt: number;
   quorumCheckDueAt: number;
   /** The tick at which this leader first saw the current joint configuration committed; otherwise null. */
-  jointSince: number | null;
+  jointCommittedTick: number | null;
 }
 
-interface Transfer {
+interface LeadershipTransfer {
   readonly to: NodeId;
   /** See `TransferRequest`. */
   readonly force: boolean;
@@ -112,7 +113,7 @@ export interface PendingRead {
   readonly from: NodeId;
   /** The requester's directory id, or `NO_DIRECTORY` if the request must not count toward a quorum. */
   readonly directoryId: number;
-  /** The heartbeat round that confirms this read, started after it arrived; 0 while held for `readableFrom`. */
+  /** The heartbeat round that confirms this read, started after it arrived; 0 while held for `readBarrierIndex`. */
   round: number;
   index: number;
 }
@@ -209,7 +210,7 @@ export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   core.eligibility.nextRecoveryRequestAt = core.now;
   core.leading = null;
   core.votes.clear();
-  core.quickCampaignsLeft = 0;
+  core.fastFailoverCampaignsLeft = 0;
   resetElectionTimer(core);
   if (wasLeading !== null) for (const read of wasLeading.reads) respondToRead(core, read, -1);
 }

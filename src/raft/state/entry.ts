@@ -1,7 +1,7 @@
 import { checksumOfImmutable } from '../../base/checksum.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { readUint64, writeUint64 } from '../../base/uint64.ts';
-import { checkLevel, NEWER_DATA_REMEDY } from '../../base/versions.ts';
+import { assertLevelSupported, NEWER_DATA_REMEDY } from '../../base/versions.ts';
 import type { Entry, EntryKind } from './types.ts';
 
 /**
@@ -27,7 +27,7 @@ export const ENTRY_HEADER_BYTES = 28;
 export const NO_DIGEST = 0;
 
 const KIND_CODES: Record<EntryKind, number> = { noop: 1, data: 2, configuration: 3, level: 4 };
-const KINDS: readonly (EntryKind | undefined)[] = [undefined, 'noop', 'data', 'configuration', 'level'];
+const KINDS_BY_CODE: readonly (EntryKind | undefined)[] = [undefined, 'noop', 'data', 'configuration', 'level'];
 
 /** Turns a proposer's buffer into an entry by filling in its header. `digestBefore` is the previous entry's digest. */
 export function sealEntry(
@@ -59,14 +59,14 @@ export function digestBefore({ bytes }: Entry): number {
 }
 
 /** Builds the buffer for an entry that raises the cluster level (feature version), leaving space for the header. */
-export function levelPayload(level: number): Buffer {
+export function encodeLevelPayload(level: number): Buffer {
   const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + 8);
   writeUint64(bytes, level, ENTRY_HEADER_BYTES);
   return bytes;
 }
 
 /** The cluster level (feature version) stored in a level entry. */
-export function levelIn({ bytes }: Entry): number {
+export function readClusterLevel({ bytes }: Entry): number {
   return readUint64(bytes, ENTRY_HEADER_BYTES);
 }
 
@@ -76,25 +76,26 @@ export function levelIn({ bytes }: Entry): number {
  *   ones require a newer version of raftkv.
  */
 export function readEntry(buffer: Buffer, offset: number): Entry {
-  if (offset + ENTRY_HEADER_BYTES > buffer.length) throw invalid('is truncated', offset);
+  if (offset + ENTRY_HEADER_BYTES > buffer.length) throw invalidEntryError('is truncated', offset);
   const end = offset + ENTRY_HEADER_BYTES + buffer.readUInt32LE(offset + 20);
-  if (end > buffer.length) throw invalid('is longer than its message', offset);
-  const kind = kindOf(buffer.readUInt32LE(offset + 16));
+  if (end > buffer.length) throw invalidEntryError('is longer than its message', offset);
+  const kind = decodeEntryKind(buffer.readUInt32LE(offset + 16));
   const term = readUint64(buffer, offset);
   const index = readUint64(buffer, offset + 8);
   if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || index === 0) {
-    throw invalid('has a term or index out of range', offset);
+    throw invalidEntryError('has a term or index out of range', offset);
   }
   const entry = { term, index, kind, bytes: buffer.subarray(offset, end) };
   if (kind === 'level') {
-    if (entry.bytes.length !== ENTRY_HEADER_BYTES + 8) throw invalid('is a level entry of the wrong length', offset);
-    checkLevel(levelIn(entry), 'the log');
+    if (entry.bytes.length !== ENTRY_HEADER_BYTES + 8)
+      throw invalidEntryError('is a level entry of the wrong length', offset);
+    assertLevelSupported(readClusterLevel(entry), 'the log');
   }
   return entry;
 }
 
-function kindOf(code: number): EntryKind {
-  const kind = KINDS[code];
+function decodeEntryKind(code: number): EntryKind {
+  const kind = KINDS_BY_CODE[code];
   if (kind !== undefined) return kind;
   throw new RaftkvError(
     'FORMAT_UNSUPPORTED',
@@ -103,6 +104,6 @@ function kindOf(code: number): EntryKind {
   );
 }
 
-function invalid(what: string, offset: number): RaftkvError {
+function invalidEntryError(what: string, offset: number): RaftkvError {
   return new RaftkvError('MESSAGE_INVALID', `the log entry at byte ${offset} ${what}`);
 }

@@ -27,10 +27,10 @@ const ENTRY_OVERHEAD_BYTES = 160;
  * last few milliseconds of writes, which this covers even at full load. Keeping more would let entries outlive V8's
  * young generation and cause more full garbage collections.
  */
-const UNNEEDED_BYTES_MAX = 1024 * 1024;
+const REPLICATED_CACHE_BYTES_MAX = 1024 * 1024;
 
 /** Returns how much memory an entry takes, in bytes. */
-export function entryCost(bytes: Buffer): number {
+export function entryMemoryBytes(bytes: Buffer): number {
   return bytes.length + ENTRY_OVERHEAD_BYTES;
 }
 
@@ -57,14 +57,14 @@ export class RaftLog {
   commitIndex: number;
   /** The paper's lastApplied. The caller applies entries and reports its progress with the `applied` input. */
   appliedIndex: number;
-  /** The last index that is durable on this node. Advanced by `persistedTo`; decreases only on truncation. */
+  /** The last index that is durable on this node. Advanced by `markPersistedTo`; decreases only on truncation. */
   persistedIndex: number;
   /** The memory used by entries after `persistedIndex`, which cannot be evicted yet. */
   unpersistedBytes = 0;
 
-  readonly #runs: TermRun[] = [];
+  readonly #termRuns: TermRun[] = [];
   #cache = new Queue<Entry>();
-  #cacheFrom: number;
+  #firstCachedIndex: number;
   #cacheBytes = 0;
   /** The last entry's digest, used when that entry is not in the cache. */
   #lastDigest: number;
@@ -78,24 +78,24 @@ export class RaftLog {
     this.commitIndex = start.snapshotIndex;
     this.appliedIndex = start.snapshotIndex;
     this.persistedIndex = start.snapshotIndex;
-    this.#cacheFrom = start.snapshotIndex + 1;
+    this.#firstCachedIndex = start.snapshotIndex + 1;
   }
 
   get lastTerm(): number {
-    return this.#runs.at(-1)?.term ?? this.snapshotTerm;
+    return this.#termRuns.at(-1)?.term ?? this.snapshotTerm;
   }
 
   /** The first index whose entry is still in memory. */
   get firstCachedIndex(): number {
-    return this.#cacheFrom;
+    return this.#firstCachedIndex;
   }
 
   /** The term of the entry at `index`; -1 if the index is past the end of the log or before `snapshotIndex`. */
   termAt(index: number): number {
     if (index > this.lastIndex || index < this.snapshotIndex) return -1;
     if (index === this.snapshotIndex) return this.snapshotTerm;
-    for (let i = this.#runs.length - 1; i >= 0; i--) {
-      const run = this.#runs[i] as TermRun;
+    for (let i = this.#termRuns.length - 1; i >= 0; i--) {
+      const run = this.#termRuns[i] as TermRun;
       if (run.fromIndex <= index) return run.term;
     }
     return -1;
@@ -106,9 +106,9 @@ export class RaftLog {
    * computed. Returns `NO_DIGEST` if both the entry and its successor have been evicted.
    */
   digestAt(index: number): number {
-    const next = this.cached(index + 1);
+    const next = this.cachedEntryAt(index + 1);
     if (next !== undefined) return digestBefore(next);
-    const entry = this.cached(index);
+    const entry = this.cachedEntryAt(index);
     if (entry !== undefined) return digestOf(entry);
     return index === this.lastIndex ? this.#lastDigest : NO_DIGEST;
   }
@@ -117,12 +117,12 @@ export class RaftLog {
     if (entry.index !== this.lastIndex + 1) {
       throw new RaftkvError('INVARIANT_BROKEN', `entry ${entry.index} appended after entry ${this.lastIndex}`);
     }
-    if (this.lastTerm !== entry.term || this.#runs.length === 0) {
-      this.#runs.push({ fromIndex: entry.index, term: entry.term });
+    if (this.lastTerm !== entry.term || this.#termRuns.length === 0) {
+      this.#termRuns.push({ fromIndex: entry.index, term: entry.term });
     }
     this.lastIndex = entry.index;
     this.#cache.push(entry);
-    const cost = entryCost(entry.bytes);
+    const cost = entryMemoryBytes(entry.bytes);
     this.#cacheBytes += cost;
     this.unpersistedBytes += cost;
   }
@@ -140,15 +140,15 @@ export class RaftLog {
       );
     }
     this.#lastDigest = this.digestAt(index - 1);
-    while ((this.#runs.at(-1)?.fromIndex ?? 0) >= index) this.#runs.pop();
-    while (this.lastIndex >= index && this.#cacheFrom <= this.lastIndex) {
-      const cost = entryCost((this.#cache.pop() as Entry).bytes);
+    while ((this.#termRuns.at(-1)?.fromIndex ?? 0) >= index) this.#termRuns.pop();
+    while (this.lastIndex >= index && this.#firstCachedIndex <= this.lastIndex) {
+      const cost = entryMemoryBytes((this.#cache.pop() as Entry).bytes);
       this.#cacheBytes -= cost;
       if (this.lastIndex > this.persistedIndex) this.unpersistedBytes -= cost;
       this.lastIndex--;
     }
     this.lastIndex = Math.min(this.lastIndex, index - 1);
-    this.#cacheFrom = Math.min(this.#cacheFrom, index);
+    this.#firstCachedIndex = Math.min(this.#firstCachedIndex, index);
     this.persistedIndex = Math.min(this.persistedIndex, this.lastIndex);
   }
 
@@ -166,11 +166,12 @@ export class RaftLog {
     }
     const term = this.termAt(index);
     let gone = 0;
-    while (gone < this.#runs.length && (this.#runs[gone + 1]?.fromIndex ?? this.lastIndex + 1) <= index + 1) gone++;
-    this.#runs.splice(0, gone);
+    while (gone < this.#termRuns.length && (this.#termRuns[gone + 1]?.fromIndex ?? this.lastIndex + 1) <= index + 1)
+      gone++;
+    this.#termRuns.splice(0, gone);
     this.snapshotIndex = index;
     this.snapshotTerm = term;
-    while (this.#cacheFrom <= index) this.#evictOldest();
+    while (this.#firstCachedIndex <= index) this.#evictOldest();
   }
 
   /** Discards the whole log, and restarts it after the last entry of a snapshot. */
@@ -181,9 +182,9 @@ export class RaftLog {
         `cannot restore to ${index}: the log is committed up to ${this.commitIndex}`,
       );
     }
-    this.#runs.length = 0;
+    this.#termRuns.length = 0;
     this.#cache = new Queue();
-    this.#cacheFrom = index + 1;
+    this.#firstCachedIndex = index + 1;
     this.#cacheBytes = 0;
     this.unpersistedBytes = 0;
     this.snapshotIndex = index;
@@ -196,8 +197,8 @@ export class RaftLog {
   }
 
   /** The entry at `index`, if it is in memory. */
-  cached(index: number): Entry | undefined {
-    return this.#cache.at(index - this.#cacheFrom);
+  cachedEntryAt(index: number): Entry | undefined {
+    return this.#cache.at(index - this.#firstCachedIndex);
   }
 
   /** Returns cached entries starting at index `from`, up to `bytesMax` in total, but at least one if any is cached. */
@@ -205,7 +206,7 @@ export class RaftLog {
     const entries: Entry[] = [];
     let bytes = 0;
     for (let index = from; index <= this.lastIndex; index++) {
-      const entry = this.cached(index);
+      const entry = this.cachedEntryAt(index);
       if (entry === undefined) break;
       bytes += entry.bytes.length;
       if (entries.length > 0 && bytes > bytesMax) break;
@@ -218,25 +219,25 @@ export class RaftLog {
    * Marks the log as persisted up to `index`, and evicts the oldest persisted entries while the cache is over its
    * limit.
    */
-  persistedTo(index: number): void {
+  markPersistedTo(index: number): void {
     while (this.persistedIndex < index) {
       this.persistedIndex++;
-      this.unpersistedBytes -= entryCost((this.cached(this.persistedIndex) as Entry).bytes);
+      this.unpersistedBytes -= entryMemoryBytes((this.cachedEntryAt(this.persistedIndex) as Entry).bytes);
     }
-    while (this.#cacheBytes > this.cacheBytesMax && this.#cacheFrom <= this.persistedIndex) this.#evictOldest();
+    while (this.#cacheBytes > this.cacheBytesMax && this.#firstCachedIndex <= this.persistedIndex) this.#evictOldest();
   }
 
   /** Shrinks the cache by evicting persisted and applied entries up to `index`, which all connected followers have. */
   evictReplicated(index: number): void {
     const unneeded = Math.min(index, this.persistedIndex, this.appliedIndex);
-    while (this.#cacheBytes > UNNEEDED_BYTES_MAX && this.#cacheFrom <= unneeded) this.#evictOldest();
+    while (this.#cacheBytes > REPLICATED_CACHE_BYTES_MAX && this.#firstCachedIndex <= unneeded) this.#evictOldest();
   }
 
   #evictOldest(): void {
     const oldest = this.#cache.shift() as Entry;
     if (oldest.index === this.lastIndex) this.#lastDigest = digestOf(oldest);
-    this.#cacheBytes -= entryCost(oldest.bytes);
-    this.#cacheFrom++;
+    this.#cacheBytes -= entryMemoryBytes(oldest.bytes);
+    this.#firstCachedIndex++;
   }
 
   /**
@@ -258,8 +259,8 @@ export class RaftLog {
    */
   lastPossibleMatch(index: number, term: number): number {
     let candidate = Math.min(index, this.lastIndex);
-    for (let i = this.#runs.length - 1; i >= 0; i--) {
-      const run = this.#runs[i] as TermRun;
+    for (let i = this.#termRuns.length - 1; i >= 0; i--) {
+      const run = this.#termRuns[i] as TermRun;
       if (run.fromIndex > candidate) continue;
       if (run.term <= term) return candidate;
       candidate = run.fromIndex - 1;

@@ -1,4 +1,4 @@
-import { CatchUp } from './catch-up.ts';
+import { CatchUpTracker } from './catch-up.ts';
 
 /**
  * The leader's view of one follower: the paper's nextIndex and matchIndex, plus flow control. It has three states:
@@ -36,7 +36,7 @@ export class Progress {
   withoutRights = false;
   /** Whether the follower reports that its disk is full. */
   diskFull = false;
-  readonly #catchUp = new CatchUp();
+  readonly #catchUp = new CatchUpTracker();
   readonly #inflights: Inflights;
   /** Whether entries for this follower are being read from disk. No appends are sent until the read completes. */
   readingBack = false;
@@ -200,8 +200,8 @@ export interface FlowLimits {
 export class Inflights {
   readonly #limits: FlowLimits;
   /** The last index and the size in bytes of each in-flight append, oldest first. */
-  readonly #indexes: number[] = [];
-  readonly #sizes: number[] = [];
+  readonly #lastIndexes: number[] = [];
+  readonly #byteSizes: number[] = [];
   #bytes = 0;
 
   constructor(limits: FlowLimits) {
@@ -215,12 +215,12 @@ export class Inflights {
 
   /** Whether the window is full, so that the next append must wait for an acknowledgment. */
   get isFull(): boolean {
-    return this.#indexes.length >= this.#limits.inflightMessagesMax || this.#bytes >= this.#limits.inflightBytesMax;
+    return this.#lastIndexes.length >= this.#limits.inflightMessagesMax || this.#bytes >= this.#limits.inflightBytesMax;
   }
 
   add(lastIndex: number, bytes: number): void {
-    this.#indexes.push(lastIndex);
-    this.#sizes.push(bytes);
+    this.#lastIndexes.push(lastIndex);
+    this.#byteSizes.push(bytes);
     this.#bytes += bytes;
   }
 
@@ -229,19 +229,19 @@ export class Inflights {
    */
   freeUpTo(index: number): void {
     let freed = 0;
-    while (freed < this.#indexes.length && (this.#indexes[freed] as number) <= index) {
-      this.#bytes -= this.#sizes[freed] as number;
+    while (freed < this.#lastIndexes.length && (this.#lastIndexes[freed] as number) <= index) {
+      this.#bytes -= this.#byteSizes[freed] as number;
       freed++;
     }
     if (freed === 0) return;
-    this.#indexes.splice(0, freed);
-    this.#sizes.splice(0, freed);
+    this.#lastIndexes.splice(0, freed);
+    this.#byteSizes.splice(0, freed);
   }
 
   /** Forgets all in-flight appends. */
   clear(): void {
-    this.#indexes.length = 0;
-    this.#sizes.length = 0;
+    this.#lastIndexes.length = 0;
+    this.#byteSizes.length = 0;
     this.#bytes = 0;
   }
 }

@@ -6,7 +6,7 @@
 export class Queue<T> {
   /** The ring buffer, whose length is always a power of two. */
   #ring: (T | undefined)[] = [undefined];
-  #first = 0;
+  #headSlot = 0;
   #length = 0;
 
   get length(): number {
@@ -26,7 +26,7 @@ export class Queue<T> {
   /** Removes and returns the oldest item. */
   shift(): T | undefined {
     const oldest = this.#removeAt(0);
-    this.#first = this.#slotOf(1);
+    this.#headSlot = this.#slotOf(1);
     return oldest;
   }
 
@@ -44,11 +44,11 @@ export class Queue<T> {
   }
 
   #slotOf(position: number): number {
-    return (this.#first + position) & (this.#ring.length - 1);
+    return (this.#headSlot + position) & (this.#ring.length - 1);
   }
 
   #grow(): void {
     this.#ring = Array.from({ length: 2 * this.#length }, (_, position) => this.at(position));
-    this.#first = 0;
+    this.#headSlot = 0;
   }
 }

@@ -10,7 +10,7 @@ import type { NodeId } from './types.ts';
 export type VoteResult = 'won' | 'lost' | 'pending';
 
 /** A scratch array of match indexes in descending order, reused to avoid allocating on every acknowledgment. */
-const descending: number[] = [];
+const sortedMatchIndexes: number[] = [];
 
 /**
  * The highest index that a majority of `voters` has; `Infinity` if there are no voters. `matchIndexOf` returns 0 for a
@@ -23,13 +23,13 @@ export function committedIndex(voters: readonly NodeId[], matchIndexOf: (id: Nod
     const matchIndex = matchIndexOf(id);
     let position = count++;
     for (; position > 0; position--) {
-      const before = descending[position - 1] ?? 0;
+      const before = sortedMatchIndexes[position - 1] ?? 0;
       if (before >= matchIndex) break;
-      descending[position] = before;
+      sortedMatchIndexes[position] = before;
     }
-    descending[position] = matchIndex;
+    sortedMatchIndexes[position] = matchIndex;
   }
-  return descending[majorityOf(count) - 1] ?? 0;
+  return sortedMatchIndexes[majorityOf(count) - 1] ?? 0;
 }
 
 /**

@@ -270,7 +270,7 @@ export interface SnapshotOffer extends Envelope {
   readonly snapshotTerm: number;
 }
 /** An ineligible node's request that the leader register its data directory as a learner, so that it can vote again. */
-export interface Recovering extends Envelope {
+export interface RecoveryRequest extends Envelope {
   readonly kind: 'recovering';
   readonly directoryId: number;
 }
@@ -289,7 +289,7 @@ export type Message =
   | ReadIndex
   | ReadIndexReply
   | SnapshotOffer
-  | Recovering;
+  | RecoveryRequest;
 
 export type Input =
   /** Advances the logical clock by one tick, a fixed interval much shorter than the election timeout. */
@@ -357,7 +357,7 @@ interface ReadState {
   readonly id: number;
   readonly index: number;
 }
-export interface ReadBack {
+export interface LogReadRequest {
   readonly peer: NodeId;
   readonly fromIndex: number;
   readonly bytesMax: number;
@@ -374,7 +374,7 @@ export interface Effects {
   /** Messages to send only after all writes from this step and earlier steps are persisted. */
   sendAfterPersist: Message[];
   /** Requests to read evicted entries from disk for a lagging follower. */
-  readBacks: ReadBack[];
+  readBacks: LogReadRequest[];
   /** Whether a `propose` or `raiseLevel` input was rejected (see `acceptsProposals`). */
   proposalRefused: boolean;
   /** Reads that may be served once their index is applied. */
@@ -385,11 +385,11 @@ export interface Effects {
   configuration: Configuration | null;
   changeRefused: ChangeRefusal | null;
   /** A snapshot to fetch from the leader, unless already in progress. Report completion with `snapshotReceived`. */
-  wantSnapshot: WantSnapshot | null;
+  wantSnapshot: SnapshotToFetch | null;
   /** A received snapshot to install in the state machine. With `resetLog`, the log restarts after it. */
-  install: Install | null;
+  install: SnapshotToInstall | null;
   /** Set if this step found that the local log has diverged from the leader's. */
-  difference: LogDifference | null;
+  difference: LogDivergence | null;
   /** The leadership transfer that this step has started. */
   transferStarted: StartedTransfer | null;
   /**
@@ -400,7 +400,7 @@ export interface Effects {
 }
 
 /** A Log Matching violation (§3.5): two logs have different entries with the same index and term. */
-export interface LogDifference {
+export interface LogDivergence {
   /** The leader of `term`, whose log differs from this node's. */
   readonly leader: NodeId;
   readonly term: number;
@@ -409,14 +409,14 @@ export interface LogDifference {
 }
 
 /** The index and term of the last entry that a snapshot covers. */
-export interface SnapshotMark {
+export interface SnapshotPosition {
   readonly index: number;
   readonly term: number;
 }
-export interface WantSnapshot extends SnapshotMark {
+export interface SnapshotToFetch extends SnapshotPosition {
   readonly from: NodeId;
 }
-interface Install extends SnapshotMark {
+interface SnapshotToInstall extends SnapshotPosition {
   readonly resetLog: boolean;
 }
 

@@ -1,5 +1,5 @@
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
-import { detailOf } from '../../raft/state/configuration.ts';
+import { findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type MemberRefusal, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { Loop } from '../node-loop.ts';
@@ -26,7 +26,7 @@ export class NotLeaderError extends RaftkvError {
     const isKnown = leader !== NO_NODE;
     const message = isKnown ? `node ${id} is not the leader; node ${leader} is` : 'no leader is known';
     super('NOT_LEADER', message, isKnown ? `Ask node ${leader}.` : 'Try again in a moment.');
-    const detail = detailOf(configurations.current, leader);
+    const detail = findMemberDetail(configurations.current, leader);
     this.leader = isKnown ? { id: leader, address: detail?.address ?? null } : null;
   }
 }

@@ -2,21 +2,21 @@
 
 import { RaftkvError } from '../../base/errors.ts';
 import { formatNodeList } from '../../base/node-names.ts';
-import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
+import { highestLevelForProtocol, highestSupportedLevel, supportedVersions } from '../../base/versions.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
-import { LeaderEntry } from '../leader-entry.ts';
+import { LeaderEntryTracker } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
 import type { NextLevel } from '../replica.ts';
 import { assertLeader, runLeaderRequest } from './leader-requests.ts';
 
 /** The protocol version that a member reported in its latest handshake. */
 interface PeerVersion {
-  readonly newestSpoken: number;
+  readonly protocolMax: number;
   /** When the member first reported this version. */
-  readonly sinceMs: number;
+  readonly firstReportedAtMs: number;
 }
 
 /**
@@ -30,7 +30,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   #hasSeenUpgrade = false;
   #level = 0;
   /** Tracks the most recent level entry appended by this leader. */
-  readonly #entry = new LeaderEntry(this.context, this.loop);
+  readonly #levelEntry = new LeaderEntryTracker(this.context, this.loop);
   /** Number of operator requests to raise the level that are still pending. */
   #pendingRequests = 0;
 
@@ -39,14 +39,14 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     this.#updateTransportLevel();
   }
 
-  override peerConnected(peer: NodeId, { newestSpoken }: PeerHello): void {
-    const known = this.#peerVersions.get(peer)?.newestSpoken;
-    if (known === newestSpoken) return;
+  override onPeerConnected(peer: NodeId, { protocolMax }: PeerHello): void {
+    const known = this.#peerVersions.get(peer)?.protocolMax;
+    if (known === protocolMax) return;
     if (known !== undefined) this.#hasSeenUpgrade = true;
-    this.#peerVersions.set(peer, { newestSpoken, sinceMs: this.context.clock.monotonicMs() });
+    this.#peerVersions.set(peer, { protocolMax, firstReportedAtMs: this.context.clock.monotonicMs() });
   }
 
-  override entriesApplied(): void {
+  override onEntriesApplied(): void {
     this.#updateTransportLevel();
   }
 
@@ -59,9 +59,9 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   }
 
   override onTimer(nowMs: number): void {
-    if (this.#level >= highestLevel() || !acceptsProposals(this.core)) return;
+    if (this.#level >= highestSupportedLevel() || !acceptsProposals(this.core)) return;
     const { to, obstacle } = this.#planUpgrade();
-    const isDue = this.#pendingRequests > 0 || this.#dueInMs(nowMs) === 0;
+    const isDue = this.#pendingRequests > 0 || this.#msUntilAutoUpgrade(nowMs) === 0;
     if (to > this.#level && obstacle === null && isDue) this.#propose(to);
   }
 
@@ -93,7 +93,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     const { clock, limits } = this.context;
     const { to, obstacle } = this.#planUpgrade();
     if (to > this.#level)
-      return { level: to, dueInMs: Math.ceil(this.#dueInMs(clock.monotonicMs())), obstacle: obstacle ?? '' };
+      return { level: to, dueInMs: Math.ceil(this.#msUntilAutoUpgrade(clock.monotonicMs())), obstacle: obstacle ?? '' };
     // The blocking members must be upgraded first, and the full delay starts after that.
     return obstacle === null ? null : { level: to, dueInMs: limits.levelDelayMs, obstacle };
   }
@@ -108,10 +108,10 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
       return {
         id,
         isConnected: this.context.transport.isUp(id),
-        newestSpoken: this.#peerVersions.get(id)?.newestSpoken ?? 0,
+        protocolMax: this.#peerVersions.get(id)?.protocolMax ?? 0,
       };
     });
-    const self = { id: this.core.id, isConnected: true, newestSpoken: thisProgram.newestSpoken };
+    const self = { id: this.core.id, isConnected: true, protocolMax: supportedVersions.protocolMax };
     return planUpgrade(this.#level, [self, ...others]);
   }
 
@@ -119,16 +119,16 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
    * Time remaining until all members have run their current version for `levelDelayMs` and the level is raised
    * automatically.
    */
-  #dueInMs(nowMs: number): number {
+  #msUntilAutoUpgrade(nowMs: number): number {
     // The delay exists to allow a rollback. A new cluster under its first leader has no earlier version to roll back
     // to.
     if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
-    const othersSinceMs = this.#otherMembers().map((id) => this.#peerVersions.get(id)?.sinceMs ?? nowMs);
+    const othersSinceMs = this.#otherMembers().map((id) => this.#peerVersions.get(id)?.firstReportedAtMs ?? nowMs);
     return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.context.limits.levelDelayMs - nowMs);
   }
 
   #propose(level: number): void {
-    if (!this.#entry.isPending) this.#entry.append({ kind: 'raiseLevel', level });
+    if (!this.#levelEntry.isPending) this.#levelEntry.append({ kind: 'raiseLevel', level });
   }
 }
 
@@ -145,7 +145,7 @@ interface MemberVersion {
   readonly id: NodeId;
   readonly isConnected: boolean;
   /** The newest protocol version that the member supports, or 0 if it has never connected. */
-  readonly newestSpoken: number;
+  readonly protocolMax: number;
 }
 
 /** The cluster level that can be reached, and what is blocking an upgrade. */
@@ -160,19 +160,19 @@ interface UpgradePlan {
 
 /** @param members all members, including this node */
 function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradePlan {
-  const versions = members.map(({ newestSpoken }) => newestSpoken);
-  const to = Math.max(level, levelFor(Math.min(...versions)));
+  const versions = members.map(({ protocolMax }) => protocolMax);
+  const to = Math.max(level, highestLevelForProtocol(Math.min(...versions)));
   const newest = Math.max(...versions);
   // This node cannot know which levels a newer release supports.
-  const isAnyNewer = newest > thisProgram.newestSpoken;
-  if (level >= highestLevel() && !isAnyNewer) return { to, obstacle: null };
+  const isAnyNewer = newest > supportedVersions.protocolMax;
+  if (level >= highestSupportedLevel() && !isAnyNewer) return { to, obstacle: null };
 
   const disconnected = idsOf(members.filter(({ isConnected }) => !isConnected));
   if (disconnected.length > 0)
     return { to, obstacle: `${formatNodeList(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
 
-  const isOlder = ({ newestSpoken }: MemberVersion) =>
-    isAnyNewer ? newestSpoken < newest : levelFor(newestSpoken) < highestLevel();
+  const isOlder = ({ protocolMax }: MemberVersion) =>
+    isAnyNewer ? protocolMax < newest : highestLevelForProtocol(protocolMax) < highestSupportedLevel();
   const older = idsOf(members.filter(isOlder));
   if (to > level || older.length === 0) return { to, obstacle: null };
   return { to, obstacle: `${formatNodeList(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };

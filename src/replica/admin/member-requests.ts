@@ -1,4 +1,4 @@
-import { detailOf, members } from '../../raft/state/configuration.ts';
+import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import { type MemberChange, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { MembersView, MemberView } from '../replica.ts';
@@ -10,12 +10,12 @@ import { assertLeader, RejectedError, type RejectionReason, runLeaderRequest } f
  */
 
 /** The core's response to a membership change: a rejection, or the position of the new entry in the leader's log. */
-type AppendResult = RejectedError | { readonly index: number; readonly term: number };
+type ChangeAppendResult = RejectedError | { readonly index: number; readonly term: number };
 
 export class MemberRequests extends Component {
   /** Resolves once the change is committed. @throws RaftkvError NOT_LEADER (`NotLeaderError`), MEMBER_CHANGE_REFUSED */
   async change(change: MemberChange): Promise<void> {
-    let result: AppendResult | null = null;
+    let result: ChangeAppendResult | null = null;
     await runLeaderRequest(this.loop, {
       start: () => {
         result = this.#append(change);
@@ -28,13 +28,13 @@ export class MemberRequests extends Component {
     });
   }
 
-  #append(change: MemberChange): AppendResult {
+  #append(change: MemberChange): ChangeAppendResult {
     const { changeRefused } = this.loop.step({ kind: 'changeMembers', change });
     if (changeRefused !== null) return changeRejectedError(changeRefused.code, changeRefused.text);
     return { index: this.core.configurations.newest.index, term: this.core.term };
   }
 
-  #isCommitted(result: AppendResult): boolean {
+  #isCommitted(result: ChangeAppendResult): boolean {
     if (result instanceof RejectedError) throw result;
     const { log, leading, term } = this.core;
     if (log.commitIndex >= result.index && log.termAt(result.index) === result.term) return true;
@@ -64,7 +64,7 @@ export class MemberRequests extends Component {
     const { core } = this;
     const { configurations, log, leading } = core;
     const configuration = configurations.current;
-    const detail = detailOf(configuration, id);
+    const detail = findMemberDetail(configuration, id);
     const progress = leading?.progress.get(id);
     const isSelf = id === core.id;
     const role = configuration.voters.includes(id)

@@ -1,4 +1,4 @@
-import { checkpointBatch } from '../../kv/operations/batch.ts';
+import { createCheckpointBatch } from '../../kv/operations/batch.ts';
 import type { StateDigest } from '../../kv/state-digest.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import { members } from '../../raft/state/configuration.ts';
@@ -8,7 +8,7 @@ import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable, MutableContext } from '../context.ts';
-import { LeaderEntry } from '../leader-entry.ts';
+import { LeaderEntryTracker } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
@@ -24,13 +24,13 @@ import { assertLeader, RejectedError, runLeaderRequest } from './leader-requests
 
 /**
  * A replica that is writing a snapshot skips the checkpoint. The leader then retries after this fraction of the
- * checkpoint interval, or after `RETRY_MS` if an operator is waiting.
+ * checkpoint interval, or after `SKIPPED_CHECKPOINT_RETRY_MS` if an operator is waiting.
  */
 const RETRY_INTERVAL_FRACTION = 0.1;
-const RETRY_MS = 1_000;
+const SKIPPED_CHECKPOINT_RETRY_MS = 1_000;
 /** The timeout of a check is this base plus a per-item allowance of ten times the digest cost on an idle machine. */
-const CHECK_MS_MAX = 60_000;
-const CHECK_MS_PER_ITEM = 0.01;
+const CHECK_TIMEOUT_BASE_MS = 60_000;
+const CHECK_TIMEOUT_MS_PER_ITEM = 0.01;
 
 export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   readonly #takeOutOfService: (reason: string) => void;
@@ -38,14 +38,14 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   #runningDigest: StateDigest | null = null;
   /** The index of the checkpoint being compared (the newest applied on this replica), and when it was applied. */
   #checkpointIndex = 0;
-  #appliedAtMs = this.context.clock.monotonicMs();
+  #checkpointAppliedAtMs = this.context.clock.monotonicMs();
   readonly #digests = new ReportedDigests();
   /** Pending check requests, each waiting for a checkpoint at or after `sinceIndex`. */
   readonly #requests = new Set<{ readonly sinceIndex: number }>();
   /** Tracks the most recent checkpoint entry appended by this leader. */
-  readonly #entry = new LeaderEntry(this.context, this.loop);
+  readonly #checkpointEntry = new LeaderEntryTracker(this.context, this.loop);
   /** The mismatch last logged for the current checkpoint, to avoid duplicate log lines. */
-  #lastLogged = '';
+  #lastLoggedMismatch = '';
 
   constructor(context: ContextWithMutable<'stateMachine'>, loop: Loop, takeOutOfService: (reason: string) => void) {
     super(context, loop);
@@ -58,7 +58,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   /** Names the replicas whose states differ when no digest has a majority. Otherwise empty. */
   get problem(): string {
     if (this.core.leading === null) return '';
-    const { digest, differing } = this.#comparison();
+    const { digest, differing } = this.#compareReportedDigests();
     if (digest !== NO_DIGEST || differing.length === 0) return '';
     return `the states of nodes ${differing.join(', ')} differ as of entry ${this.#checkpointIndex}, and no majority has the same`;
   }
@@ -74,9 +74,9 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     const request = { sinceIndex };
     this.#requests.add(request);
     return runLeaderRequest(this.loop, {
-      start: () => this.#appendIfDue(this.context.clock.monotonicMs()),
+      start: () => this.#appendCheckpointIfDue(this.context.clock.monotonicMs()),
       poll: () => this.#outcomeSince(sinceIndex),
-      timeoutMs: CHECK_MS_MAX + this.context.stateMachine.items * CHECK_MS_PER_ITEM,
+      timeoutMs: CHECK_TIMEOUT_BASE_MS + this.context.stateMachine.items * CHECK_TIMEOUT_MS_PER_ITEM,
       onAbort: (reason, text) => {
         // Do not return the digests of an earlier checkpoint, which would be mistaken for the current state.
         if (this.#checkpointIndex >= sinceIndex) return this.#outcome();
@@ -88,28 +88,35 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   override onTimer(nowMs: number): void {
-    this.#appendIfDue(nowMs);
+    this.#appendCheckpointIfDue(nowMs);
   }
 
-  #appendIfDue(nowMs: number): void {
-    if (acceptsProposals(this.core) && !this.#entry.isPending && this.#isDue(nowMs - this.#appliedAtMs))
-      this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
+  #appendCheckpointIfDue(nowMs: number): void {
+    if (
+      acceptsProposals(this.core) &&
+      !this.#checkpointEntry.isPending &&
+      this.#isCheckpointDue(nowMs - this.#checkpointAppliedAtMs)
+    )
+      this.#checkpointEntry.append({ kind: 'propose', batches: [createCheckpointBatch(ENTRY_HEADER_BYTES)] });
   }
 
-  #isDue(ageMs: number): boolean {
+  #isCheckpointDue(ageMs: number): boolean {
     const { checkpointIntervalMs } = this.context.limits;
     if (ageMs >= checkpointIntervalMs) return true;
     for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#checkpointIndex) return true;
     // A new checkpoint would cancel the digest computations in progress.
     if (this.#runningDigest !== null) return false;
-    const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_INTERVAL_FRACTION * checkpointIntervalMs;
-    return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#checkpointIndex);
+    const retryMs =
+      this.#requests.size > 0 ? SKIPPED_CHECKPOINT_RETRY_MS : RETRY_INTERVAL_FRACTION * checkpointIntervalMs;
+    return (
+      ageMs >= retryMs && this.#digests.wasSkippedByAnyMember(this.core.configurations.current, this.#checkpointIndex)
+    );
   }
 
   /**
    * Starts computing the digest. Called after the checkpoint entry at `index` is applied and before any later entry is.
    */
-  checkpointApplied(index: number): void {
+  onCheckpointApplied(index: number): void {
     this.#switchToCheckpoint(index);
     const digest = this.context.stateMachine.beginDigest();
     if (digest === null) {
@@ -118,7 +125,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
       return;
     }
     this.#runningDigest = digest;
-    this.loop.runInBackground(this.#compute(digest), (result) => {
+    this.loop.runInBackground(this.#computeDigest(digest), (result) => {
       if (this.#runningDigest !== digest) return;
       this.#runningDigest = null;
       this.#broadcastDigest(result);
@@ -126,7 +133,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   /** The installed snapshot may have skipped a checkpoint, so report that this replica has no digest. */
-  override snapshotInstalled(): void {
+  override onSnapshotInstalled(): void {
     this.#switchToCheckpoint(this.context.stateMachine.appliedIndex);
     this.#broadcastDigest(NO_DIGEST);
   }
@@ -135,11 +142,11 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     this.#runningDigest?.close();
     this.#runningDigest = null;
     this.#checkpointIndex = index;
-    this.#appliedAtMs = this.context.clock.monotonicMs();
-    this.#lastLogged = '';
+    this.#checkpointAppliedAtMs = this.context.clock.monotonicMs();
+    this.#lastLoggedMismatch = '';
   }
 
-  async #compute(digest: StateDigest): Promise<string> {
+  async #computeDigest(digest: StateDigest): Promise<string> {
     for (;;) {
       await this.loop.waitForTimeSlice();
       const result = digest.isClosed ? NO_DIGEST : digest.next();
@@ -154,8 +161,8 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     this.receive(core.id, message);
   }
 
-  override peerConnected(peer: NodeId): void {
-    const reported = this.#digests.lastOf(this.core.id);
+  override onPeerConnected(peer: NodeId): void {
+    const reported = this.#digests.latestFrom(this.core.id);
     if (reported !== undefined) sendMessage(this.context, peer, reported);
   }
 
@@ -164,30 +171,30 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
    */
   receive(from: NodeId, message: StateDigestMessage): void {
     this.#digests.add(from, message);
-    this.#compare();
+    this.#handleDigestMismatch();
   }
 
   /** Compares the digests that members have reported for the current checkpoint. */
-  #comparison(): Comparison & { readonly digests: ReadonlyMap<NodeId, string> } {
+  #compareReportedDigests(): DigestComparison & { readonly digests: ReadonlyMap<NodeId, string> } {
     const { current } = this.core.configurations;
-    const digests = this.#digests.at(current, this.#checkpointIndex);
+    const digests = this.#digests.digestsAt(current, this.#checkpointIndex);
     return { ...compareDigests(current, digests), digests };
   }
 
-  #compare(): void {
+  #handleDigestMismatch(): void {
     const { id, leading } = this.core;
-    const { digest, differing, digests } = this.#comparison();
-    if (leading !== null && differing.length > 0) this.#report(digest, differing, digests);
+    const { digest, differing, digests } = this.#compareReportedDigests();
+    if (leading !== null && differing.length > 0) this.#logMismatch(digest, differing, digests);
     if (digest === NO_DIGEST || !differing.includes(id)) return;
     this.#takeOutOfService(
       `the state of node ${id} as of entry ${this.#checkpointIndex} has digest ${digests.get(id)}, but a majority of the voters has ${digest}`,
     );
   }
 
-  #report(digest: string, differing: readonly NodeId[], digests: ReadonlyMap<NodeId, string>): void {
+  #logMismatch(digest: string, differing: readonly NodeId[], digests: ReadonlyMap<NodeId, string>): void {
     const named = differing.map((id) => `node ${id}: ${digests.get(id)}`).join(', ');
-    if (this.#lastLogged === named) return;
-    this.#lastLogged = named;
+    if (this.#lastLoggedMismatch === named) return;
+    this.#lastLoggedMismatch = named;
     this.context.logger.error(
       {
         code: 'DIVERGED',
@@ -216,7 +223,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   #outcome(): CheckOutcome {
-    const { digest, differing, digests } = this.#comparison();
+    const { digest, differing, digests } = this.#compareReportedDigests();
     const nodes = members(this.core.configurations.current).map((id) => {
       return { id, digest: digests.get(id) ?? null, differs: differing.includes(id) };
     });
@@ -242,14 +249,14 @@ class ReportedDigests {
     this.#latestByNode.set(from, isContradiction ? { ...message, digest: NO_DIGEST } : message);
   }
 
-  lastOf(id: NodeId): StateDigestMessage | undefined {
+  latestFrom(id: NodeId): StateDigestMessage | undefined {
     return this.#latestByNode.get(id);
   }
 
   /**
    * Whether any member has passed the checkpoint at `index` without computing a digest and so will never report one.
    */
-  isMissedByAny(configuration: Configuration, index: number): boolean {
+  wasSkippedByAnyMember(configuration: Configuration, index: number): boolean {
     return members(configuration).some((id) => {
       const reported = this.#latestByNode.get(id);
       return reported !== undefined && reported.index >= index && reported.digest === NO_DIGEST;
@@ -257,7 +264,7 @@ class ReportedDigests {
   }
 
   /** Returns the digests that members have reported for the checkpoint at `index`. */
-  at(configuration: Configuration, index: number): Map<NodeId, string> {
+  digestsAt(configuration: Configuration, index: number): Map<NodeId, string> {
     const digests = new Map<NodeId, string>();
     for (const id of members(configuration)) {
       const reported = this.#latestByNode.get(id);
@@ -268,7 +275,7 @@ class ReportedDigests {
 }
 
 /** The result of comparing the digests of one checkpoint. */
-interface Comparison {
+interface DigestComparison {
   /** The digest shared by a majority of voters, or `NO_DIGEST` if there is no majority. */
   readonly digest: string;
   /** The nodes that disagree with the majority. If the digests differ and none has a majority, all reporting nodes. */
@@ -279,17 +286,17 @@ interface Comparison {
  * Compares the replicas' digests at one checkpoint. Only a majority of voters can establish the correct state: if two
  * voters of two disagree, both are listed as differing and neither is considered correct.
  */
-export function compareDigests(configuration: Configuration, digests: ReadonlyMap<NodeId, string>): Comparison {
+export function compareDigests(configuration: Configuration, digests: ReadonlyMap<NodeId, string>): DigestComparison {
   const distinct = new Set(digests.values());
   for (const digest of distinct) {
     if (!isQuorumOf(configuration, (id) => digests.get(id) === digest)) continue;
     const differing = [...digests].filter(([, other]) => other !== digest).map(([id]) => id);
-    return { digest, differing: differing.sort(byId) };
+    return { digest, differing: differing.sort(compareNodeIds) };
   }
-  return { digest: NO_DIGEST, differing: distinct.size > 1 ? [...digests.keys()].sort(byId) : [] };
+  return { digest: NO_DIGEST, differing: distinct.size > 1 ? [...digests.keys()].sort(compareNodeIds) : [] };
 }
 
-function byId(a: NodeId, b: NodeId): number {
+function compareNodeIds(a: NodeId, b: NodeId): number {
   return a - b;
 }
 

@@ -6,7 +6,7 @@ import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable, ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { OwnBatch, Proposer } from '../writes/proposer.ts';
+import type { LocalWriteBatch, Proposer } from '../writes/proposer.ts';
 import { applyEntry } from './apply-entry.ts';
 
 /**
@@ -32,13 +32,13 @@ export const APPLY_SLICE_MULTIPLIER = 10;
 
 /** Notified after the checkpoint entry at `index` has been applied and before any later entry is. */
 interface CheckpointListener {
-  checkpointApplied(index: number): void;
+  onCheckpointApplied(index: number): void;
 }
 
-interface PartialEntry {
+interface PartiallyAppliedEntry {
   readonly entry: Entry;
   /** The pending write batch that receives the entry's results, or null if this process did not propose the entry. */
-  readonly ownBatch: OwnBatch | null;
+  readonly ownBatch: LocalWriteBatch | null;
 }
 
 export class Applier extends Component<ContextWithMutable<'stateMachine'>> implements TimeSlice {
@@ -51,7 +51,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   #sliceStartedAtMs = 0;
   #isYielding = false;
   /** The entry whose application was paused at the end of a time slice, if any. */
-  #partialEntry: PartialEntry | null = null;
+  #partialEntry: PartiallyAppliedEntry | null = null;
 
   constructor(
     context: ContextWithMutable<'stateMachine'>,
@@ -92,7 +92,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
    * Resumes a partially applied entry in a time slice of its own. Otherwise every slice might end in the middle of an
    * entry, and a snapshot, which needs an entry boundary, could never start. Returns whether committed entries remain.
    */
-  #resumePartialEntry({ entry, ownBatch }: PartialEntry): boolean {
+  #resumePartialEntry({ entry, ownBatch }: PartiallyAppliedEntry): boolean {
     this.#pauseOrFinish(entry, ownBatch, this.context.stateMachine.resume(this));
     return this.#appliedIndex() < this.core.log.commitIndex;
   }
@@ -112,8 +112,8 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
 
   /** Replaces the state machine's contents with a snapshot received from the leader. */
   install(state: StateMachine): void {
-    this.context.stateMachine.adopt(state);
-    this.context.observer?.installed(state.appliedIndex);
+    this.context.stateMachine.replaceStateWith(state);
+    this.context.observer?.onSnapshotInstalled(state.appliedIndex);
     this.#partialEntry = null;
     this.#entries.reset();
   }
@@ -129,15 +129,15 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
     this.#pauseOrFinish(entry, ownBatch, applyEntry(this.context.stateMachine, entry, ownBatch, this));
   }
 
-  #pauseOrFinish(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
+  #pauseOrFinish(entry: Entry, ownBatch: LocalWriteBatch | null, outcome: ApplyOutcome): void {
     this.#partialEntry = outcome === 'paused' ? { entry, ownBatch } : null;
     if (outcome === 'paused') return;
     this.bytesApplied += entry.bytes.length;
     if (entry.kind !== 'data') return;
-    this.context.metrics.entryApplied();
+    this.context.metrics.recordEntryApplied();
     this.#proposer.endApplying(entry, ownBatch, outcome);
-    this.context.observer?.applied(entry);
-    if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
+    this.context.observer?.onEntryApplied(entry);
+    if (outcome === 'checkpoint') this.#checkpoints.onCheckpointApplied(entry.index);
   }
 }
 
@@ -149,7 +149,7 @@ class CommittedEntries {
   readonly #context: ReplicaContext;
   readonly #loop: Loop;
   /** Entries read from disk but not yet returned, in reverse order so that `pop` yields the next entry. */
-  #fromDisk: Buffer[] = [];
+  #prefetchedEntries: Buffer[] = [];
   #isReading = false;
 
   constructor(context: ReplicaContext, loop: Loop) {
@@ -164,15 +164,15 @@ class CommittedEntries {
   next(): Entry | undefined {
     if (this.#isReading) return undefined;
     const { appliedIndex } = this.#context.stateMachine;
-    const record = this.#fromDisk.pop();
-    const entry = record === undefined ? this.#loop.core.log.cached(appliedIndex + 1) : readEntry(record, 0);
+    const record = this.#prefetchedEntries.pop();
+    const entry = record === undefined ? this.#loop.core.log.cachedEntryAt(appliedIndex + 1) : readEntry(record, 0);
     if (entry === undefined) this.#readAfter(appliedIndex);
     return entry;
   }
 
   /** Discards prefetched entries after an installed snapshot has superseded them. */
   reset(): void {
-    this.#fromDisk = [];
+    this.#prefetchedEntries = [];
     this.#isReading = false;
   }
 
@@ -189,7 +189,7 @@ class CommittedEntries {
     this.#isReading = true;
     this.#loop.runInBackground(read, (records) => {
       if (isSuperseded()) return;
-      this.#fromDisk = records.toReversed();
+      this.#prefetchedEntries = records.toReversed();
       this.#isReading = false;
     });
   }

@@ -1,6 +1,6 @@
 import type { ApplyOutcome, ResultSink, TimeSlice } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { ENTRY_HEADER_BYTES, levelIn } from '../../raft/state/entry.ts';
+import { ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 
 /**
@@ -19,7 +19,7 @@ export function applyEntry(
     case 'data':
       return stateMachine.apply(entry.bytes, ENTRY_HEADER_BYTES, entry.index, sink, pace);
     case 'level':
-      stateMachine.raiseLevel(levelIn(entry));
+      stateMachine.raiseLevel(readClusterLevel(entry));
       break;
     case 'noop':
     case 'configuration':

@@ -21,23 +21,23 @@ export class EffectHandler implements LoopHandler {
   readonly #components: Components;
   readonly #allComponents: readonly ComponentEvents[];
   /** These three events are frequent, so they are dispatched only to the components that implement them. */
-  readonly #withIterationEnd: readonly ComponentEvents[];
-  readonly #withDeadline: readonly ComponentEvents[];
-  readonly #withEntriesApplied: readonly ComponentEvents[];
+  readonly #iterationEndListeners: readonly ComponentEvents[];
+  readonly #componentsWithDeadline: readonly ComponentEvents[];
+  readonly #entriesAppliedListeners: readonly ComponentEvents[];
   /** The leader, term and applied index that the components were last notified of. */
-  #leader: NodeId = NO_NODE;
-  #term = -1;
-  #appliedIndex: number;
+  #lastNotifiedLeader: NodeId = NO_NODE;
+  #lastNotifiedTerm = -1;
+  #lastNotifiedAppliedIndex: number;
 
   constructor(context: ReplicaContext, loop: Loop, components: Components) {
     this.#context = context;
     this.#loop = loop;
     this.#components = components;
-    this.#appliedIndex = context.stateMachine.appliedIndex;
+    this.#lastNotifiedAppliedIndex = context.stateMachine.appliedIndex;
     this.#allComponents = listComponents(components);
-    this.#withIterationEnd = this.#allComponents.filter((component) => 'onIterationEnd' in component);
-    this.#withDeadline = this.#allComponents.filter((component) => 'deadlineMs' in component);
-    this.#withEntriesApplied = this.#allComponents.filter((component) => 'entriesApplied' in component);
+    this.#iterationEndListeners = this.#allComponents.filter((component) => 'onIterationEnd' in component);
+    this.#componentsWithDeadline = this.#allComponents.filter((component) => 'deadlineMs' in component);
+    this.#entriesAppliedListeners = this.#allComponents.filter((component) => 'onEntriesApplied' in component);
   }
 
   sendAndPersist(effects: Effects): void {
@@ -45,17 +45,17 @@ export class EffectHandler implements LoopHandler {
     // Send before writing to the local disk: an append needs both a network round trip and the follower's disk write.
     for (const message of effects.sendNow) sender.send(message);
     persister.persist(effects);
-    for (const request of effects.readBacks) persister.readBack(request);
+    for (const request of effects.readBacks) persister.readEntriesForFollower(request);
   }
 
   notify(effects: Effects): void {
     const { reads, membership, fetcher, health, transfers } = this.#components;
-    if (effects.install !== null) for (const component of this.#allComponents) component.snapshotInstalled?.();
+    if (effects.install !== null) for (const component of this.#allComponents) component.onSnapshotInstalled?.();
     reads.handleReadResults(effects);
-    if (effects.configuration !== null) membership.configurationChanged();
-    if (effects.recovered) membership.recovered();
+    if (effects.configuration !== null) membership.onConfigurationChanged();
+    if (effects.recovered) membership.onRecovered();
     if (effects.wantSnapshot !== null) fetcher.handleOffer(effects.wantSnapshot);
-    if (effects.difference !== null) health.report();
+    if (effects.difference !== null) health.logNewProblems();
     transfers.afterStep(effects);
     this.#detectLeaderChange();
   }
@@ -63,23 +63,23 @@ export class EffectHandler implements LoopHandler {
   applyCommitted(): void {
     this.#components.applier.applyCommitted();
     const { appliedIndex } = this.#context.stateMachine;
-    if (appliedIndex === this.#appliedIndex) return;
-    this.#appliedIndex = appliedIndex;
+    if (appliedIndex === this.#lastNotifiedAppliedIndex) return;
+    this.#lastNotifiedAppliedIndex = appliedIndex;
     // The core uses the applied index only to decide which entries it can discard.
     this.#loop.step({ kind: 'applied', index: appliedIndex });
-    for (const component of this.#withEntriesApplied) component.entriesApplied?.();
+    for (const component of this.#entriesAppliedListeners) component.onEntriesApplied?.();
     // Write batches and reads may have been waiting for these entries.
     this.#loop.scheduleIterationEnd();
   }
 
   #detectLeaderChange(): void {
     const { core } = this.#loop;
-    if (core.leader === this.#leader && core.term === this.#term) return;
-    const isNewLeader = core.leader !== this.#leader;
-    this.#leader = core.leader;
-    this.#term = core.term;
-    this.#context.metrics.leaderChanged(core);
-    for (const component of this.#allComponents) component.leaderChanged?.();
+    if (core.leader === this.#lastNotifiedLeader && core.term === this.#lastNotifiedTerm) return;
+    const isNewLeader = core.leader !== this.#lastNotifiedLeader;
+    this.#lastNotifiedLeader = core.leader;
+    this.#lastNotifiedTerm = core.term;
+    this.#context.metrics.onLeaderChanged(core);
+    for (const component of this.#allComponents) component.onLeaderChanged?.();
     if (isNewLeader) this.#context.onLeaderChanged(core.leader, core.term);
   }
 
@@ -89,7 +89,7 @@ export class EffectHandler implements LoopHandler {
     writes.closeBatchIfReady(nowMs);
     proposer.sendToLeader(nowMs);
     proposals.appendToLog();
-    for (const component of this.#withIterationEnd) component.onIterationEnd?.(nowMs);
+    for (const component of this.#iterationEndListeners) component.onIterationEnd?.(nowMs);
     // This goes last because appends carry the commit index and can make a separate `commit` message unnecessary.
     sender.sendCommits();
   }
@@ -100,7 +100,8 @@ export class EffectHandler implements LoopHandler {
 
   deadlineMs(): number {
     let earliestMs = NEVER;
-    for (const component of this.#withDeadline) earliestMs = Math.min(earliestMs, component.deadlineMs?.() ?? NEVER);
+    for (const component of this.#componentsWithDeadline)
+      earliestMs = Math.min(earliestMs, component.deadlineMs?.() ?? NEVER);
     return earliestMs;
   }
 
@@ -111,6 +112,6 @@ export class EffectHandler implements LoopHandler {
 
   failAll({ kind }: StopReason): void {
     for (const component of this.#allComponents)
-      component.replicaStopped?.(kind === 'outOfService' ? 'outOfService' : 'stopping');
+      component.onReplicaStopped?.(kind === 'outOfService' ? 'outOfService' : 'stopping');
   }
 }

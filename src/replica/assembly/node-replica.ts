@@ -5,7 +5,7 @@ import type { Raft } from '../../raft/raft.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type MemberChange, NO_NODE } from '../../raft/state/types.ts';
 import type { MutableContext } from '../context.ts';
-import type { Recovered } from '../log/recovery.ts';
+import type { RecoveredState } from '../log/recovery.ts';
 import { NodeLoop } from '../node-loop.ts';
 import type { StepObserver } from '../observer.ts';
 import type { PeerMonitor } from '../peers/peer-monitor.ts';
@@ -84,16 +84,16 @@ export class NodeReplica implements Replica {
     this.monitor = monitor;
     if (observer === undefined) return;
     this.observeSteps(observer);
-    observer.opened({ core: raft.core, stateMachine, wal, incarnation, batches: writes.batches });
+    observer.onOpened({ core: raft.core, stateMachine, wal, incarnation, batches: writes.batches });
   }
 
   /** Starts the transport and connects to peers. @throws the errors of `Transport.start` */
-  async start({ logReset, hardState }: Recovered): Promise<void> {
+  async start({ logReset, hardState }: RecoveredState): Promise<void> {
     const { persister, membership } = this.#components;
     if (logReset !== null) persister.writeHardState(hardState, logReset);
-    if (this.#context.wal.full) this.diskFull(true);
+    if (this.#context.wal.full) this.setDiskFull(true);
     await this.#context.transport.start(this.peerEvents);
-    this.#loop.run(() => membership.listen());
+    this.#loop.run(() => membership.onPeerPortOpen());
   }
 
   observeSteps(observer: StepObserver): void {
@@ -104,9 +104,9 @@ export class NodeReplica implements Replica {
     this.#components.writes.propose(command, completion);
   }
 
-  clientConnected(): void {
+  onClientConnected(): void {
     this.scheduler.noteAcceptedConnection();
-    this.#components.writes.clientConnected();
+    this.#components.writes.onClientConnected();
   }
 
   read(completion: ReadCompletion): void {
@@ -121,12 +121,12 @@ export class NodeReplica implements Replica {
     return this.stateMachine.level >= opTraits(op).level && !this.core.clusterFull;
   }
 
-  accepting(): boolean {
+  canAcceptWrites(): boolean {
     return this.#components.writes.hasCapacity;
   }
 
-  onceAccepting(callback: () => void): void {
-    this.#components.writes.onceCapacity(callback);
+  whenAcceptingWrites(callback: () => void): void {
+    this.#components.writes.whenCapacityAvailable(callback);
   }
 
   /** Whether this node has proposed writes that are still pending or, as leader, has unapplied entries in its log. */
@@ -165,12 +165,12 @@ export class NodeReplica implements Replica {
   }
 
   /** Tells the Raft core that the WAL has run out of disk space, or has space again. */
-  diskFull(full: boolean): void {
+  setDiskFull(full: boolean): void {
     this.#loop.run(() => this.#loop.step({ kind: 'diskFull', full }));
   }
 
   /** Stops the replica after a fatal WAL error, which has already been reported through `onFatal`. */
-  logFailed(): void {
+  onWalFailed(): void {
     this.#loop.stop({ kind: 'failed' });
   }
 

@@ -21,13 +21,13 @@ import type { Transport } from '../../transport/types.ts';
 import { DIVERGED_REMEDY } from '../admin/state-check.ts';
 import type { MutableContext, ReplicaContext, ReplicaTiming } from '../context.ts';
 import { DEFAULT_LIMITS, type LimitOptions, type ReplicaLimits } from '../limits.ts';
-import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
+import { LogRecovery, type RecoveredState, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
 import { StateLoader } from '../snapshots/state-loader.ts';
 import { NodeReplica } from './node-replica.ts';
 
-export interface OpenReplicaOptions extends Omit<ReplicaContext, CreatedOnOpen | 'timing' | 'limits'> {
+export interface OpenReplicaOptions extends Omit<ReplicaContext, FieldsCreatedOnOpen | 'timing' | 'limits'> {
   readonly clusterName: string;
   /** The node's data directory. The caller must ensure that no other process is using it. */
   readonly directory: string;
@@ -40,7 +40,7 @@ export interface OpenReplicaOptions extends Omit<ReplicaContext, CreatedOnOpen |
 }
 
 /** The context fields that `openReplica` creates itself instead of taking them as options. */
-type CreatedOnOpen =
+type FieldsCreatedOnOpen =
   | 'incarnation'
   | 'scheduler'
   | 'meta'
@@ -141,16 +141,16 @@ async function openDataDirectory(
     random,
     logger,
     newSink: async () =>
-      new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
+      new LogRecovery(await loadRecoveryBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
     directory: join(directory, WAL_DIRECTORY),
     mustExist: meta.logCreated,
     writer: meta.writer,
     onDamage: isOnlyVoter ? null : (error) => revokeVotingEligibility(meta, random).then(() => quarantine(error)),
     onFatal(error) {
       onFatal(error);
-      replica()?.logFailed();
+      replica()?.onWalFailed();
     },
-    onFull: (full) => replica()?.diskFull(full),
+    onFull: (full) => replica()?.setDiskFull(full),
     // At the first cluster level, a node may still be rolled back to an older release that reads only WAL format 1.
     version: () => ((replica()?.stateMachine.level ?? FIRST_LEVEL) > FIRST_LEVEL ? 2 : 1),
     limits,
@@ -161,7 +161,7 @@ async function openDataDirectory(
 /** Creates the Raft core from the recovered state. */
 function createCore(
   { nodeId, meta, snapshots, timing, limits, random }: ReplicaContext,
-  { configurations, log, hardState }: Recovered,
+  { configurations, log, hardState }: RecoveredState,
 ): Raft {
   const ticksIn = (ms: number) => Math.max(1, Math.round(ms / timing.tickMs));
   return new Raft({
@@ -181,7 +181,7 @@ function createCore(
 }
 
 /** Loads the newest valid snapshot, or returns an empty state if there is none. */
-async function loadBase(options: OpenReplicaOptions, meta: Meta, snapshots: Snapshots): Promise<RecoveryBase> {
+async function loadRecoveryBase(options: OpenReplicaOptions, meta: Meta, snapshots: Snapshots): Promise<RecoveryBase> {
   const { logger, clock } = options;
   for (let info = snapshots.newest; info !== null; info = snapshots.newest) {
     const startedMs = clock.monotonicMs();
@@ -211,7 +211,10 @@ async function tryLoadSnapshot(snapshots: Snapshots, loader: StateLoader): Promi
   }
 }
 
-function warnAboutNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { configurations }: Recovered): void {
+function warnAboutNonMembers(
+  { initial, nodeId, logger }: OpenReplicaOptions,
+  { configurations }: RecoveredState,
+): void {
   const configuration = configurations.at(-1)?.configuration;
   if (configuration === undefined || !isMember(configuration, nodeId)) return;
   const nonMembers = initial.nodes.map(({ id }) => id).filter((id) => !isMember(configuration, id));

@@ -55,22 +55,22 @@ export class PeerEvents implements TransportEvents {
       sender.handleHeartbeatReply(message);
       clusterClock.handleHeartbeatReply(message);
     }
-    if (!membership.admit(message)) return;
+    if (!membership.admitRaftMessage(message)) return;
     if (message.kind === 'readIndex') readGate.expireThenRead(message.from, { kind: 'receive', message });
     else this.#loop.step({ kind: 'receive', message });
   }
 
-  onPeerConnected(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
+  onPeerConnected(peer: NodeId, clusterId: ClusterId, protocolMax: number): void {
     this.#loop.run(() => {
       for (const component of listComponents(this.#components))
-        component.peerConnected?.(peer, { clusterId, newestSpoken });
+        component.onPeerConnected?.(peer, { clusterId, protocolMax });
       this.#loop.step({ kind: 'linkUp', peer });
     });
   }
 
   onPeerDisconnected(peer: NodeId): void {
     this.#loop.run(() => {
-      for (const component of listComponents(this.#components)) component.peerDisconnected?.(peer);
+      for (const component of listComponents(this.#components)) component.onPeerDisconnected?.(peer);
       this.#loop.step({ kind: 'linkLost', peer });
     });
   }
@@ -84,7 +84,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   onSnapshotConnectionUp(peer: NodeId): void {
-    this.#loop.run(() => this.#components.fetcher.snapshotConnectionUp(peer));
+    this.#loop.run(() => this.#components.fetcher.onSnapshotConnectionUp(peer));
   }
 
   onRemovalNotice(peer: NodeId): void {

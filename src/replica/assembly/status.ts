@@ -1,4 +1,4 @@
-import { detailOf } from '../../raft/state/configuration.ts';
+import { findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { NO_NODE } from '../../raft/state/types.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -36,7 +36,7 @@ export function describeStatus(
     nextLevel: levels.nextLevel(),
     clusterTimeMs: stateMachine.timeMs,
     pendingWrites: writes.pendingCommands,
-    pendingReads: reads.pending,
+    pendingReads: reads.pendingReadCount,
     peersConnected: peers.filter((id) => transport.isUp(id)),
     peersMissing: peers.filter((id) => !transport.isUp(id)).map((id) => ({ id, ...transport.problemOf(id) })),
     clusterId: meta.clusterId,
@@ -61,5 +61,5 @@ export function describeStatus(
 function isAwaitingVotingEligibility({ id, eligibility, configurations }: CoreView): boolean {
   const { voters, learners } = configurations.current;
   if (voters.includes(id)) return eligibility.lifecycle !== 'normal';
-  return learners.includes(id) && detailOf(configurations.current, id)?.joins === true;
+  return learners.includes(id) && findMemberDetail(configurations.current, id)?.joins === true;
 }

@@ -2,7 +2,7 @@
 // describes them for the log and the status report.
 
 import { formatNodeList } from '../../base/node-names.ts';
-import { detailOf, isMember } from '../../raft/state/configuration.ts';
+import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
@@ -56,13 +56,13 @@ export class HealthReporter extends Component {
     this.#foreignPeers.set(peer, { text, atMs: this.context.clock.monotonicMs() });
   }
 
-  override peerConnected(peer: NodeId): void {
+  override onPeerConnected(peer: NodeId): void {
     this.#foreignPeers.delete(peer);
   }
 
   /** Why the cluster cannot serve requests or accept writes, or an empty string if it is healthy. */
   get problem(): string {
-    const { nodeListConflict, waitingFor } = this.#bootstrap;
+    const { nodeListConflict, waitingReason: waitingFor } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
     const isolationReason =
       nodeListConflict === '' ? foreign?.text || waitingFor : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
@@ -92,11 +92,11 @@ export class HealthReporter extends Component {
       const isGone = nowMs - atMs > FOREIGN_PEER_TTL_MS && !isMember(this.core.configurations.current, peer);
       if (isGone) this.#foreignPeers.delete(peer);
     }
-    this.report();
+    this.logNewProblems();
   }
 
   /** Logs any problems that have not been logged yet. */
-  report(): void {
+  logNewProblems(): void {
     const core = this.core;
     const lost = core.leader === NO_NODE ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) : '';
     this.#logOnce('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
@@ -162,7 +162,7 @@ export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): s
  */
 export function describeAddressMismatch({ id, configurations }: CoreView, { nodes }: InitialCluster): string {
   const own = nodes.find((node) => node.id === id)?.address;
-  const known = detailOf(configurations.current, id)?.address ?? null;
+  const known = findMemberDetail(configurations.current, id)?.address ?? null;
   if (own === undefined || known === null || formatAddress(own) === formatAddress(known)) return '';
   return (
     `the members know node ${id} at ${formatAddress(known)}, but its configuration file says ${formatAddress(own)}; ` +

@@ -2,7 +2,7 @@
 
 import { RaftkvError } from '../../base/errors.ts';
 import { readEntry } from '../../raft/state/entry.ts';
-import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
+import type { Effects, Entry, HardState, LogReadRequest, Message } from '../../raft/state/types.ts';
 import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
@@ -27,7 +27,7 @@ interface PendingWrite {
 export class Persister extends Component<ContextWithMutable<'wal'>> {
   readonly #sender: Pick<Sender, 'send'>;
   /** WAL writes that are queued or in flight, oldest first. */
-  readonly #pending: PendingWrite[] = [];
+  readonly #pendingWrites: PendingWrite[] = [];
 
   constructor(context: ContextWithMutable<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
     super(context, loop);
@@ -57,15 +57,15 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
     messages: readonly Message[],
   ): void {
     const last = append.at(-1);
-    this.#pending.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
-    this.context.observer?.writing(reset, hardState, append);
+    this.#pendingWrites.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
+    this.context.observer?.onWalWrite(reset, hardState, append);
     this.context.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),
       // If the WAL already contains this index, it is first truncated from there.
       firstIndex: append[0]?.index ?? 0,
       entries: append.map((entry) => entry.bytes),
-      done: () => this.loop.run(() => this.#complete()),
+      done: () => this.loop.run(() => this.#onOldestWriteDurable()),
     });
   }
 
@@ -75,17 +75,17 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
    */
   #sendAfterPendingWrites(messages: readonly Message[]): void {
     if (messages.length === 0) return;
-    const last = this.#pending.pop();
+    const last = this.#pendingWrites.pop();
     if (last === undefined) {
       for (const message of messages) this.#sender.send(message);
       return;
     }
     const needed = last.messages.filter((earlier) => !messages.some((later) => isSupersededBy(earlier, later)));
-    this.#pending.push({ ...last, messages: [...needed, ...messages] });
+    this.#pendingWrites.push({ ...last, messages: [...needed, ...messages] });
   }
 
-  #complete(): void {
-    const write = this.#pending.shift();
+  #onOldestWriteDurable(): void {
+    const write = this.#pendingWrites.shift();
     if (write === undefined)
       throw new RaftkvError('INVARIANT_BROKEN', 'the WAL completed a write that was never submitted');
     const { term, index, hardState, messages } = write;
@@ -94,7 +94,7 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
   }
 
   /** Reads entries that are no longer in the core's cache from the WAL, for a lagging follower. */
-  readBack({ peer, fromIndex, bytesMax }: ReadBack): void {
+  readEntriesForFollower({ peer, fromIndex, bytesMax }: LogReadRequest): void {
     const { log } = this.core;
     const read = this.context.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
       // Ignore the error if the entries were compacted in the meantime: the follower will get a snapshot instead.

@@ -14,12 +14,12 @@ import { EntryArena } from './entry-arena.ts';
 import { decodeHardState } from './hard-state.ts';
 
 /** The state on top of which the WAL is replayed: the newest snapshot, or an empty state at index 0. */
-export interface RecoveryBase extends SnapshotEnd {
+export interface RecoveryBase extends SnapshotLastEntry {
   readonly stateMachine: StateMachine;
 }
 
 /** The result of replaying the WAL. */
-export interface Recovered {
+export interface RecoveredState {
   readonly log: RaftLog;
   readonly hardState: HardState;
   /** Cluster configurations in index order, starting with that of the base snapshot. */
@@ -89,7 +89,7 @@ export class LogRecovery implements RecoverySink {
     // The snapshot already includes the entries up to its index.
     log.appliedIndex = Math.max(log.appliedIndex, Math.min(base.index, log.commitIndex));
     while (log.appliedIndex < log.commitIndex) {
-      const entry = log.cached(log.appliedIndex + 1);
+      const entry = log.cachedEntryAt(log.appliedIndex + 1);
       // Entries already evicted from the cache are read from the WAL again once the node is running.
       if (entry === undefined) break;
       applyEntry(base.stateMachine, entry);
@@ -104,9 +104,9 @@ export class LogRecovery implements RecoverySink {
    * Call after the whole WAL has been replayed. @throws RaftkvError WAL_DAMAGED if entries recorded as committed are
    * missing
    */
-  finish(): Recovered {
+  finish(): RecoveredState {
     this.#rebuilder.finish();
-    this.#checkComplete();
+    this.#checkNoCommittedEntriesLost();
     const logReset = this.#rebuilder.reachesSnapshot ? null : this.#resetToBase();
     this.#applyCommitted();
     const { log, configurations } = this.#rebuilder;
@@ -125,7 +125,7 @@ export class LogRecovery implements RecoverySink {
     };
   }
 
-  #checkComplete(): void {
+  #checkNoCommittedEntriesLost(): void {
     const lastIndex = Math.max(this.#rebuilder.log.lastIndex, this.#base.index);
     if (this.#committedUpTo <= lastIndex || this.#hasLostEntries()) return;
     throw new RaftkvError(
@@ -149,10 +149,10 @@ export class LogRecovery implements RecoverySink {
 }
 
 /** Slabs per log cache capacity. `EntryArena` reuses a slab once its entries have been applied and evicted. */
-const ARENA_SLABS = 32;
+const ARENA_SLABS_PER_LOG_CACHE = 32;
 
 /** Describes the last entry included in the newest snapshot. The index is 0 if there is no snapshot. */
-interface SnapshotEnd {
+interface SnapshotLastEntry {
   readonly index: number;
   readonly term: number;
   /** The log digest at `index`. */
@@ -173,16 +173,16 @@ class LogRebuilder {
   log: RaftLog;
   /** Cluster configurations in index order, starting with that of the snapshot. */
   readonly configurations: IndexedConfiguration[];
-  readonly #snapshot: SnapshotEnd;
+  readonly #snapshot: SnapshotLastEntry;
   readonly #cacheBytesMax: number;
   readonly #arena: EntryArena;
   #hasRecords = false;
 
-  constructor(snapshot: SnapshotEnd, cacheBytesMax: number) {
+  constructor(snapshot: SnapshotLastEntry, cacheBytesMax: number) {
     const { index, term, logDigest, configuration } = snapshot;
     this.#snapshot = snapshot;
     this.#cacheBytesMax = cacheBytesMax;
-    this.#arena = new EntryArena(Math.ceil(cacheBytesMax / ARENA_SLABS));
+    this.#arena = new EntryArena(Math.ceil(cacheBytesMax / ARENA_SLABS_PER_LOG_CACHE));
     this.configurations = [{ index, configuration }];
     this.log = new RaftLog({ snapshotIndex: index, snapshotTerm: term, snapshotDigest: logDigest, cacheBytesMax });
   }
@@ -239,7 +239,7 @@ class LogRebuilder {
     }
     this.#hasRecords = true;
     this.log.append(entry);
-    this.log.persistedTo(index);
+    this.log.markPersistedTo(index);
     if (kind === 'configuration' && index > this.#snapshot.index)
       this.configurations.push({ index, configuration: decodeConfiguration(bytes, ENTRY_HEADER_BYTES) });
   }

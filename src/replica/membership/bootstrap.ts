@@ -1,5 +1,5 @@
 import { formatNodeList } from '../../base/node-names.ts';
-import { configurationOf, detailOf } from '../../raft/state/configuration.ts';
+import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { describeMissingPeers } from '../../transport/connection-problems.ts';
@@ -31,12 +31,12 @@ import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
  * node that is down at least every 250 ms. Members that normally wait to be dialed, or that were refused, try within
  * 800 ms.
  */
-const LISTEN_ELECTION_TIMEOUTS = 1;
+const ANNOUNCE_DELAY_ELECTION_TIMEOUTS = 1;
 /**
  * The longer listening period for a node whose configuration file lists only itself, since no other initial member can
  * tell it about missing nodes.
  */
-const SINGLE_NODE_LISTEN_ELECTION_TIMEOUTS = 3;
+const SINGLE_NODE_ANNOUNCE_DELAY_ELECTION_TIMEOUTS = 3;
 
 /**
  * Makes the bootstrap decision without performing I/O. `Membership` persists the decision and announces it to peers.
@@ -46,14 +46,14 @@ export class Bootstrap {
    * True during the initial listening period. Announcing earlier could let another node bootstrap before this node has
    * heard from all existing members.
    */
-  isListening = true;
+  isDelayingAnnouncement = true;
   readonly #context: ReplicaContext;
   readonly #core: CoreView;
   readonly #peers: Pick<PeerSelection, 'isIsolated'>;
   /** The founding members of a new cluster, or null if this node is waiting to join an existing cluster. */
   readonly #initialMembers: readonly InitialMember[] | null;
-  readonly #listenMs: number;
-  #listensUntilMs = Number.POSITIVE_INFINITY;
+  readonly #announceDelayMs: number;
+  #announceAtMs = Number.POSITIVE_INFINITY;
   readonly #connectedPeers: ConnectedPeers;
   readonly #unknownPeers: UnknownPeers;
 
@@ -71,14 +71,14 @@ export class Bootstrap {
     this.#connectedPeers = connectedPeers;
     this.#initialMembers = initial.kind === 'join' ? null : initial.nodes;
     const isAlone = this.#initialMembers?.length === 1;
-    const electionTimeouts = isAlone ? SINGLE_NODE_LISTEN_ELECTION_TIMEOUTS : LISTEN_ELECTION_TIMEOUTS;
+    const electionTimeouts = isAlone ? SINGLE_NODE_ANNOUNCE_DELAY_ELECTION_TIMEOUTS : ANNOUNCE_DELAY_ELECTION_TIMEOUTS;
     // No member of an earlier cluster can dial addresses that have never been used, so listening is unnecessary.
-    this.#listenMs = initial.hasFreshAddresses === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
+    this.#announceDelayMs = initial.hasFreshAddresses === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
   }
 
   /** Starts the listening period. Call once peers can connect to this node. */
-  listen(): void {
-    this.#listensUntilMs = this.#context.clock.monotonicMs() + this.#listenMs;
+  startAnnounceDelay(): void {
+    this.#announceAtMs = this.#context.clock.monotonicMs() + this.#announceDelayMs;
   }
 
   /** The initial members plus any unknown nodes that have tried to connect, sorted by id. */
@@ -90,8 +90,8 @@ export class Bootstrap {
   /** Expires unknown peers and ends the listening period when due. Returns whether there is a change to announce. */
   onTimer(nowMs: number): boolean {
     const hasExpired = this.#unknownPeers.expire(nowMs, this.#isInCluster());
-    if (!this.isListening || nowMs < this.#listensUntilMs) return hasExpired;
-    this.isListening = false;
+    if (!this.isDelayingAnnouncement || nowMs < this.#announceAtMs) return hasExpired;
+    this.isDelayingAnnouncement = false;
     return true;
   }
 
@@ -111,20 +111,20 @@ export class Bootstrap {
   chooseFirstConfiguration(): Configuration | null {
     const initialMembers = this.#initialMembers;
     for (const { first } of this.#connectedPeers.lifecycles.values())
-      if (first !== null && this.#isNamedBy(first)) return first;
+      if (first !== null && this.#isThisDirectoryListedIn(first)) return first;
     return initialMembers !== null && this.#mayBootstrap(initialMembers)
       ? this.#createFirstConfiguration(initialMembers)
       : null;
   }
 
-  #isNamedBy(first: Configuration): boolean {
+  #isThisDirectoryListedIn(first: Configuration): boolean {
     const { id, eligibility } = this.#core;
-    return detailOf(first, id)?.directoryId === eligibility.directoryId;
+    return findMemberDetail(first, id)?.directoryId === eligibility.directoryId;
   }
 
   #mayBootstrap(initialMembers: readonly InitialMember[]): boolean {
     const core = this.#core;
-    if (this.isListening || this.#findNodeListConflict() !== '') return false;
+    if (this.isDelayingAnnouncement || this.#findNodeListConflict() !== '') return false;
     return initialMembers.every(
       ({ id }) =>
         id === core.id || (id > core.id && this.#connectedPeers.lifecycles.get(id)?.lifecycle === 'uninitialized'),
@@ -140,7 +140,7 @@ export class Bootstrap {
       return { id, address, directoryId, joins: false, replaces: NO_NODE };
     });
     const ids = initialMembers.map(({ id }) => id);
-    return configurationOf(ids, details, newClusterId(this.#context.random));
+    return createVoterConfiguration(ids, details, newClusterId(this.#context.random));
   }
 
   /**
@@ -167,7 +167,7 @@ export class Bootstrap {
   }
 
   /** Describes what this uninitialized node is waiting for. Empty once the node is initialized. */
-  get waitingFor(): string {
+  get waitingReason(): string {
     const { id: self, eligibility } = this.#core;
     const { clusterIds, lifecycles } = this.#connectedPeers;
     if (eligibility.lifecycle !== 'uninitialized') return '';
@@ -198,8 +198,9 @@ function areSameNodes(a: readonly NodeId[], b: readonly NodeId[]): boolean {
  */
 const UNKNOWN_PEER_TTL_MS = 1_200;
 /**
- * How long an unknown node blocks bootstrapping after repeated attempts, which suggest a real member. It is much longer
- * than a typical network partition, so that partitioned members are not forgotten.
+ * An unknown node that repeatedly tries to connect is probably a member of an existing cluster, so this node must not
+ * bootstrap a new one. Bootstrapping stays blocked for this many election timeouts after the last attempt, which is
+ * long enough to outlast a typical network partition.
  */
 const PERSISTENT_PEER_TTL_ELECTION_TIMEOUTS = 100;
 const PERSISTENT_PEER_ATTEMPTS_MIN = 3;
@@ -211,7 +212,7 @@ const UNKNOWN_PEERS_MAX = 16;
 /** The number of connection attempts by an unknown node, and the time of the latest. */
 interface ConnectionAttempts {
   readonly count: number;
-  readonly lastMs: number;
+  readonly lastAttemptAtMs: number;
 }
 
 /** Tracks recent connection attempts by nodes that have this cluster's name but are not known peers. */
@@ -232,14 +233,14 @@ class UnknownPeers {
   add(id: NodeId, nowMs: number): boolean {
     const known = this.#attempts.get(id);
     if (known === undefined && this.#attempts.size >= UNKNOWN_PEERS_MAX) return false;
-    this.#attempts.set(id, { count: (known?.count ?? 0) + 1, lastMs: nowMs });
+    this.#attempts.set(id, { count: (known?.count ?? 0) + 1, lastAttemptAtMs: nowMs });
     return known === undefined;
   }
 
   /** Removes the nodes that have stopped trying to connect, or all nodes. Returns whether any were removed. */
   expire(nowMs: number, shouldExpireAll: boolean): boolean {
     const before = this.#attempts.size;
-    for (const [id, { count, lastMs }] of this.#attempts) {
+    for (const [id, { count, lastAttemptAtMs: lastMs }] of this.#attempts) {
       const ttlMs = count < PERSISTENT_PEER_ATTEMPTS_MIN ? UNKNOWN_PEER_TTL_MS : this.#persistentTtlMs;
       if (shouldExpireAll || nowMs - lastMs > ttlMs) this.#attempts.delete(id);
     }

@@ -63,18 +63,18 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /** Call once peers can connect to this node. */
-  listen(): void {
-    this.#bootstrap.listen();
-    this.configurationChanged();
+  onPeerPortOpen(): void {
+    this.#bootstrap.startAnnounceDelay();
+    this.onConfigurationChanged();
   }
 
-  override peerConnected(peer: NodeId): void {
+  override onPeerConnected(peer: NodeId): void {
     this.#sendLifecycle([peer]);
   }
 
   /** Handles a connection attempt by a node that has this cluster's name but is not a peer. */
   handleUnknownPeer(peer: NodeId): void {
-    if (this.#bootstrap.recordUnknownPeer(peer)) this.#announce();
+    if (this.#bootstrap.recordUnknownPeer(peer)) this.#announceLifecycle();
   }
 
   receive(peer: NodeId, message: LifecycleMessage): void {
@@ -86,11 +86,11 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   override onTimer(nowMs: number): void {
     // Without a leader, announce periodically: peers respond with their member list, which may be newer than ours.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.context.timing.electionTimeoutMs;
-    if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announce();
+    if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announceLifecycle();
     this.#bootstrapIfReady();
   }
 
-  #announce(): void {
+  #announceLifecycle(): void {
     this.#announcedAtMs = this.context.clock.monotonicMs();
     this.#sendLifecycle(this.#connectedPeers.clusterIds.keys());
   }
@@ -105,7 +105,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   #sendLifecycle(peers: Iterable<NodeId>): void {
     const { term, log, eligibility } = this.core;
     const { lifecycle, directoryId } = eligibility;
-    if (lifecycle === 'uninitialized' && (this.#bootstrap.isListening || this.#hasChosenCluster)) return;
+    if (lifecycle === 'uninitialized' && (this.#bootstrap.isDelayingAnnouncement || this.#hasChosenCluster)) return;
     const first = term === 0 && log.lastIndex === 0 ? this.context.meta.first : null;
     const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.#bootstrap.knownNodes, first } as const;
     for (const peer of peers) sendMessage(this.context, peer, message);
@@ -115,7 +115,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    * Filters incoming Raft messages: returns whether the core may process `message`. A directory without a cluster id
    * drops all messages, but joins the cluster of the first leader it hears from.
    */
-  admit(message: Message): boolean {
+  admitRaftMessage(message: Message): boolean {
     if (this.context.meta.clusterId !== NO_CLUSTER) return true;
     const clusterId = this.#connectedPeers.clusterIdOf(message.from);
     if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#hasChosenCluster) this.#joinCluster(clusterId);
@@ -145,7 +145,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /** Makes this node eligible to vote, now that a committed configuration contains its directory id. */
-  recovered(): void {
+  onRecovered(): void {
     const change = { lifecycle: 'normal', directoryId: this.core.eligibility.directoryId } as const;
     this.context.logger.info(
       { directoryId: change.directoryId },
@@ -163,12 +163,12 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.#metaWriter.write(change, () => {
       if (change.clusterId !== undefined) this.context.transport.setClusterId(change.clusterId);
       this.loop.step(input);
-      this.configurationChanged();
-      this.#announce();
+      this.onConfigurationChanged();
+      this.#announceLifecycle();
     });
   }
 
-  configurationChanged(): void {
+  onConfigurationChanged(): void {
     this.#peers.updatePeers();
     this.#persistOnlyVoter();
   }
@@ -195,13 +195,13 @@ const META_DISK_FULL_ERROR = new Error('disk full: this node cannot persist its 
 export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
   readonly #rateLimitedLog = createRateLimitedLog(this.context.clock, this.context.logger);
   /** Queued changes, oldest first. The first is being written or is waiting for `#retryAtMs`. */
-  readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
+  readonly #queuedChanges: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
   #retryAtMs = NEVER;
 
   /** Queues a metadata change. `onDurable` runs in a loop action once the change is on disk. */
   write(change: Partial<MetaState>, onDurable = () => {}): void {
-    this.#changes.push({ change, onDurable });
-    if (this.#changes.length === 1) this.#writeOldest();
+    this.#queuedChanges.push({ change, onDurable });
+    if (this.#queuedChanges.length === 1) this.#writeOldest();
   }
 
   override deadlineMs(): number {
@@ -214,7 +214,7 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
 
   #writeOldest(): void {
     this.#retryAtMs = NEVER;
-    const [oldest] = this.#changes;
+    const [oldest] = this.#queuedChanges;
     if (oldest === undefined) return;
     this.loop.runInBackground(this.#persist(oldest.change), (isDurable) => {
       if (!isDurable) {
@@ -222,7 +222,7 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
         this.#retryAtMs = this.context.clock.monotonicMs() + this.context.timing.electionTimeoutMs;
         return;
       }
-      this.#changes.shift();
+      this.#queuedChanges.shift();
       this.#writeOldest();
       oldest.onDurable();
     });
@@ -251,10 +251,10 @@ export class RemovalDetector extends Component {
   #lastCheckedConfiguration: Configuration | null = null;
   #isLeaving = false;
   /** The members that have reported this node as removed. */
-  readonly #reportedBy = new Set<NodeId>();
-  #isReported = false;
+  readonly #peersReportingRemoval = new Set<NodeId>();
+  #hasCalledOnRemoved = false;
 
-  override entriesApplied(): void {
+  override onEntriesApplied(): void {
     const { configurations, id } = this.core;
     const { configuration } = configurations.committed;
     if (configuration === this.#lastCheckedConfiguration) return;
@@ -268,8 +268,8 @@ export class RemovalDetector extends Component {
   }
 
   /** A peer that accepts a connection no longer considers this node removed. */
-  override peerConnected(peer: NodeId): void {
-    this.#reportedBy.delete(peer);
+  override onPeerConnected(peer: NodeId): void {
+    this.#peersReportingRemoval.delete(peer);
   }
 
   /**
@@ -282,11 +282,11 @@ export class RemovalDetector extends Component {
     // A node that is not eligible to vote may be a new node that reuses a removed id and is waiting to be added. Its
     // own log may already contain the addition while the refusing peers still lack that entry.
     if (eligibility.lifecycle !== 'normal') return;
-    this.#reportedBy.add(peer);
+    this.#peersReportingRemoval.add(peer);
     const others = configurations.current.voters.filter((id) => id !== self);
-    const agreeing = others.filter((id) => this.#reportedBy.has(id));
-    if (agreeing.length * 2 <= others.length || this.#isReported) return;
-    this.#isReported = true;
+    const agreeing = others.filter((id) => this.#peersReportingRemoval.has(id));
+    if (agreeing.length * 2 <= others.length || this.#hasCalledOnRemoved) return;
+    this.#hasCalledOnRemoved = true;
     this.context.onRemoved();
   }
 }

@@ -2,8 +2,8 @@
 // their data directories.
 
 import { isDeepStrictEqual } from 'node:util';
-import { configuredDirectoryOf } from '../../raft/eligibility.ts';
-import { detailOf, members } from '../../raft/state/configuration.ts';
+import { configuredDirectoryIdOf } from '../../raft/eligibility.ts';
+import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import {
   type ClusterId,
   type Configuration,
@@ -22,7 +22,7 @@ import { sendMessage } from '../peers/wire.ts';
  * After this many election timeouts without a leader, a member also dials the nodes in its configuration file. This is
  * longer than several split votes take, so that an ordinary election opens no extra connections.
  */
-const ISOLATED_ELECTION_TIMEOUTS = 10;
+const ISOLATED_AFTER_ELECTION_TIMEOUTS = 10;
 
 /**
  * Chooses the nodes to stay connected to: the members of every configuration that could still take effect, plus any
@@ -38,7 +38,7 @@ const ISOLATED_ELECTION_TIMEOUTS = 10;
  */
 export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   /**
-   * Whether this node has had no leader for `ISOLATED_ELECTION_TIMEOUTS`, so that it may have missed membership
+   * Whether this node has had no leader for `ISOLATED_AFTER_ELECTION_TIMEOUTS`, so that it may have missed membership
    * changes.
    */
   isIsolated = false;
@@ -54,7 +54,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   override onTimer(nowMs: number): void {
     this.#leaderlessSinceMs = this.core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
     const leaderlessMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
-    this.isIsolated = leaderlessMs >= ISOLATED_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
+    this.isIsolated = leaderlessMs >= ISOLATED_AFTER_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
     this.updatePeers();
   }
 
@@ -111,21 +111,21 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   #addressOf(id: NodeId): PeerAddress | null {
     const { initial } = this.context;
     const listed = initial.nodes.find((node) => node.id === id)?.address;
-    const logged = this.#loggedAddressOf(id);
+    const logged = this.#addressFromConfigurations(id);
     if (listed === undefined) return logged && { id, ...peerEndpointOf(logged) };
     const endpoint = { id, ...peerEndpointOf(listed) };
     const isSame = logged === null || (logged.host === listed.host && logged.peerPort === listed.peerPort);
     return isSame ? endpoint : { ...endpoint, fallback: peerEndpointOf(logged) };
   }
 
-  #loggedAddressOf(id: NodeId): NodeAddress | null {
+  #addressFromConfigurations(id: NodeId): NodeAddress | null {
     const known = this.core.configurations.entries.map(({ configuration }) => configuration).reverse();
     const trustedFirst =
       this.core.leader === NO_NODE
         ? [...this.#newerConfigurations, ...known]
         : [...known, ...this.#newerConfigurations];
     for (const configuration of trustedFirst) {
-      const address = detailOf(configuration, id)?.address;
+      const address = findMemberDetail(configuration, id)?.address;
       if (address) return address;
     }
     return null;
@@ -143,11 +143,11 @@ export class ConnectedPeers extends Component {
   /** The latest lifecycle message from each connected peer. */
   readonly lifecycles = new Map<NodeId, LifecycleMessage>();
 
-  override peerConnected(peer: NodeId, { clusterId }: PeerHello): void {
+  override onPeerConnected(peer: NodeId, { clusterId }: PeerHello): void {
     this.clusterIds.set(peer, clusterId);
   }
 
-  override peerDisconnected(peer: NodeId): void {
+  override onPeerDisconnected(peer: NodeId): void {
     this.clusterIds.delete(peer);
     this.lifecycles.delete(peer);
   }
@@ -166,7 +166,7 @@ export class ConnectedPeers extends Component {
     // An empty directory whose id is not the configured one means that the node's original data is gone.
     const hasLostData = ([id, { lifecycle, directoryId }]: [NodeId, LifecycleMessage]) =>
       lifecycle === 'recovering' ||
-      (lifecycle === 'uninitialized' && configuredDirectoryOf(this.core, id) !== directoryId);
+      (lifecycle === 'uninitialized' && configuredDirectoryIdOf(this.core, id) !== directoryId);
     return new Set([...this.lifecycles].filter(hasLostData).map(([id]) => id));
   }
 }

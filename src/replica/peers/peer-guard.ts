@@ -32,8 +32,8 @@ export const ENTRY_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
  * How far a peer's term or log may be ahead of this node's: over a year's worth of elections at one per tick, or of
- * entries at 500,000 per second. This keeps a single frame from pushing the cluster to `COUNT_MAX`, where it could no
- * longer advance.
+ * entries at 500,000 per second. This keeps a single frame from pushing the cluster to `COUNTER_VALUE_MAX`, where it
+ * could no longer advance.
  */
 const TERMS_AHEAD_MAX = 2 ** 32;
 const ENTRIES_AHEAD_MAX = 2 ** 44;

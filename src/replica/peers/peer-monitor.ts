@@ -8,11 +8,11 @@ import { sendMessage } from './wire.ts';
 /** Produces and consumes status samples. Implemented by the live page's server, which defines the sample format. */
 export interface SampleHandler {
   /** Returns this node's sample for a requesting peer. It must not exceed `SAMPLE_BYTES_MAX`. */
-  describe(): Buffer;
+  encodeOwnSample(): Buffer;
   /** Called with the sample that `peer` sent in response to a request. The bytes have not been validated. */
   receive(peer: NodeId, sample: Buffer): void;
   /** Called when the leader (0 if unknown), the term or the state of a peer connection has changed. */
-  changed(leader: NodeId, term: number): void;
+  onClusterChange(leader: NodeId, term: number): void;
 }
 
 /** Minimum interval between sample responses to one peer. Legitimate requests are at least twice as far apart. */
@@ -61,18 +61,18 @@ export class PeerMonitor extends Component {
   }
 
   #notifyChange(): void {
-    this.handler?.changed(this.core.leader, this.core.term);
+    this.handler?.onClusterChange(this.core.leader, this.core.term);
   }
 
-  override leaderChanged(): void {
+  override onLeaderChanged(): void {
     this.#notifyChange();
   }
 
-  override peerConnected(): void {
+  override onPeerConnected(): void {
     this.#notifyChange();
   }
 
-  override peerDisconnected(): void {
+  override onPeerDisconnected(): void {
     this.#notifyChange();
   }
 
@@ -86,7 +86,7 @@ export class PeerMonitor extends Component {
     const lastMs = this.#respondedAtMs.get(peer) ?? Number.NEGATIVE_INFINITY;
     if (this.handler === null || nowMs - lastMs < RESPONSE_INTERVAL_MS_MIN) return;
     this.#respondedAtMs.set(peer, nowMs);
-    const bytes = this.handler.describe();
+    const bytes = this.handler.encodeOwnSample();
     // An oversized sample would make the peer close the connection.
     if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.context, peer, { kind: 'sampleReply', bytes });
   }

@@ -11,7 +11,7 @@ import { sendMessage } from './wire.ts';
 
 /** Notified of every heartbeat that is sent. */
 interface HeartbeatListener {
-  heartbeatSent(heartbeat: Heartbeat): void;
+  onHeartbeatSent(heartbeat: Heartbeat): void;
 }
 
 /**
@@ -34,10 +34,10 @@ export class Sender extends Component {
     const { context } = this;
     switch (message.kind) {
       case 'commit':
-        this.#commitNotifier.hold(message);
+        this.#commitNotifier.defer(message);
         return;
       case 'heartbeat':
-        if (sendMessage(context, message.to, message)) this.#clusterClock.heartbeatSent(message);
+        if (sendMessage(context, message.to, message)) this.#clusterClock.onHeartbeatSent(message);
         return;
       case 'heartbeatReply':
         // The spread goes last because properties after a spread cost microseconds on Node.js 20.
@@ -48,7 +48,7 @@ export class Sender extends Component {
         });
         return;
       case 'append':
-        this.#commitNotifier.appended(message);
+        this.#commitNotifier.onAppendSent(message);
         break;
       case 'readIndexReply':
         // The follower can serve the read only once it knows that the read index is committed.
@@ -59,7 +59,7 @@ export class Sender extends Component {
   }
 
   handleHeartbeatReply({ from, wantsCommits }: TimedHeartbeatReply): void {
-    this.#commitNotifier.setWantsAll(from, wantsCommits);
+    this.#commitNotifier.setWantsEveryCommit(from, wantsCommits);
   }
 
   /**
@@ -71,7 +71,7 @@ export class Sender extends Component {
   }
 
   #sendCommit(peer: NodeId): void {
-    const message = this.#commitNotifier.takeHeld(peer);
+    const message = this.#commitNotifier.takeDeferred(peer);
     if (message !== undefined) sendMessage(this.context, peer, message);
   }
 }
@@ -89,44 +89,45 @@ export class Sender extends Component {
  */
 class CommitNotifier {
   /** The newest unsent `commit` message per follower. A later append carries the same information and discards it. */
-  readonly #held = new Map<NodeId, Commit>();
+  readonly #deferredCommits = new Map<NodeId, Commit>();
   /**
    * The index of the last entry that each follower is waiting for. Removed once the follower is told that it is
    * committed.
    */
   readonly #awaitedIndexes = new Map<NodeId, number>();
   /** The followers that have requested notice of every commit. */
-  readonly #peersWantingAll = new Set<NodeId>();
+  readonly #peersWantingEveryCommit = new Set<NodeId>();
 
-  /** Defers a `commit` message until `takeHeld` is called. */
-  hold(message: Commit): void {
-    this.#held.set(message.to, message);
+  /** Defers a `commit` message until `takeDeferred` is called. */
+  defer(message: Commit): void {
+    this.#deferredCommits.set(message.to, message);
   }
 
   /** Records an outgoing append, which also tells the follower the commit index. */
-  appended({ to, commitIndex, entries }: Append): void {
-    this.#held.delete(to);
+  onAppendSent({ to, commitIndex, entries }: Append): void {
+    this.#deferredCommits.delete(to);
     this.#markNotified(to, commitIndex);
-    const awaitsAll = this.#peersWantingAll.has(to);
-    for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaitedIndexes.set(to, entry.index);
+    const awaitsAll = this.#peersWantingEveryCommit.has(to);
+    for (const entry of entries)
+      if (awaitsAll || isFollowerAwaitingCommitOf(entry, to)) this.#awaitedIndexes.set(to, entry.index);
   }
 
   /** Records whether `peer` wants notice of every commit, as stated in each of its heartbeat responses. */
-  setWantsAll(peer: NodeId, wantsAll: boolean): void {
-    if (wantsAll) this.#peersWantingAll.add(peer);
-    else this.#peersWantingAll.delete(peer);
+  setWantsEveryCommit(peer: NodeId, wantsAll: boolean): void {
+    if (wantsAll) this.#peersWantingEveryCommit.add(peer);
+    else this.#peersWantingEveryCommit.delete(peer);
   }
 
   /** Removes and returns the deferred `commit` message for `peer`, if any. */
-  takeHeld(peer: NodeId): Commit | undefined {
-    const message = this.#held.get(peer);
+  takeDeferred(peer: NodeId): Commit | undefined {
+    const message = this.#deferredCommits.get(peer);
     if (message === undefined) return undefined;
-    this.#held.delete(peer);
+    this.#deferredCommits.delete(peer);
     this.#markNotified(peer, message.commitIndex);
     return message;
   }
 
-  /** The followers waiting for a commit notice. It is safe to call `takeHeld` while iterating. */
+  /** The followers waiting for a commit notice. It is safe to call `takeDeferred` while iterating. */
   get waitingPeers(): IterableIterator<NodeId> {
     return this.#awaitedIndexes.keys();
   }
@@ -136,6 +137,6 @@ class CommitNotifier {
   }
 }
 
-function isAwaited({ kind, bytes }: Entry, follower: NodeId): boolean {
+function isFollowerAwaitingCommitOf({ kind, bytes }: Entry, follower: NodeId): boolean {
   return kind !== 'data' || readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer === follower;
 }

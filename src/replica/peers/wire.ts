@@ -1,6 +1,6 @@
 import { cacheSuffixChecksum } from '../../base/checksum.ts';
 import { NODE_ID_MAX } from '../../base/node-names.ts';
-import { COUNT_MAX, readUint64, writeUint64 } from '../../base/uint64.ts';
+import { COUNTER_VALUE_MAX, readUint64, writeUint64 } from '../../base/uint64.ts';
 import {
   DIRECTORY_UNKNOWN,
   decodeConfiguration,
@@ -50,7 +50,7 @@ const LIFECYCLE_STATUSES: readonly LifecycleStatus[] = ['uninitialized', 'recove
 const LIFECYCLE_NODES_MAX = 2 * MEMBERS_MAX;
 
 const HEADER_BYTES = 12;
-const NUMBER_BYTES = 8;
+const NUMERIC_FIELD_BYTES = 8;
 
 type Kind = PeerMessage['kind'];
 
@@ -69,18 +69,26 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     encode: ({ term, lastIndex, lastTerm }) => [encodeHeader(0, term, [lastIndex, lastTerm])],
     decode: (frame) => {
       const { from, to, term } = frame;
-      return { kind: 'preVote', from, to, term, lastIndex: frame.number(0), lastTerm: frame.number(1) };
+      return { kind: 'preVote', from, to, term, lastIndex: frame.numericField(0), lastTerm: frame.numericField(1) };
     },
   },
   preVoteReply: voteReplyCodec('preVoteReply', 2),
   vote: {
     code: 3,
     encode: ({ term, transfer, lastIndex, lastTerm }) => [
-      encodeHeader(flagsOf({ yes: transfer }), term, [lastIndex, lastTerm]),
+      encodeHeader(encodeFlags({ yes: transfer }), term, [lastIndex, lastTerm]),
     ],
     decode: (frame) => {
-      const { from, to, term, yes: transfer } = frame;
-      return { kind: 'vote', from, to, term, transfer, lastIndex: frame.number(0), lastTerm: frame.number(1) };
+      const { from, to, term, booleanFlag: transfer } = frame;
+      return {
+        kind: 'vote',
+        from,
+        to,
+        term,
+        transfer,
+        lastIndex: frame.numericField(0),
+        lastTerm: frame.numericField(1),
+      };
     },
   },
   voteReply: voteReplyCodec('voteReply', 4),
@@ -93,7 +101,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     },
     decode: (frame) => {
       const { from, to, term } = frame;
-      const [prevIndex, prevTerm, commitIndex] = [frame.number(0), frame.number(1), frame.number(2)];
+      const [prevIndex, prevTerm, commitIndex] = [frame.numericField(0), frame.numericField(1), frame.numericField(2)];
       const entries = readEntries(frame, 3, prevIndex, prevTerm);
       return { kind: 'append', from, to, term, prevIndex, prevTerm, commitIndex, entries };
     },
@@ -101,7 +109,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   appendReply: {
     code: 6,
     encode: ({ term, success, withoutRights, diskFull, index, hintIndex, hintTerm, directoryId }) => [
-      encodeHeader(flagsOf({ yes: success, withoutRights, full: diskFull }), term, [
+      encodeHeader(encodeFlags({ yes: success, withoutRights, full: diskFull }), term, [
         index,
         hintIndex,
         hintTerm,
@@ -109,17 +117,17 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       ]),
     ],
     decode: (frame) => {
-      const { from, to, term, yes: success, withoutRights, full: diskFull } = frame;
+      const { from, to, term, booleanFlag: success, withoutRights, diskFullFlag: diskFull } = frame;
       return {
         kind: 'appendReply',
         from,
         to,
         term,
         success,
-        index: frame.number(0),
-        hintIndex: frame.number(1),
-        hintTerm: frame.number(2),
-        directoryId: frame.number(3),
+        index: frame.numericField(0),
+        hintIndex: frame.numericField(1),
+        hintTerm: frame.numericField(2),
+        directoryId: frame.numericField(3),
         withoutRights,
         diskFull,
       };
@@ -128,22 +136,26 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   heartbeat: {
     code: 7,
     encode: ({ term, clusterFull, commitIndex, directoryId, round }) => [
-      encodeHeader(flagsOf({ full: clusterFull }), term, [commitIndex, directoryId, round]),
+      encodeHeader(encodeFlags({ full: clusterFull }), term, [commitIndex, directoryId, round]),
     ],
     decode: (frame) => {
-      const { from, to, term, full: clusterFull } = frame;
-      const [commitIndex, directoryId, round] = [frame.number(0), frame.number(1), frame.number(2)];
+      const { from, to, term, diskFullFlag: clusterFull } = frame;
+      const [commitIndex, directoryId, round] = [frame.numericField(0), frame.numericField(1), frame.numericField(2)];
       return { kind: 'heartbeat', from, to, term, commitIndex, directoryId, round, clusterFull };
     },
   },
   heartbeatReply: {
     code: 8,
     encode: ({ term, wantsCommits, withoutRights, diskFull, round, directoryId, wallMs }) => [
-      encodeHeader(flagsOf({ yes: wantsCommits, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
+      encodeHeader(encodeFlags({ yes: wantsCommits, withoutRights, full: diskFull }), term, [
+        round,
+        directoryId,
+        wallMs,
+      ]),
     ],
     decode: (frame) => {
-      const { from, to, term, yes: wantsCommits, withoutRights, full: diskFull } = frame;
-      const [round, directoryId, wallMs] = [frame.number(0), frame.number(1), frame.number(2)];
+      const { from, to, term, booleanFlag: wantsCommits, withoutRights, diskFullFlag: diskFull } = frame;
+      const [round, directoryId, wallMs] = [frame.numericField(0), frame.numericField(1), frame.numericField(2)];
       return {
         kind: 'heartbeatReply',
         from,
@@ -163,7 +175,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     encode: ({ term, index, indexTerm, commitIndex }) => [encodeHeader(0, term, [index, indexTerm, commitIndex])],
     decode: (frame) => {
       const { from, to, term } = frame;
-      const [index, indexTerm, commitIndex] = [frame.number(0), frame.number(1), frame.number(2)];
+      const [index, indexTerm, commitIndex] = [frame.numericField(0), frame.numericField(1), frame.numericField(2)];
       return { kind: 'commit', from, to, term, index, indexTerm, commitIndex };
     },
   },
@@ -175,11 +187,19 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   readIndex: {
     code: 11,
     encode: ({ term, withoutRights, id, directoryId }) => [
-      encodeHeader(flagsOf({ withoutRights }), term, [id, directoryId]),
+      encodeHeader(encodeFlags({ withoutRights }), term, [id, directoryId]),
     ],
     decode: (frame) => {
       const { from, to, term, withoutRights } = frame;
-      return { kind: 'readIndex', from, to, term, id: frame.number(0), directoryId: frame.number(1), withoutRights };
+      return {
+        kind: 'readIndex',
+        from,
+        to,
+        term,
+        id: frame.numericField(0),
+        directoryId: frame.numericField(1),
+        withoutRights,
+      };
     },
   },
   readIndexReply: {
@@ -188,7 +208,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     encode: ({ term, id, index }) => [encodeHeader(0, term, [id, index + 1])],
     decode: (frame) => {
       const { from, to, term } = frame;
-      return { kind: 'readIndexReply', from, to, term, id: frame.number(0), index: frame.number(1) - 1 };
+      return { kind: 'readIndexReply', from, to, term, id: frame.numericField(0), index: frame.numericField(1) - 1 };
     },
   },
   proposal: {
@@ -201,7 +221,14 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     encode: ({ term, snapshotIndex, snapshotTerm }) => [encodeHeader(0, term, [snapshotIndex, snapshotTerm])],
     decode: (frame) => {
       const { from, to, term } = frame;
-      return { kind: 'snapshotOffer', from, to, term, snapshotIndex: frame.number(0), snapshotTerm: frame.number(1) };
+      return {
+        kind: 'snapshotOffer',
+        from,
+        to,
+        term,
+        snapshotIndex: frame.numericField(0),
+        snapshotTerm: frame.numericField(1),
+      };
     },
   },
   recovering: {
@@ -217,15 +244,15 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     /** `FLAG_BOOLEAN` indicates that the first configuration follows the numeric fields. */
     encode: ({ lifecycle, directoryId, nodes, first }) => {
       const numbers = [LIFECYCLE_STATUSES.indexOf(lifecycle), directoryId, nodes.length, ...nodes];
-      const parts = [encodeHeader(flagsOf({ yes: first !== null }), 0, numbers)];
+      const parts = [encodeHeader(encodeFlags({ yes: first !== null }), 0, numbers)];
       if (first !== null) parts.push(encodeConfiguration(first, 0));
       return parts;
     },
     decode: (frame) => {
-      const lifecycle = LIFECYCLE_STATUSES[frame.number(0)];
+      const lifecycle = LIFECYCLE_STATUSES[frame.numericField(0)];
       if (lifecycle === undefined) throw invalidMessageError(frame.from, 'has an unknown lifecycle status');
       const nodes = readNodeIds(frame, 2);
-      const first = frame.yes ? decodeConfiguration(frame.bytes, numberOffset(3 + nodes.length)) : null;
+      const first = frame.booleanFlag ? decodeConfiguration(frame.bytes, numericFieldOffset(3 + nodes.length)) : null;
       return { kind: 'lifecycle', lifecycle, directoryId: readDirectoryId(frame, 1), nodes, first };
     },
   },
@@ -233,8 +260,8 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     code: 17,
     encode: ({ index, configuration }) => [encodeHeader(0, 0, [index]), encodeConfiguration(configuration, 0)],
     decode: (frame) => {
-      const configuration = decodeConfiguration(frame.bytes, numberOffset(1));
-      return { kind: 'membersNews', index: frame.number(0), configuration };
+      const configuration = decodeConfiguration(frame.bytes, numericFieldOffset(1));
+      return { kind: 'membersNews', index: frame.numericField(0), configuration };
     },
   },
   stateDigest: {
@@ -242,11 +269,11 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     /** `FLAG_BOOLEAN` indicates that a digest is present. It is sent as two 32-bit halves. */
     encode: ({ index, digest }) => {
       const halves = [digest.slice(0, 8), digest.slice(8)].map((hex) => Number.parseInt(hex || '0', 16));
-      return [encodeHeader(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
+      return [encodeHeader(encodeFlags({ yes: digest !== '' }), 0, [index, ...halves])];
     },
     decode: (frame) => {
       const digest = readDigest(frame);
-      return { kind: 'stateDigest', index: frame.number(0), digest: frame.yes ? digest : '' };
+      return { kind: 'stateDigest', index: frame.numericField(0), digest: frame.booleanFlag ? digest : '' };
     },
   },
   sampleRequest: {
@@ -269,19 +296,19 @@ function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: n
   return {
     code,
     encode({ term, granted, withoutRights, directoryId }: PreVoteReply | VoteReply) {
-      return [encodeHeader(flagsOf({ yes: granted, withoutRights }), term, [directoryId])];
+      return [encodeHeader(encodeFlags({ yes: granted, withoutRights }), term, [directoryId])];
     },
     decode(frame: MessageReader) {
-      const { from, to, term, yes: granted, withoutRights } = frame;
-      return { kind, from, to, term, granted, directoryId: frame.number(0), withoutRights };
+      const { from, to, term, booleanFlag: granted, withoutRights } = frame;
+      return { kind, from, to, term, granted, directoryId: frame.numericField(0), withoutRights };
     },
   };
 }
 
 /** The code of each message kind, which is the first byte of the message. */
-export const CODES = Object.fromEntries(Object.entries(CODECS).map(([kind, { code }]) => [kind, code])) as Readonly<
-  Record<Kind, number>
->;
+export const MESSAGE_KIND_CODES = Object.fromEntries(
+  Object.entries(CODECS).map(([kind, { code }]) => [kind, code]),
+) as Readonly<Record<Kind, number>>;
 
 const CODECS_BY_CODE: (Codec<PeerMessage> | undefined)[] = [];
 for (const codec of Object.values(CODECS)) CODECS_BY_CODE[codec.code] = codec as Codec<PeerMessage>;
@@ -311,7 +338,7 @@ export function decodeMessage(bytes: Buffer, from: NodeId, to: NodeId): PeerMess
   return codec.decode(frame);
 }
 
-function flagsOf({ yes = false, withoutRights = false, full = false }): number {
+function encodeFlags({ yes = false, withoutRights = false, full = false }): number {
   return (yes ? FLAG_BOOLEAN : 0) | (withoutRights ? FLAG_CANNOT_VOTE : 0) | (full ? FLAG_DISK_FULL : 0);
 }
 
@@ -325,19 +352,19 @@ function encodeHeader(flags: number, term: number, numbers: readonly number[]): 
  * u64.
  */
 export function encodeNumbers(word: number, first: number, numbers: readonly number[]): Buffer {
-  const buffer = Buffer.allocUnsafe(numberOffset(numbers.length));
+  const buffer = Buffer.allocUnsafe(numericFieldOffset(numbers.length));
   buffer.writeUInt32LE(word, 0);
   writeUint64(buffer, first, 4);
   let at = HEADER_BYTES;
   for (const number of numbers) {
     writeUint64(buffer, number, at);
-    at += NUMBER_BYTES;
+    at += NUMERIC_FIELD_BYTES;
   }
   return buffer;
 }
 
-function numberOffset(position: number): number {
-  return HEADER_BYTES + position * NUMBER_BYTES;
+function numericFieldOffset(position: number): number {
+  return HEADER_BYTES + position * NUMERIC_FIELD_BYTES;
 }
 
 /** A received message: parses the common header and gives bounds-checked access to the numeric fields. */
@@ -346,9 +373,9 @@ class MessageReader {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly term: number;
-  readonly yes: boolean;
+  readonly booleanFlag: boolean;
   readonly withoutRights: boolean;
-  readonly full: boolean;
+  readonly diskFullFlag: boolean;
 
   constructor(bytes: Buffer, from: NodeId, to: NodeId) {
     if (bytes.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
@@ -357,17 +384,17 @@ class MessageReader {
     this.from = from;
     this.to = to;
     this.term = readUint64(bytes, 4);
-    this.yes = (flags & FLAG_BOOLEAN) !== 0;
+    this.booleanFlag = (flags & FLAG_BOOLEAN) !== 0;
     this.withoutRights = (flags & FLAG_CANNOT_VOTE) !== 0;
-    this.full = (flags & FLAG_DISK_FULL) !== 0;
-    if (this.term > COUNT_MAX) throw invalidMessageError(from, 'has a term out of range');
+    this.diskFullFlag = (flags & FLAG_DISK_FULL) !== 0;
+    if (this.term > COUNTER_VALUE_MAX) throw invalidMessageError(from, 'has a term out of range');
   }
 
-  number(position: number): number {
-    const at = numberOffset(position);
-    if (at + NUMBER_BYTES > this.bytes.length) throw invalidMessageError(this.from, 'is truncated');
+  numericField(position: number): number {
+    const at = numericFieldOffset(position);
+    if (at + NUMERIC_FIELD_BYTES > this.bytes.length) throw invalidMessageError(this.from, 'is truncated');
     const value = readUint64(this.bytes, at);
-    if (value > COUNT_MAX) throw invalidMessageError(this.from, 'has a number out of range');
+    if (value > COUNTER_VALUE_MAX) throw invalidMessageError(this.from, 'has a number out of range');
     return value;
   }
 }
@@ -384,7 +411,7 @@ function readEntries(
 ): Entry[] {
   const entries: Entry[] = [];
   let lastTerm = prevTerm;
-  for (let at = numberOffset(numbers); at < bytes.length; ) {
+  for (let at = numericFieldOffset(numbers); at < bytes.length; ) {
     const entry = readEntry(bytes, at);
     if (entry.index !== prevIndex + entries.length + 1)
       throw invalidMessageError(from, 'has a gap between its entries');
@@ -400,7 +427,7 @@ function readEntries(
 }
 
 function readDigest(frame: MessageReader): string {
-  const halves = [frame.number(1), frame.number(2)];
+  const halves = [frame.numericField(1), frame.numericField(2)];
   if (halves.some((half) => half >= 2 ** 32)) throw invalidMessageError(frame.from, 'has a digest out of range');
   return halves.map((half) => half.toString(16).padStart(8, '0')).join('');
 }
@@ -410,7 +437,7 @@ function readDigest(frame: MessageReader): string {
  * to decode.
  */
 function readDirectoryId(frame: MessageReader, position: number): number {
-  const directoryId = frame.number(position);
+  const directoryId = frame.numericField(position);
   if (directoryId >= DIRECTORY_UNKNOWN) throw invalidMessageError(frame.from, 'has a directory id out of range');
   return directoryId;
 }
@@ -418,10 +445,10 @@ function readDirectoryId(frame: MessageReader, position: number): number {
 /** Reads a list of node ids, prefixed by its length in the numeric field at `position`. */
 function readNodeIds(frame: MessageReader, position: number): NodeId[] {
   const nodes: NodeId[] = [];
-  const length = frame.number(position);
+  const length = frame.numericField(position);
   if (length > LIFECYCLE_NODES_MAX) throw invalidMessageError(frame.from, `names ${length} nodes`);
   while (nodes.length < length) {
-    const id = frame.number(position + 1 + nodes.length);
+    const id = frame.numericField(position + 1 + nodes.length);
     if (id === NO_NODE || id > NODE_ID_MAX) throw invalidMessageError(frame.from, 'has an invalid node id');
     nodes.push(id);
   }

@@ -13,14 +13,14 @@ import type { Expiry } from '../time/expiry.ts';
  * read after an hour without a leader would return items that expired during that hour.
  */
 export class ReadGate extends Component {
-  readonly #expiry: Pick<Expiry, 'expireDue'>;
+  readonly #expiry: Pick<Expiry, 'expireDueItems'>;
   /**
    * The held read request of each node. A node accepts only the response to its newest request, so older ones are
    * replaced.
    */
   readonly #heldReads = new Map<NodeId, Input>();
 
-  constructor(context: ReplicaContext, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
+  constructor(context: ReplicaContext, loop: Loop, expiry: Pick<Expiry, 'expireDueItems'>) {
     super(context, loop);
     this.#expiry = expiry;
   }
@@ -32,7 +32,7 @@ export class ReadGate extends Component {
   expireThenRead(reader: NodeId, input: Input): void {
     // Until a leader has applied the first entry of its term, its state machine may be missing items.
     const knowsAllItems = this.context.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
-    if (knowsAllItems && this.#expiry.expireDue() === 'done') this.loop.step(input);
+    if (knowsAllItems && this.#expiry.expireDueItems() === 'done') this.loop.step(input);
     else this.#heldReads.set(reader, input);
   }
 
@@ -45,7 +45,7 @@ export class ReadGate extends Component {
   }
 
   /** Drops the peer's held read, because the peer may reconnect with a different data directory. */
-  override peerDisconnected(peer: NodeId): void {
+  override onPeerDisconnected(peer: NodeId): void {
     this.#heldReads.delete(peer);
   }
 }

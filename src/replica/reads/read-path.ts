@@ -29,7 +29,7 @@ interface ConfirmedBatch {
 }
 
 /** Number of distinct random prefixes for request ids. Each prefix leaves space for 2^32 batches. */
-const ID_PREFIXES = 2 ** 20;
+const REQUEST_ID_PREFIX_COUNT = 2 ** 20;
 
 /**
  * Serves linearizable reads (§6.4). A batch of reads requests a ReadIndex from the core, which forwards it to the
@@ -45,24 +45,26 @@ export class ReadPath extends Component {
   /** The reads that have arrived in the current event loop iteration. */
   #openGroup: ReadCompletion[] = [];
   /** Read groups waiting for the next ReadIndex request. Like every list of groups in this file, oldest first. */
-  readonly #queued: ReadGroup[] = [];
+  readonly #queuedGroups: ReadGroup[] = [];
   #inflight: InflightBatch | null = null;
   readonly #delay = new BatchDelay(this.loop);
-  readonly #confirmed: ConfirmedBatch[] = [];
+  readonly #confirmedBatches: ConfirmedBatch[] = [];
   /**
    * The next request id. Its random prefix keeps a response meant for an earlier process of this node from matching a
    * read.
    */
-  #nextId = Math.floor(this.context.random() * ID_PREFIXES) * 2 ** 32 + 1;
+  #nextId = Math.floor(this.context.random() * REQUEST_ID_PREFIX_COUNT) * 2 ** 32 + 1;
 
   constructor(context: ReplicaContext, loop: Loop, gate: Pick<ReadGate, 'expireThenRead'>) {
     super(context, loop);
     this.#gate = gate;
   }
 
-  get pending(): number {
-    const confirmed = this.#confirmed.reduce((sum, { groups }) => sum + countReads(groups), 0);
-    return this.#openGroup.length + countReads(this.#queued) + countReads(this.#inflight?.groups ?? []) + confirmed;
+  get pendingReadCount(): number {
+    const confirmed = this.#confirmedBatches.reduce((sum, { groups }) => sum + countReads(groups), 0);
+    return (
+      this.#openGroup.length + countReads(this.#queuedGroups) + countReads(this.#inflight?.groups ?? []) + confirmed
+    );
   }
 
   read(completion: ReadCompletion): void {
@@ -72,17 +74,17 @@ export class ReadPath extends Component {
 
   closeGroup(nowMs: number): void {
     if (this.#openGroup.length === 0) return;
-    this.#queued.push({ completions: this.#openGroup, arrivedAtMs: nowMs });
+    this.#queuedGroups.push({ completions: this.#openGroup, arrivedAtMs: nowMs });
     this.#openGroup = [];
   }
 
   /** Requests a ReadIndex for the queued reads if no request is in flight and a leader is known. */
   override onIterationEnd(nowMs: number): void {
     this.closeGroup(nowMs);
-    const [oldest] = this.#queued;
+    const [oldest] = this.#queuedGroups;
     if (oldest === undefined || this.#inflight !== null || this.core.leader === NO_NODE) return;
-    if (this.#delay.shouldWait(countReads(this.#queued), nowMs - oldest.arrivedAtMs)) return;
-    this.#requestReadIndex(this.#queued.splice(0), nowMs);
+    if (this.#delay.shouldWait(countReads(this.#queuedGroups), nowMs - oldest.arrivedAtMs)) return;
+    this.#requestReadIndex(this.#queuedGroups.splice(0), nowMs);
   }
 
   #requestReadIndex(groups: ReadGroup[], nowMs: number): void {
@@ -95,10 +97,10 @@ export class ReadPath extends Component {
   handleReadResults({ reads, readsRejected }: Effects): void {
     for (const { id, index } of reads) this.#confirm(id, index);
     for (const id of readsRejected) if (id === this.#inflight?.id) this.#scheduleRetry();
-    if (reads.length > 0) this.#serve();
+    if (reads.length > 0) this.#serveConfirmedReads();
   }
 
-  override leaderChanged(): void {
+  override onLeaderChanged(): void {
     if (this.core.leader !== NO_NODE) this.#scheduleRetry();
   }
 
@@ -106,29 +108,29 @@ export class ReadPath extends Component {
   #confirm(id: number, index: number): void {
     if (this.#inflight?.id !== id) return;
     const { groups } = this.#inflight;
-    this.#confirmed.push({ groups, index });
-    this.#delay.expectedRequests = countReads(groups) + countReads(this.#queued) + this.#openGroup.length;
+    this.#confirmedBatches.push({ groups, index });
+    this.#delay.expectedRequests = countReads(groups) + countReads(this.#queuedGroups) + this.#openGroup.length;
     this.#inflight = null;
     // A single voter confirms a batch inside `onIterationEnd`, so the next batch needs another iteration to be
     // scheduled.
-    if (this.#queued.length > 0) this.loop.scheduleIterationEnd();
+    if (this.#queuedGroups.length > 0) this.loop.scheduleIterationEnd();
   }
 
-  override entriesApplied(): void {
-    this.#serve();
+  override onEntriesApplied(): void {
+    this.#serveConfirmedReads();
   }
 
   /** Serves the confirmed batches whose read index has been applied. */
-  #serve(): void {
+  #serveConfirmedReads(): void {
     const { appliedIndex } = this.context.stateMachine;
     // Read indexes never decrease from one batch to the next, so the batches that are ready form a prefix.
-    const waiting = this.#confirmed.findIndex(({ index }) => index > appliedIndex);
-    if (waiting === 0 || this.#confirmed.length === 0) return;
+    const waiting = this.#confirmedBatches.findIndex(({ index }) => index > appliedIndex);
+    if (waiting === 0 || this.#confirmedBatches.length === 0) return;
     // Remove the batches first, so that no read is completed twice if a callback stops the replica.
-    const batches = this.#confirmed.splice(0, waiting < 0 ? this.#confirmed.length : waiting);
+    const batches = this.#confirmedBatches.splice(0, waiting < 0 ? this.#confirmedBatches.length : waiting);
     for (const { groups } of batches)
-      for (const { completions } of groups) for (const completion of completions) completion.readable();
-    this.context.metrics.readsServed(batches);
+      for (const { completions } of groups) for (const completion of completions) completion.onReadReady();
+    this.context.metrics.recordReadsServed(batches);
   }
 
   /**
@@ -142,7 +144,7 @@ export class ReadPath extends Component {
   }
 
   override deadlineMs(): number {
-    const oldest = this.#confirmed[0]?.groups[0] ?? this.#inflight?.groups[0] ?? this.#queued[0];
+    const oldest = this.#confirmedBatches[0]?.groups[0] ?? this.#inflight?.groups[0] ?? this.#queuedGroups[0];
     if (oldest === undefined) return NEVER;
     return Math.min(oldest.arrivedAtMs + this.context.timing.requestTimeoutMs, this.#retryAtMs());
   }
@@ -157,18 +159,18 @@ export class ReadPath extends Component {
     this.#failOlderThan(nowMs - this.context.timing.requestTimeoutMs, 'timeout');
   }
 
-  override replicaStopped(failure: Failure): void {
+  override onReplicaStopped(failure: Failure): void {
     this.closeGroup(0);
     this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
   }
 
   /** Fails the reads that arrived at or before `arrivedBeforeMs`. */
   #failOlderThan(arrivedBeforeMs: number, failure: Failure): void {
-    for (const { groups } of this.#confirmed) failGroups(groups, arrivedBeforeMs, failure);
-    while (this.#confirmed[0]?.groups.length === 0) this.#confirmed.shift();
+    for (const { groups } of this.#confirmedBatches) failGroups(groups, arrivedBeforeMs, failure);
+    while (this.#confirmedBatches[0]?.groups.length === 0) this.#confirmedBatches.shift();
     if (this.#inflight !== null) failGroups(this.#inflight.groups, arrivedBeforeMs, failure);
     if (this.#inflight?.groups.length === 0) this.#inflight = null;
-    failGroups(this.#queued, arrivedBeforeMs, failure);
+    failGroups(this.#queuedGroups, arrivedBeforeMs, failure);
   }
 }
 
@@ -179,5 +181,5 @@ function countReads(groups: readonly ReadGroup[]): number {
 function failGroups(groups: ReadGroup[], arrivedBeforeMs: number, failure: Failure): void {
   const firstUnexpired = groups.findIndex(({ arrivedAtMs }) => arrivedAtMs > arrivedBeforeMs);
   const expired = groups.splice(0, firstUnexpired < 0 ? groups.length : firstUnexpired);
-  for (const { completions } of expired) for (const completion of completions) completion.readFailed(failure);
+  for (const { completions } of expired) for (const completion of completions) completion.onReadFailed(failure);
 }

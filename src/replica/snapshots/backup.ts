@@ -54,7 +54,7 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   }
 
   /** Also tries to start the snapshot here, because under load every iteration may end in the middle of an entry. */
-  override entriesApplied(): void {
+  override onEntriesApplied(): void {
     this.#startIfRequested();
   }
 
@@ -97,8 +97,8 @@ export function awaitReadBarrier(replica: Pick<Replica, 'read'>): Promise<void> 
   );
   return new Promise((resolve, reject) =>
     replica.read({
-      readable: resolve,
-      readFailed: (failure) => reject(failure === 'timeout' ? error : noSnapshotError()),
+      onReadReady: resolve,
+      onReadFailed: (failure) => reject(failure === 'timeout' ? error : noSnapshotError()),
     }),
   );
 }

@@ -2,7 +2,7 @@
 
 import { RaftkvError } from '../../base/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { type Input, NO_NODE, type NodeId, type WantSnapshot } from '../../raft/state/types.ts';
+import { type Input, NO_NODE, type NodeId, type SnapshotToFetch } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
@@ -21,7 +21,7 @@ interface FetchedSnapshot {
   readonly state: StateMachine;
 }
 
-type Outcome = FetchedSnapshot | 'abandoned' | 'failed';
+type FetchOutcome = FetchedSnapshot | 'abandoned' | 'failed';
 
 /**
  * The follower's side of InstallSnapshot (§5.1): downloads the file that the leader offers, verifies it, loads its
@@ -32,12 +32,12 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   /** The most recent transfer, which may have finished. */
   #transfer: SnapshotTransfer | null = null;
   /** Resolves when all transfers have finished. Transfers run sequentially because they may write to the same file. */
-  #work: Promise<void> = Promise.resolve();
+  #transferChain: Promise<void> = Promise.resolve();
   /**
    * The node that sent the partially downloaded file. Another node's snapshot at the same index has different bytes.
    */
   #partialFileSender: NodeId = NO_NODE;
-  #notBeforeMs = Number.NEGATIVE_INFINITY;
+  #retryAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: ContextWithMutable<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
     super(context, loop);
@@ -50,21 +50,22 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   /** The transfer that is currently waiting for chunks, if any. */
-  get #fetching(): SnapshotTransfer | null {
+  get #activeTransfer(): SnapshotTransfer | null {
     return this.#transfer?.phase === 'fetching' ? this.#transfer : null;
   }
 
   /** Handles a snapshot offer. The leader repeats the offer until this node has the snapshot. */
-  handleOffer(wanted: WantSnapshot): void {
-    if (this.#fetching !== null && !isSameOffer(this.#fetching.wanted, wanted)) this.#fetching.close();
+  handleOffer(wanted: SnapshotToFetch): void {
+    if (this.#activeTransfer !== null && !isSameOffer(this.#activeTransfer.wanted, wanted))
+      this.#activeTransfer.close();
     const isBusy = this.#transfer !== null && this.#transfer.phase !== 'over';
-    if (isBusy || this.context.clock.monotonicMs() < this.#notBeforeMs) return;
+    if (isBusy || this.context.clock.monotonicMs() < this.#retryAtMs) return;
     const transfer = new SnapshotTransfer(this.context, wanted);
     this.#transfer = transfer;
-    const fetched = this.#work.then(() => this.#fetch(transfer));
-    this.#work = this.loop.runInBackground(fetched, (outcome) => {
+    const fetched = this.#transferChain.then(() => this.#fetch(transfer));
+    this.#transferChain = this.loop.runInBackground(fetched, (outcome) => {
       transfer.close();
-      if (outcome === 'failed') this.#notBeforeMs = this.context.clock.monotonicMs() + RETRY_DELAY_MS;
+      if (outcome === 'failed') this.#retryAtMs = this.context.clock.monotonicMs() + RETRY_DELAY_MS;
       else if (outcome !== 'abandoned') this.#install(outcome);
     });
   }
@@ -74,13 +75,13 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
    *
    * 1. The core decides whether it still needs the snapshot. If its log conflicts, `Persister` resets the WAL.
    * 2. The state machine adopts the new state.
-   * 3. The loop calls `snapshotInstalled` and then `entriesApplied` on the components.
+   * 3. The loop calls `onSnapshotInstalled` and then `onEntriesApplied` on the components.
    */
   #install({ input, state }: FetchedSnapshot): void {
     if (this.loop.step(input).install !== null) this.#applier.install(state);
   }
 
-  async #fetch(transfer: SnapshotTransfer): Promise<Outcome> {
+  async #fetch(transfer: SnapshotTransfer): Promise<FetchOutcome> {
     const { logger } = this.context;
     let file: SnapshotReceiver | null = null;
     try {
@@ -105,7 +106,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   /** Opens the file that receives the snapshot, keeping any chunks previously received from the same node. */
-  async #openFile({ from, index, term }: WantSnapshot): Promise<SnapshotReceiver> {
+  async #openFile({ from, index, term }: SnapshotToFetch): Promise<SnapshotReceiver> {
     const { snapshots } = this.context;
     let file = await snapshots.receive(index, term);
     if (file.byteLength > 0 && this.#partialFileSender !== from) {
@@ -117,7 +118,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   /** Verifies the file, makes it durable, and loads its state. */
-  async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<Outcome> {
+  async #load(file: SnapshotReceiver, wanted: SnapshotToFetch): Promise<FetchOutcome> {
     const { meta, clock, logger } = this.context;
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
@@ -145,7 +146,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   receive(from: NodeId, message: SnapshotChunkMessage | SnapshotGone): void {
-    const transfer = this.#fetching;
+    const transfer = this.#activeTransfer;
     if (transfer === null || !isSameOffer(transfer.wanted, { from, index: message.index, term: message.term })) return;
     // If the leader has deleted this snapshot, it will offer another.
     if (message.kind === 'gone') transfer.close();
@@ -153,8 +154,8 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   /** Resends outstanding chunk requests after the snapshot connection to `peer` has been reestablished. */
-  snapshotConnectionUp(peer: NodeId): void {
-    if (this.#fetching?.wanted.from === peer) this.#fetching.resendRequests();
+  onSnapshotConnectionUp(peer: NodeId): void {
+    if (this.#activeTransfer?.wanted.from === peer) this.#activeTransfer.resendRequests();
   }
 
   /**
@@ -163,16 +164,16 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
    */
   override onTimer(nowMs: number): void {
     const { leader } = this.core;
-    if (leader !== NO_NODE && leader !== this.#fetching?.wanted.from) this.#fetching?.close();
+    if (leader !== NO_NODE && leader !== this.#activeTransfer?.wanted.from) this.#activeTransfer?.close();
     this.#transfer?.onTimer(nowMs);
   }
 
-  override replicaStopped(): void {
+  override onReplicaStopped(): void {
     this.#transfer?.close();
   }
 }
 
-function isSameOffer(a: WantSnapshot, b: WantSnapshot): boolean {
+function isSameOffer(a: SnapshotToFetch, b: SnapshotToFetch): boolean {
   return a.from === b.from && a.index === b.index && a.term === b.term;
 }
 
@@ -186,17 +187,17 @@ const MB = 1_000_000;
  * in order, so any chunk still missing when the probe is answered was lost and is requested again.
  */
 class SnapshotTransfer {
-  readonly wanted: WantSnapshot;
+  readonly wanted: SnapshotToFetch;
   /**
    * `opening` lasts until `start` is called, and `complete` means that all chunks have arrived. Any phase can change to
    * `over`.
    */
   phase: 'opening' | 'fetching' | 'complete' | 'over' = 'opening';
   readonly #context: ReplicaContext;
-  /** Offsets in the file: `#writtenTo ≤ #receivedTo ≤ #requestedTo`. */
-  #writtenTo = 0;
-  #receivedTo = 0;
-  #requestedTo = 0;
+  /** Offsets in the file: `#writtenOffset ≤ #receivedOffset ≤ #requestedOffset`. */
+  #writtenOffset = 0;
+  #receivedOffset = 0;
+  #requestedOffset = 0;
   /** The total file size, or null until the first chunk reports it. */
   #fileBytes: number | null = null;
   /** Chunks received but not yet passed to the disk writer. */
@@ -205,7 +206,7 @@ class SnapshotTransfer {
   /** When a chunk was last received or written, or a probe was last sent. */
   #lastActivityMs = 0;
 
-  constructor(context: ReplicaContext, wanted: WantSnapshot) {
+  constructor(context: ReplicaContext, wanted: SnapshotToFetch) {
     this.#context = context;
     this.wanted = wanted;
   }
@@ -213,15 +214,15 @@ class SnapshotTransfer {
   /** A description of the download's progress, or empty unless the transfer is active. */
   get progress(): string {
     if (this.phase === 'opening' || this.phase === 'over') return '';
-    const [received, all] = [this.#receivedTo, this.#fileBytes ?? 0].map((bytes) => (bytes / MB).toFixed(1));
+    const [received, all] = [this.#receivedOffset, this.#fileBytes ?? 0].map((bytes) => (bytes / MB).toFixed(1));
     return `it has received ${received} of ${all} MB of a snapshot`;
   }
 
   /** Starts requesting the file at `offset`. Any preceding bytes were downloaded by an earlier transfer. */
   start(offset: number): void {
     this.phase = 'fetching';
-    this.#writtenTo = offset;
-    this.#receivedTo = offset;
+    this.#writtenOffset = offset;
+    this.#receivedOffset = offset;
     this.resendRequests();
   }
 
@@ -243,7 +244,7 @@ class SnapshotTransfer {
 
   /** Records that the chunk returned by `nextChunk` has been written, and requests more. */
   markWritten(bytes: number): void {
-    this.#writtenTo += bytes;
+    this.#writtenOffset += bytes;
     this.#fillRequestWindow();
   }
 
@@ -252,24 +253,24 @@ class SnapshotTransfer {
     // Even a duplicate chunk shows that responses are flowing, so resending requests would only cause more duplicates.
     this.#lastActivityMs = clock.monotonicMs();
     if (bytes.length === 0) {
-      if (offset > this.#receivedTo) this.resendRequests();
+      if (offset > this.#receivedOffset) this.resendRequests();
       return;
     }
     // A chunk at any other offset is the response to a request sent before a connection was lost.
-    if (offset !== this.#receivedTo) return;
+    if (offset !== this.#receivedOffset) return;
     // Drop oversized or excess chunks, so that a sender that ignores flow control cannot exhaust memory.
     if (bytes.length > limits.transferChunkBytes || this.#chunks.length >= limits.transferChunksMax) return;
     this.#chunks.push(bytes);
     this.#fileBytes = byteLength;
-    this.#receivedTo += bytes.length;
-    this.#requestedTo = Math.max(this.#requestedTo, this.#receivedTo);
-    if (this.#receivedTo >= byteLength) this.phase = 'complete';
+    this.#receivedOffset += bytes.length;
+    this.#requestedOffset = Math.max(this.#requestedOffset, this.#receivedOffset);
+    if (this.#receivedOffset >= byteLength) this.phase = 'complete';
     this.#wakeWriter();
   }
 
   /** Treats all outstanding requests as lost and sends them again. */
   resendRequests(): void {
-    this.#requestedTo = this.#receivedTo;
+    this.#requestedOffset = this.#receivedOffset;
     this.#fillRequestWindow();
   }
 
@@ -277,11 +278,11 @@ class SnapshotTransfer {
     const { clock, limits } = this.#context;
     this.#lastActivityMs = clock.monotonicMs();
     // Request only one chunk until the first response reveals the file size.
-    const fileEnd = this.#fileBytes ?? this.#writtenTo + 1;
-    const close = Math.min(fileEnd, this.#writtenTo + limits.transferChunksMax * limits.transferChunkBytes);
-    while (this.phase === 'fetching' && this.#requestedTo < close) {
-      this.#requestChunk(this.#requestedTo, limits.transferChunkBytes);
-      this.#requestedTo += limits.transferChunkBytes;
+    const fileEnd = this.#fileBytes ?? this.#writtenOffset + 1;
+    const close = Math.min(fileEnd, this.#writtenOffset + limits.transferChunksMax * limits.transferChunkBytes);
+    while (this.phase === 'fetching' && this.#requestedOffset < close) {
+      this.#requestChunk(this.#requestedOffset, limits.transferChunkBytes);
+      this.#requestedOffset += limits.transferChunkBytes;
     }
   }
 
@@ -293,7 +294,7 @@ class SnapshotTransfer {
     if (this.phase === 'opening' || this.phase === 'over') return;
     if (nowMs - this.#lastActivityMs < this.#context.timing.electionTimeoutMs) return;
     this.#lastActivityMs = nowMs;
-    this.#requestChunk(Math.min(this.#requestedTo, this.#fileBytes ?? this.#requestedTo), 0);
+    this.#requestChunk(Math.min(this.#requestedOffset, this.#fileBytes ?? this.#requestedOffset), 0);
   }
 
   #requestChunk(offset: number, length: number): void {

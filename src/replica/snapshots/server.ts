@@ -2,7 +2,7 @@ import type { NodeId } from '../../raft/state/types.ts';
 import type { SnapshotRange } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
-import { encodeSnapshotMessage, type SnapshotRead } from './snapshot-wire.ts';
+import { encodeSnapshotMessage, type SnapshotChunkRequest } from './snapshot-wire.ts';
 
 /**
  * The leader's side of a snapshot transfer: serves requests for chunks of a snapshot file, and keeps the file from
@@ -10,11 +10,11 @@ import { encodeSnapshotMessage, type SnapshotRead } from './snapshot-wire.ts';
  */
 
 /** A transfer is restarted after this many election timeouts without a request from the follower. */
-const STALLED_ELECTION_TIMEOUTS = 10;
+const STALLED_AFTER_ELECTION_TIMEOUTS = 10;
 
-const IDLE_READER = { index: 0, term: 0, release: null, wasLastChunkSent: false, work: Promise.resolve() };
+const UNSTARTED_DOWNLOAD = { index: 0, term: 0, release: null, wasLastChunkSent: false, work: Promise.resolve() };
 
-interface Reader {
+interface FollowerDownload {
   /**
    * The snapshot that the follower is reading. Both fields are 0 if it has been offered one but has not requested a
    * chunk.
@@ -40,12 +40,12 @@ interface Reader {
 const QUEUED_REQUESTS_MAX = 1024;
 
 export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
-  readonly #stalledMs = STALLED_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
-  readonly #readers = new Map<NodeId, Reader>();
+  readonly #stallTimeoutMs = STALLED_AFTER_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
+  readonly #downloadsByFollower = new Map<NodeId, FollowerDownload>();
   /** Number of requests whose disk read has not started yet. */
   #queuedRequests = 0;
 
-  receive(from: NodeId, request: SnapshotRead): void {
+  receive(from: NodeId, request: SnapshotChunkRequest): void {
     // Dropping the request is safe, because the follower requests missing chunks again.
     if (this.#queuedRequests >= QUEUED_REQUESTS_MAX) return;
     this.#queuedRequests++;
@@ -57,7 +57,10 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
   }
 
   /** Reads the requested chunk. Resolves to null if the snapshot no longer exists. */
-  async #read({ index, term, offset, length }: SnapshotRead, isRestart: boolean): Promise<SnapshotRange | null> {
+  async #read(
+    { index, term, offset, length }: SnapshotChunkRequest,
+    isRestart: boolean,
+  ): Promise<SnapshotRange | null> {
     const { snapshots, limits } = this.context;
     this.#queuedRequests--;
     if (this.loop.stopReason !== null) return null;
@@ -67,7 +70,12 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     return snapshots.read(index, term, offset, Math.min(length, limits.transferChunkBytes));
   }
 
-  #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, chunk: SnapshotRange | null): void {
+  #send(
+    to: NodeId,
+    { index, term, offset }: SnapshotChunkRequest,
+    reader: FollowerDownload,
+    chunk: SnapshotRange | null,
+  ): void {
     const { transport } = this.context;
     if (chunk === null) {
       transport.sendSnapshotFrame(to, encodeSnapshotMessage({ kind: 'gone', index, term }));
@@ -85,8 +93,8 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     this.loop.step({ kind: 'snapshotStalled', peer });
   }
 
-  #pinSnapshotFor(from: NodeId, index: number, term: number, nowMs: number): Reader {
-    const known = this.#readers.get(from);
+  #pinSnapshotFor(from: NodeId, index: number, term: number, nowMs: number): FollowerDownload {
+    const known = this.#downloadsByFollower.get(from);
     if (known?.release && known.index === index && known.term === term) {
       known.lastRequestMs = nowMs;
       return known;
@@ -101,7 +109,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
       wasLastChunkSent: false,
       work: known?.work ?? Promise.resolve(),
     };
-    this.#readers.set(from, reader);
+    this.#downloadsByFollower.set(from, reader);
     return reader;
   }
 
@@ -110,17 +118,18 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     const { leading } = this.core;
     for (const [peer, progress] of leading?.progress ?? []) {
       if (progress.state !== 'snapshot') continue;
-      const reader = this.#readers.get(peer);
-      if (reader === undefined) this.#readers.set(peer, { ...IDLE_READER, lastRequestMs: nowMs });
-      else if (nowMs - reader.lastRequestMs >= this.#stalledMs) {
+      const reader = this.#downloadsByFollower.get(peer);
+      if (reader === undefined) this.#downloadsByFollower.set(peer, { ...UNSTARTED_DOWNLOAD, lastRequestMs: nowMs });
+      else if (nowMs - reader.lastRequestMs >= this.#stallTimeoutMs) {
         reader.lastRequestMs = nowMs;
         this.#reportStalled(peer);
       }
     }
-    for (const [peer, reader] of this.#readers) {
-      if (leading?.progress.get(peer)?.state === 'snapshot' || nowMs - reader.lastRequestMs < this.#stalledMs) continue;
+    for (const [peer, reader] of this.#downloadsByFollower) {
+      if (leading?.progress.get(peer)?.state === 'snapshot' || nowMs - reader.lastRequestMs < this.#stallTimeoutMs)
+        continue;
       reader.release?.();
-      this.#readers.delete(peer);
+      this.#downloadsByFollower.delete(peer);
     }
   }
 }

@@ -1,5 +1,5 @@
-import { COUNT_MAX, readUint64 } from '../../base/uint64.ts';
-import type { NodeId, SnapshotMark } from '../../raft/state/types.ts';
+import { COUNTER_VALUE_MAX, readUint64 } from '../../base/uint64.ts';
+import type { NodeId, SnapshotPosition } from '../../raft/state/types.ts';
 import { invalidMessageError } from '../peers/messages.ts';
 import { encodeNumbers } from '../peers/wire.ts';
 
@@ -15,35 +15,38 @@ import { encodeNumbers } from '../peers/wire.ts';
  * 36  data                 piece only
  * ```
  */
-export interface SnapshotRead extends SnapshotMark {
+export interface SnapshotChunkRequest extends SnapshotPosition {
   readonly kind: 'read';
   readonly offset: number;
   readonly length: number;
 }
-export interface SnapshotChunkMessage extends SnapshotMark {
+export interface SnapshotChunkMessage extends SnapshotPosition {
   readonly kind: 'piece';
   readonly offset: number;
   readonly byteLength: number;
   readonly bytes: Buffer;
 }
 /** The response when the sender no longer has the requested snapshot. */
-export interface SnapshotGone extends SnapshotMark {
+export interface SnapshotGone extends SnapshotPosition {
   readonly kind: 'gone';
 }
-export type SnapshotMessage = SnapshotRead | SnapshotChunkMessage | SnapshotGone;
+export type SnapshotMessage = SnapshotChunkRequest | SnapshotChunkMessage | SnapshotGone;
 
-const KIND = { read: 1, piece: 2, gone: 3 } as const;
+const MESSAGE_KIND_CODES = { read: 1, piece: 2, gone: 3 } as const;
 const HEADER_BYTES = 36;
 
 export function encodeSnapshotMessage(message: SnapshotMessage): Buffer[] {
   const { index, term } = message;
   switch (message.kind) {
     case 'read':
-      return [encodeNumbers(KIND.read, index, [term, message.offset, message.length])];
+      return [encodeNumbers(MESSAGE_KIND_CODES.read, index, [term, message.offset, message.length])];
     case 'piece':
-      return [encodeNumbers(KIND.piece, index, [term, message.offset, message.byteLength]), message.bytes];
+      return [
+        encodeNumbers(MESSAGE_KIND_CODES.piece, index, [term, message.offset, message.byteLength]),
+        message.bytes,
+      ];
     case 'gone':
-      return [encodeNumbers(KIND.gone, index, [term, 0, 0])];
+      return [encodeNumbers(MESSAGE_KIND_CODES.gone, index, [term, 0, 0])];
   }
 }
 
@@ -54,20 +57,20 @@ export function encodeSnapshotMessage(message: SnapshotMessage): Buffer[] {
  */
 export function decodeSnapshotMessage(frame: Buffer, from: NodeId): SnapshotMessage {
   if (frame.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
-  const [index, term, offset, length] = [4, 12, 20, 28].map((at) => readUint64(frame, at)) as Numbers;
+  const [index, term, offset, length] = [4, 12, 20, 28].map((at) => readUint64(frame, at)) as HeaderFields;
   for (const number of [index, term, offset, length]) {
-    if (number > COUNT_MAX) throw invalidMessageError(from, 'has a number out of range');
+    if (number > COUNTER_VALUE_MAX) throw invalidMessageError(from, 'has a number out of range');
   }
   switch (frame.readUInt32LE(0)) {
-    case KIND.read:
+    case MESSAGE_KIND_CODES.read:
       return { kind: 'read', index, term, offset, length };
-    case KIND.piece:
+    case MESSAGE_KIND_CODES.piece:
       return { kind: 'piece', index, term, offset, byteLength: length, bytes: frame.subarray(HEADER_BYTES) };
-    case KIND.gone:
+    case MESSAGE_KIND_CODES.gone:
       return { kind: 'gone', index, term };
     default:
       throw invalidMessageError(from, 'has unknown kind');
   }
 }
 
-type Numbers = [number, number, number, number];
+type HeaderFields = [number, number, number, number];

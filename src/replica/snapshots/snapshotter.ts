@@ -15,12 +15,12 @@ import type { Loop } from '../node-loop.ts';
  */
 
 /** Delay before retrying a snapshot that failed on a full disk, so that the disk is not immediately filled again. */
-const RETRY_MS = 10_000;
+const DISK_FULL_RETRY_MS = 10_000;
 /**
  * Staggers snapshots across nodes, which would otherwise all reach the size threshold together. The first voter takes
  * its snapshot at this fraction of the threshold, and the last voter at the full threshold.
  */
-const EARLIEST_THRESHOLD_FRACTION = 0.75;
+const STAGGERED_THRESHOLD_FRACTION_MIN = 0.75;
 
 /**
  * How often the log is compacted. Doing it after every entry would be too costly, since finding the tail scans
@@ -32,8 +32,8 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   #isWriting = false;
   /** The value of `Applier.bytesApplied` at the newest snapshot. Negative if that snapshot predates this process. */
-  #bytesAtSnapshot: number;
-  #notBeforeMs = Number.NEGATIVE_INFINITY;
+  #bytesAppliedAtLastSnapshot: number;
+  #retryAtMs = Number.NEGATIVE_INFINITY;
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param bytesSince size of the log after the newest snapshot */
@@ -45,7 +45,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   ) {
     super(context, loop);
     this.#applier = applier;
-    this.#bytesAtSnapshot = -bytesSince;
+    this.#bytesAppliedAtLastSnapshot = -bytesSince;
   }
 
   get isRunning(): boolean {
@@ -57,15 +57,15 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     return !this.#isWriting && this.context.stateMachine.isAtEntryBoundary;
   }
 
-  override entriesApplied(): void {
+  override onEntriesApplied(): void {
     this.#startIfDue();
   }
 
   #startIfDue(): void {
     if (!this.canStart) return;
-    const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
-    const isNeeded = this.#isNewestMissing() || bytesSince >= this.#thresholdBytes();
-    if (isNeeded && this.context.clock.monotonicMs() >= this.#notBeforeMs) this.start(() => true);
+    const bytesSince = this.#applier.bytesApplied - this.#bytesAppliedAtLastSnapshot;
+    const isNeeded = this.#wasNewestSnapshotLost() || bytesSince >= this.#thresholdBytes();
+    if (isNeeded && this.context.clock.monotonicMs() >= this.#retryAtMs) this.start(() => true);
   }
 
   /** Compacts periodically, because followers may need less of the log by now or a lagging WAL may have caught up. */
@@ -89,7 +89,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
    * Whether the newest snapshot turned out to be corrupt. The log before it may be gone, so a replacement is needed
    * even without new entries.
    */
-  #isNewestMissing(): boolean {
+  #wasNewestSnapshotLost(): boolean {
     return (this.context.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
   }
 
@@ -99,13 +99,14 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     const { voters } = core.configurations.current;
     const position = Math.max(0, voters.indexOf(core.id));
     const fraction =
-      EARLIEST_THRESHOLD_FRACTION + ((1 - EARLIEST_THRESHOLD_FRACTION) * position) / Math.max(1, voters.length - 1);
+      STAGGERED_THRESHOLD_FRACTION_MIN +
+      ((1 - STAGGERED_THRESHOLD_FRACTION_MIN) * position) / Math.max(1, voters.length - 1);
     // Let the log grow to the size of the snapshot, since rewriting a large state more often costs more than it saves.
     return fraction * Math.max(limits.snapshotLogBytes, snapshots.newest?.byteLength ?? 0);
   }
 
-  override snapshotInstalled(): void {
-    this.#bytesAtSnapshot = this.#applier.bytesApplied;
+  override onSnapshotInstalled(): void {
+    this.#bytesAppliedAtLastSnapshot = this.#applier.bytesApplied;
   }
 
   /** Starts a snapshot; requires `canStart`. It is canceled once `isWanted` returns false. `onEnd` is always called. */
@@ -114,10 +115,10 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     const bytesAtStart = this.#applier.bytesApplied;
     const startedMs = this.context.clock.monotonicMs();
     this.#isWriting = true;
-    this.loop.runInBackground(writeState(this.context, this.loop, isWanted), (outcome) => {
+    this.loop.runInBackground(writeStateSnapshot(this.context, this.loop, isWanted), (outcome) => {
       this.#isWriting = false;
       onEnd();
-      if (outcome === 'diskFull') this.#postpone();
+      if (outcome === 'diskFull') this.#postponeAfterDiskFull();
       // A newer snapshot may have been fetched in the meantime. The core learns of that one when it is installed.
       else if (outcome !== 'abandoned' && outcome.index === index)
         this.#finishSnapshot(outcome, bytesAtStart, startedMs);
@@ -129,14 +130,14 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     metrics.snapshots.recordMs(tookMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
-    this.#bytesAtSnapshot = bytesAtStart;
+    this.#bytesAppliedAtLastSnapshot = bytesAtStart;
     this.loop.step({ kind: 'snapshotStored', index, term });
     this.#compact();
   }
 
-  #postpone(): void {
-    this.#notBeforeMs = this.context.clock.monotonicMs() + RETRY_MS;
-    this.context.logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
+  #postponeAfterDiskFull(): void {
+    this.#retryAtMs = this.context.clock.monotonicMs() + DISK_FULL_RETRY_MS;
+    this.context.logger.warn({ retryMs: DISK_FULL_RETRY_MS }, 'disk full: no snapshot taken; retrying later');
   }
 }
 
@@ -147,7 +148,7 @@ type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
  * Writes a snapshot of the state as of this call, one chunk per event loop iteration. No entry may be partially
  * applied. Everything needed from the core is captured before the first `await`.
  */
-async function writeState(
+async function writeStateSnapshot(
   context: ContextWithMutable<'snapshots' | 'stateMachine'>,
   loop: Loop,
   isWanted: () => boolean,
@@ -160,7 +161,7 @@ async function writeState(
   // A new node may not have received a configuration entry yet.
   if (members.voters.length === 0) return 'abandoned';
   const head = { index, term, configuration: encodeConfiguration(members, 0), logDigest: log.digestAt(index) };
-  observer?.snapshotStarting(index);
+  observer?.beforeSnapshot(index);
   // This cancels any digest that `StateCheck` is computing, because the state supports only one iterator at a time.
   const iterator = stateMachine.beginSnapshot();
   let writer: SnapshotWriter | null = null;

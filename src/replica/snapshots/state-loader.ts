@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { COUNT_MAX } from '../../base/uint64.ts';
+import { COUNTER_VALUE_MAX } from '../../base/uint64.ts';
 import { SnapshotLoader } from '../../kv/snapshot.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
@@ -27,7 +27,7 @@ export class StateLoader implements SnapshotReader {
 
   /** @throws RaftkvError SNAPSHOT_DAMAGED */
   end({ index, term, configuration: bytes }: SnapshotHead): void {
-    if (index > COUNT_MAX || term > COUNT_MAX)
+    if (index > COUNTER_VALUE_MAX || term > COUNTER_VALUE_MAX)
       throw corruptSnapshotError(index, `has an index or term (${term}) out of range`);
     const configuration = readConfiguration(index, bytes);
     if (areDifferentClusters(configuration.clusterId, this.#clusterId))

@@ -24,10 +24,10 @@ const SKEW_CHECK_INTERVAL_MS = 1_000;
  * The rate at which cluster time advances while it is ahead of the clocks. Items live up to twice as long in the
  * meantime.
  */
-const CATCH_UP_SPEED = 0.5;
+const CLUSTER_TIME_RATE_WHILE_AHEAD = 0.5;
 
 /** A comparison of the voters' clocks. An *offset* is a wall time minus this node's monotonic time. */
-interface Comparison {
+interface ClockComparison {
   /** The valid clock samples by voter, including this node's own. */
   readonly samples: ReadonlyMap<NodeId, ClockSample>;
   readonly ownOffsetMs: number;
@@ -40,25 +40,25 @@ interface Comparison {
 
 export class ClusterClock extends Component {
   readonly #rateLimitedLog = createRateLimitedLog(this.context.clock, this.context.logger);
-  readonly #peers = new PeerClocks(this.context);
+  readonly #peerClocks = new PeerClocks(this.context);
   /** The most recent comparison of the voters' clocks. */
-  #comparison: Comparison = { samples: new Map(), ownOffsetMs: 0, majority: null };
+  #comparison: ClockComparison = { samples: new Map(), ownOffsetMs: 0, majority: null };
   /** The monotonic time of this leader's last clock skew check. */
-  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #skewCheckedAtMs = Number.NEGATIVE_INFINITY;
   #skewWarnings: readonly string[] = [];
   /**
    * The cluster time last returned by `advance`, and the monotonic time of that call. `timeMs` is 0 until the log has a
    * timestamp.
    */
-  #last = { timeMs: 0, atMs: 0 };
+  #lastClusterTime = { timeMs: 0, atMs: 0 };
 
   /** One message per skewed clock, stating how far off it is. Empty unless this node is the leader. */
   get skewWarnings(): readonly string[] {
     return this.core.leading === null ? [] : this.#skewWarnings;
   }
 
-  heartbeatSent(heartbeat: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
-    this.#peers.heartbeatSent(heartbeat);
+  onHeartbeatSent(heartbeat: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
+    this.#peerClocks.onHeartbeatSent(heartbeat);
   }
 
   handleHeartbeatReply(reply: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>): void {
@@ -66,29 +66,29 @@ export class ClusterClock extends Component {
     this.#detectClockJump(nowMs);
     // A peer's first sample may reveal that this node's clock is slow. Compare now, or items stored until the next
     // comparison would expire early.
-    if (this.#peers.handleHeartbeatReply(reply, nowMs)) this.#compare(nowMs);
+    if (this.#peerClocks.handleHeartbeatReply(reply, nowMs)) this.#compareClocks(nowMs);
   }
 
   override onTimer(nowMs: number): void {
     // Followers check too: detecting a jump only after winning an election would invalidate the first heartbeat
     // responses.
     this.#detectClockJump(nowMs);
-    if (this.core.leading === null || nowMs < this.#checkedAtMs + SKEW_CHECK_INTERVAL_MS) return;
-    const { samples, majority } = this.#compare(nowMs);
+    if (this.core.leading === null || nowMs < this.#skewCheckedAtMs + SKEW_CHECK_INTERVAL_MS) return;
+    const { samples, majority } = this.#compareClocks(nowMs);
     if (majority === null) return;
-    this.#checkedAtMs = nowMs;
+    this.#skewCheckedAtMs = nowMs;
     const skewed = findSkewedClocks(samples, majority, this.core.configurations.current.voters.length);
     for (const { error, ...fields } of skewed) this.#rateLimitedLog.warn(`clock ${fields.peer}`, error, fields);
     this.#skewWarnings = skewed.map(({ error }) => error.message);
   }
 
   /** Resumes cluster time from the state machine's time. */
-  override leaderChanged(): void {
+  override onLeaderChanged(): void {
     const nowMs = this.context.clock.monotonicMs();
     this.#skewWarnings = [];
-    this.#last = { timeMs: this.context.stateMachine.timeMs, atMs: nowMs };
+    this.#lastClusterTime = { timeMs: this.context.stateMachine.timeMs, atMs: nowMs };
     this.#detectClockJump(nowMs);
-    this.#compare(nowMs);
+    this.#compareClocks(nowMs);
   }
 
   /**
@@ -100,13 +100,16 @@ export class ClusterClock extends Component {
     this.#detectClockJump(atMs);
     const known = this.#comparison.majority;
     const { ownOffsetMs, majority } =
-      known !== null && atMs <= known.validUntilMs ? this.#comparison : this.#compare(atMs);
+      known !== null && atMs <= known.validUntilMs ? this.#comparison : this.#compareClocks(atMs);
     if (majority === null) return null;
     // Prefer the local clock if it is close to the majority's, because peer samples lag by the network delay.
     const isOwnClockAccurate = Math.abs(ownOffsetMs - majority.offsetMs) <= SKEW_MS_MAX;
     const clockMs = atMs + (isOwnClockAccurate ? ownOffsetMs : majority.offsetMs);
-    const timeMs = Math.max(clockMs, this.#last.timeMs + (atMs - this.#last.atMs) * CATCH_UP_SPEED);
-    this.#last = { timeMs, atMs };
+    const timeMs = Math.max(
+      clockMs,
+      this.#lastClusterTime.timeMs + (atMs - this.#lastClusterTime.atMs) * CLUSTER_TIME_RATE_WHILE_AHEAD,
+    );
+    this.#lastClusterTime = { timeMs, atMs };
     return Math.floor(timeMs);
   }
 
@@ -116,28 +119,28 @@ export class ClusterClock extends Component {
    */
   #detectClockJump(nowMs: number): void {
     if (Math.abs(this.context.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
-    this.#peers.reset(nowMs);
-    this.#compare(nowMs);
+    this.#peerClocks.reset(nowMs);
+    this.#compareClocks(nowMs);
   }
 
-  #compare(nowMs: number): Comparison {
+  #compareClocks(nowMs: number): ClockComparison {
     const { voters } = this.core.configurations.current;
     const own = { offsetMs: this.context.clock.wallMs() - nowMs, validUntilMs: Number.POSITIVE_INFINITY };
     const samples = new Map<NodeId, ClockSample>();
     for (const id of voters) {
-      const sample = id === this.context.nodeId ? own : this.#peers.sampleOf(id, nowMs);
+      const sample = id === this.context.nodeId ? own : this.#peerClocks.sampleOf(id, nowMs);
       if (sample !== undefined) samples.set(id, sample);
     }
     this.#comparison = {
       samples,
       ownOffsetMs: own.offsetMs,
-      majority: majorityOf([...samples.values()], voters.length),
+      majority: majorityClockSample([...samples.values()], voters.length),
     };
     return this.#comparison;
   }
 }
 
-function majorityOf(samples: readonly ClockSample[], voters: number): ClockSample | null {
+function majorityClockSample(samples: readonly ClockSample[], voters: number): ClockSample | null {
   const reachedByMajority = (field: keyof ClockSample) =>
     samples.map((sample) => sample[field]).sort((a, b) => b - a)[Math.floor(voters / 2)];
   const offsetMs = reachedByMajority('offsetMs');
@@ -194,7 +197,7 @@ class PeerClocks {
     return sample !== undefined && nowMs <= sample.validUntilMs ? sample : undefined;
   }
 
-  heartbeatSent({ to, term, round }: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
+  onHeartbeatSent({ to, term, round }: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
     if (this.#timedHeartbeats.get(to)?.term === term) return;
     this.#timedHeartbeats.set(to, { term, round, sentAtMs: this.#context.clock.monotonicMs() });
   }

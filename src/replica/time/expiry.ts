@@ -1,11 +1,11 @@
 // Makes items expire on time when there are no writes to advance cluster time.
 
-import { clockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
+import { createClockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Component, NEVER } from '../component.ts';
 import type { ReplicaContext } from '../context.ts';
-import { LeaderEntry } from '../leader-entry.ts';
+import { LeaderEntryTracker } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
@@ -21,7 +21,7 @@ const CLOCK_ENTRY_INTERVAL_MS = 10;
  */
 export class Expiry extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'advance'>;
-  readonly #entry = new LeaderEntry(this.context, this.loop);
+  readonly #clockEntry = new LeaderEntryTracker(this.context, this.loop);
   /** The monotonic times at which the last clock entry was appended and the next is due. */
   #appendedAtMs = Number.NEGATIVE_INFINITY;
   #dueAtMs = NEVER;
@@ -36,23 +36,23 @@ export class Expiry extends Component {
   }
 
   override onTimer(): void {
-    this.expireDue();
+    this.expireDueItems();
   }
 
-  override entriesApplied(): void {
-    this.expireDue();
+  override onEntriesApplied(): void {
+    this.expireDueItems();
   }
 
   /**
    * On the leader, appends a clock entry if an item is due to expire. Returns `blocked` if the entry is needed but
    * cannot be appended, because leadership is being transferred or cluster time is not known yet.
    */
-  expireDue(): 'done' | 'blocked' {
+  expireDueItems(): 'done' | 'blocked' {
     const { core } = this;
     const { clock, stateMachine } = this.context;
     this.#dueAtMs = NEVER;
     // Cluster time stops while the disks are full, because clock entries would use up the remaining space.
-    if (core.leading === null || core.clusterFull || this.#entry.isPending) return 'done';
+    if (core.leading === null || core.clusterFull || this.#clockEntry.isPending) return 'done';
     const expiresAtMs = stateMachine.nextEventMs();
     if (expiresAtMs === NEVER) return 'done';
     const timeMs = this.#clusterClock.advance();
@@ -61,14 +61,14 @@ export class Expiry extends Component {
     const nowMs = clock.monotonicMs();
     const dueAtMs = Math.max(nowMs + (expiresAtMs - timeMs), this.#appendedAtMs + CLOCK_ENTRY_INTERVAL_MS);
     if (dueAtMs > nowMs) this.#dueAtMs = dueAtMs;
-    else this.#append(timeMs, nowMs);
+    else this.#appendClockEntry(timeMs, nowMs);
     return 'done';
   }
 
-  #append(timeMs: number, nowMs: number): void {
-    const batch = clockBatch(ENTRY_HEADER_BYTES);
+  #appendClockEntry(timeMs: number, nowMs: number): void {
+    const batch = createClockBatch(ENTRY_HEADER_BYTES);
     stampBatchTime(batch, ENTRY_HEADER_BYTES, timeMs);
     this.#appendedAtMs = nowMs;
-    this.#entry.append({ kind: 'propose', batches: [batch], isForReads: true });
+    this.#clockEntry.append({ kind: 'propose', batches: [batch], isForReads: true });
   }
 }

@@ -2,7 +2,7 @@ import { REGISTRATION_SEQUENCE, readBatchHeader, stampBatchTime } from '../../kv
 import type { LeaderPlacement } from '../../placement/leader-placement.ts';
 import { acceptsProposals, proposalCapacityBytes } from '../../raft/local-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import { entryCost } from '../../raft/state/log.ts';
+import { entryMemoryBytes } from '../../raft/state/log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -29,7 +29,7 @@ export class ProposalQueue extends Component {
   /** The queued batches, oldest first. */
   #batches: Buffer[] = [];
   /** Log entries up to this index may duplicate resent batches, so they must be applied before anything is appended. */
-  #duplicatesUpTo = 0;
+  #possibleDuplicatesUpToIndex = 0;
   /** For each peer that has not proposed since reconnecting, the last log index at the time it connected. */
   readonly #lastIndexAtConnect = new Map<NodeId, number>();
 
@@ -44,19 +44,19 @@ export class ProposalQueue extends Component {
     this.#placement = placement;
   }
 
-  override leaderChanged(): void {
+  override onLeaderChanged(): void {
     const { leading, log } = this.core;
     if (leading === null) {
       this.#batches = [];
       return;
     }
-    this.#duplicatesUpTo = log.lastIndex;
+    this.#possibleDuplicatesUpToIndex = log.lastIndex;
     // The recorded indexes may be invalid, because the log may have been truncated since.
     this.#lastIndexAtConnect.clear();
   }
 
   /** Drops the peer's queued batches, because it will resend them on the new connection. */
-  override peerConnected(peer: NodeId): void {
+  override onPeerConnected(peer: NodeId): void {
     this.#batches = this.#batches.filter((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer !== peer);
     this.#lastIndexAtConnect.set(peer, this.core.log.lastIndex);
   }
@@ -69,7 +69,10 @@ export class ProposalQueue extends Component {
   add(from: NodeId, { term, bytes }: Proposal): void {
     if (this.core.leading === null || this.core.term !== term) return;
     // Doing this on connect instead would let one flapping connection stall the writes of all nodes.
-    this.#duplicatesUpTo = Math.max(this.#duplicatesUpTo, this.#lastIndexAtConnect.get(from) ?? 0);
+    this.#possibleDuplicatesUpToIndex = Math.max(
+      this.#possibleDuplicatesUpToIndex,
+      this.#lastIndexAtConnect.get(from) ?? 0,
+    );
     this.#lastIndexAtConnect.delete(from);
     this.#batches.push(bytes);
     this.#placement.countBatch(from);
@@ -83,7 +86,7 @@ export class ProposalQueue extends Component {
     const { core } = this;
     // All batches wait during a leadership transfer.
     if (this.#batches.length === 0 || !acceptsProposals(core)) return;
-    if (this.context.stateMachine.appliedIndex < this.#duplicatesUpTo) return;
+    if (this.context.stateMachine.appliedIndex < this.#possibleDuplicatesUpToIndex) return;
     const capacityBytes = proposalCapacityBytes(core);
     if (capacityBytes <= 0) return;
     const timeMs = this.#clusterClock.advance();
@@ -102,7 +105,7 @@ export class ProposalQueue extends Component {
       count++;
       if (this.#isObsolete(bytes)) continue;
       stampBatchTime(bytes, ENTRY_HEADER_BYTES, timeMs);
-      remainingBytes -= entryCost(bytes);
+      remainingBytes -= entryMemoryBytes(bytes);
       batches.push(bytes);
     }
     this.#batches.splice(0, count);

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
-import { readBatchHeader, registrationBatch, setBatchSession } from '../../kv/operations/batch.ts';
+import { createRegistrationBatch, readBatchHeader, setBatchSession } from '../../kv/operations/batch.ts';
 import { withoutAuthors } from '../../kv/operations/command-list.ts';
 import {
   type ApplyOutcome,
@@ -59,19 +59,19 @@ export class Proposer extends Component {
     // Only a node that is eligible to vote may register a session and propose batches.
     if (leader === NO_NODE || eligibility.lifecycle !== 'normal') return;
     // Losing and rediscovering the same leader within a term needs no resend, because the leader still has the batches.
-    if (leader !== this.#leader || term !== this.#term) this.#batches.rewind();
+    if (leader !== this.#leader || term !== this.#term) this.#batches.markAllUnsent();
     this.#leader = leader;
     this.#term = term;
     this.#batches.register(nowMs, this.#sendRegistration);
-    this.#batches.sendNew(this.#send, this.context.stateMachine.level);
+    this.#batches.sendUnsentBatches(this.#send, this.context.stateMachine.level);
   }
 
-  override peerConnected(peer: NodeId): void {
-    if (peer === this.#leader) this.#batches.rewind();
+  override onPeerConnected(peer: NodeId): void {
+    if (peer === this.#leader) this.#batches.markAllUnsent();
   }
 
   readonly #sendRegistration = (): boolean =>
-    this.#send(registrationBatch(ENTRY_HEADER_BYTES, this.context.nodeId, this.context.incarnation));
+    this.#send(createRegistrationBatch(ENTRY_HEADER_BYTES, this.context.nodeId, this.context.incarnation));
 
   /** Sends one batch to the leader. Returns false if the connection is down or its send buffer is full. */
   readonly #send = (bytes: Buffer): boolean => {
@@ -85,14 +85,14 @@ export class Proposer extends Component {
    * Call before applying `entry`. Returns the batch that receives its results, or null if this process did not propose
    * it.
    */
-  beginApplying(entry: Entry): OwnBatch | null {
+  beginApplying(entry: Entry): LocalWriteBatch | null {
     if (entry.kind !== 'data') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
     return proposer === this.context.nodeId ? this.#batches.beginApplying(sessionId, sequence) : null;
   }
 
   /** Call after applying `entry`, with the batch that `beginApplying` returned. */
-  endApplying(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
+  endApplying(entry: Entry, ownBatch: LocalWriteBatch | null, outcome: ApplyOutcome): void {
     const { nodeId, metrics } = this.context;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
       this.#adoptSession();
@@ -103,11 +103,11 @@ export class Proposer extends Component {
       const batch = `the batch of this node in entry ${entry.index}, session ${this.#batches.sessionId},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
     }
-    metrics.clientBatchApplied(ownBatch.acceptedAtMs, ownBatch.resultCount, entry.bytes.length);
+    metrics.recordClientBatchApplied(ownBatch.acceptedAtMs, ownBatch.resultCount, entry.bytes.length);
     this.#batches.endApplying();
   }
 
-  override snapshotInstalled(): void {
+  override onSnapshotInstalled(): void {
     const { stateMachine, nodeId, metrics } = this.context;
     const record = stateMachine.session(nodeId);
     if (record !== undefined) metrics.writesOvertaken += this.#batches.dropCoveredBySnapshot(record);
@@ -125,7 +125,11 @@ export class Proposer extends Component {
     const { sessionId } = this.#batches;
     if (record === undefined || record.sessionId === sessionId) return;
     if (sessionId !== null) this.#rateLimitedLog.warn('session', supersededSessionError(nodeId), { sessionId });
-    this.#batches.adopt(record, record.incarnation === incarnation, clock.monotonicMs() + timing.electionTimeoutMs);
+    this.#batches.handleRegisteredSession(
+      record,
+      record.incarnation === incarnation,
+      clock.monotonicMs() + timing.electionTimeoutMs,
+    );
   }
 }
 
@@ -149,9 +153,9 @@ interface OpenSession {
   /** The sequence number of the oldest pending batch. Later batches are numbered consecutively. */
   oldestSequence: number;
   /** The highest sequence number sent to the current leader. */
-  sentUpTo: number;
+  lastSequenceSentToLeader: number;
   /** The highest sequence number ever sent. No later batch can be in any log. */
-  everSentUpTo: number;
+  highestSequenceEverSent: number;
 }
 
 /**
@@ -164,17 +168,17 @@ interface OpenSession {
  * - *At most once:* the state machine applies a batch only if it has the next sequence number of a live session
  *   (`kv/sessions.ts`), so duplicates have no effect. A batch is renumbered only if its old number can no longer take
  *   effect.
- * - *At least once:* a batch stays queued until it is applied, even if its clients have timed out. After `rewind`, and
- *   in a new session, all batches are resent in order.
+ * - *At least once:* a batch stays queued until it is applied, even if its clients have timed out. After
+ *   `markAllUnsent`, and in a new session, all batches are resent in order.
  */
 export class SessionQueue {
   bytes = 0;
   /** Number of commands that have neither been applied nor failed. */
   pendingCommands = 0;
   /** The pending batches, oldest first. */
-  readonly #batches = new Queue<OwnBatch>();
+  readonly #batches = new Queue<LocalWriteBatch>();
   /** Number of batches at the front of the queue whose clients have already been sent a failure. */
-  #failedBatches = 0;
+  #failedBatchCount = 0;
   #session: Session = { kind: 'none', registerAtMs: 0 };
 
   get length(): number {
@@ -182,13 +186,13 @@ export class SessionQueue {
   }
 
   /** Returns the batch at `position`, where 0 is the oldest. */
-  at(position: number): OwnBatch | undefined {
+  at(position: number): LocalWriteBatch | undefined {
     return this.#batches.at(position);
   }
 
   /** The oldest batch whose clients are still waiting for results. */
-  get oldestAwaited(): OwnBatch | undefined {
-    return this.#batches.at(this.#failedBatches);
+  get oldestUnansweredBatch(): LocalWriteBatch | undefined {
+    return this.#batches.at(this.#failedBatchCount);
   }
 
   /** The id of the open session, or null if there is none. */
@@ -196,7 +200,7 @@ export class SessionQueue {
     return this.#session.kind === 'open' ? this.#session.id : null;
   }
 
-  add(batch: OwnBatch): void {
+  add(batch: LocalWriteBatch): void {
     this.#batches.push(batch);
     this.bytes += batch.byteLength;
     this.pendingCommands += batch.completions.length;
@@ -217,18 +221,18 @@ export class SessionQueue {
    * Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false.
    * @param level the cluster level that this node has applied
    */
-  sendNew(send: (bytes: Buffer) => boolean, level: number): void {
+  sendUnsentBatches(send: (bytes: Buffer) => boolean, level: number): void {
     const session = this.#session;
     if (session.kind !== 'open') return;
-    let sequence = Math.max(session.sentUpTo + 1, session.oldestSequence);
+    let sequence = Math.max(session.lastSequenceSentToLeader + 1, session.oldestSequence);
     while (this.#batches.at(sequence - session.oldestSequence)?.send(session.id, sequence, send, level))
-      session.sentUpTo = sequence++;
-    session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
+      session.lastSequenceSentToLeader = sequence++;
+    session.highestSequenceEverSent = Math.max(session.highestSequenceEverSent, session.lastSequenceSentToLeader);
   }
 
   /** Marks all batches, or the pending registration, as unsent because they may have been lost. */
-  rewind(): void {
-    if (this.#session.kind === 'open') this.#session.sentUpTo = 0;
+  markAllUnsent(): void {
+    if (this.#session.kind === 'open') this.#session.lastSequenceSentToLeader = 0;
     else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
   }
 
@@ -236,11 +240,11 @@ export class SessionQueue {
    * Call before applying an entry proposed under this node's id. Returns the matching batch, or null if the entry is a
    * duplicate or belongs to another session.
    */
-  beginApplying(sessionId: number, sequence: number): OwnBatch | null {
+  beginApplying(sessionId: number, sequence: number): LocalWriteBatch | null {
     const session = this.#session;
     if (session.kind !== 'open' || sessionId !== session.id || sequence !== session.oldestSequence) return null;
     // Without TLS, another process can write under this node's id and consume a sequence number of this session.
-    session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
+    session.highestSequenceEverSent = Math.max(session.highestSequenceEverSent, sequence);
     const batch = this.#batches.at(0) ?? null;
     if (batch === null) this.#removeThrough(session, sequence);
     return batch;
@@ -262,7 +266,10 @@ export class SessionQueue {
   dropCoveredBySnapshot(record: SessionProgress): number {
     const session = this.#session;
     if (session.kind !== 'open') return 0;
-    return this.#removeThrough(session, record.sessionId === session.id ? record.lastSequence : session.everSentUpTo);
+    return this.#removeThrough(
+      session,
+      record.sessionId === session.id ? record.lastSequence : session.highestSequenceEverSent,
+    );
   }
 
   /**
@@ -270,9 +277,16 @@ export class SessionQueue {
    * "Proposer sessions"). If this process registered it, the pending batches are renumbered into it. Otherwise this
    * process registers again at `registerAtMs`.
    */
-  adopt(record: SessionProgress, isOwn: boolean, registerAtMs: number): void {
+  handleRegisteredSession(record: SessionProgress, isOwn: boolean, registerAtMs: number): void {
     const oldestSequence = record.lastSequence + 1;
-    if (isOwn) this.#session = { kind: 'open', id: record.sessionId, oldestSequence, sentUpTo: 0, everSentUpTo: 0 };
+    if (isOwn)
+      this.#session = {
+        kind: 'open',
+        id: record.sessionId,
+        oldestSequence,
+        lastSequenceSentToLeader: 0,
+        highestSequenceEverSent: 0,
+      };
     else if (this.#session.kind !== 'none') this.#session = { kind: 'none', registerAtMs };
   }
 
@@ -282,9 +296,9 @@ export class SessionQueue {
    */
   failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
     for (;;) {
-      const batch = this.oldestAwaited;
+      const batch = this.oldestUnansweredBatch;
       if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
-      this.#failedBatches++;
+      this.#failedBatchCount++;
       this.pendingCommands -= batch.completions.length;
       batch.failRemaining(failure);
     }
@@ -309,7 +323,7 @@ export class SessionQueue {
     const batch = this.#batches.shift();
     if (batch === undefined) return 0;
     this.bytes -= batch.byteLength;
-    this.#failedBatches = Math.max(0, this.#failedBatches - 1);
+    this.#failedBatchCount = Math.max(0, this.#failedBatchCount - 1);
     this.pendingCommands -= batch.completions.length;
     return batch.failRemaining('overtaken');
   }
@@ -321,7 +335,7 @@ const NO_COMPLETIONS: readonly WriteCompletion[] = [];
  * A write batch from this node's own clients. As it is applied, it passes each command's result to that command's
  * completion.
  */
-export class OwnBatch implements ResultSink {
+export class LocalWriteBatch implements ResultSink {
   readonly byteLength: number;
   readonly acceptedAtMs: number;
   /** One completion per command. Emptied once the commands have been failed. */
@@ -365,14 +379,14 @@ export class OwnBatch implements ResultSink {
 
   result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.resultCount = position + 1;
-    this.completions[position]?.written(code, item, text, detail);
+    this.completions[position]?.onWriteResult(code, item, text, detail);
   }
 
   /** Fails the commands that have no result yet and returns their count. No completion is called afterward. */
   failRemaining(failure: Failure): number {
     const { completions, resultCount } = this;
     this.completions = NO_COMPLETIONS;
-    for (let i = resultCount; i < completions.length; i++) completions[i]?.writeFailed(failure);
+    for (let i = resultCount; i < completions.length; i++) completions[i]?.onWriteFailed(failure);
     return Math.max(0, completions.length - resultCount);
   }
 }

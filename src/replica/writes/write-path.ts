@@ -5,14 +5,14 @@ import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
-import { OwnBatch, SessionQueue } from './proposer.ts';
+import { LocalWriteBatch, SessionQueue } from './proposer.ts';
 
 /**
  * Collects local client writes into batches, times out slow writes, and applies backpressure when too many are pending.
  *
  *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─▶ applier.ts
  *     ▲                                                                              │
- *     └───────────────────────── results, through `OwnBatch` ◀───────────────────────┘
+ *     └───────────────────────── results, through `LocalWriteBatch` ◀───────────────────────┘
  */
 export class WritePath extends Component {
   /** The batches that are closed but not yet applied. */
@@ -21,32 +21,32 @@ export class WritePath extends Component {
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   #completions: WriteCompletion[] = [];
   /** When the iteration that opened the current batch ended, or `NEVER` until then. */
-  #openSinceMs = NEVER;
+  #batchOpenedAtMs = NEVER;
   readonly #delay = new BatchDelay(this.loop);
   /**
    * Writes rejected in this iteration. They are failed at its end, because `propose` must not call back synchronously.
    */
-  readonly #rejected: WriteCompletion[] = [];
+  readonly #rejectedWrites: WriteCompletion[] = [];
   readonly #capacityCallbacks: (() => void)[] = [];
 
   /** Adds a command to the open batch, first starting a new batch if the open one is full. */
   propose(command: WriteCommand, completion: WriteCompletion): void {
     this.loop.scheduleIterationEnd();
     if (this.core.clusterFull) {
-      this.#rejected.push(completion);
+      this.#rejectedWrites.push(completion);
       return;
     }
     const isFull = this.#builder.length >= this.context.limits.batchBytesMax;
     // Keep the commands of one request in the same batch, so that no other command is applied between them.
     if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.context.clock.monotonicMs());
-    this.#delay.requestAdded(completion.owner, this.#builder.count === 0);
+    this.#delay.onRequestAdded(completion.owner, this.#builder.count === 0);
     this.#builder.setAuthor(completion.author ?? null);
     this.#builder.add(command);
     this.#completions.push(completion);
   }
 
-  clientConnected(): void {
-    this.#delay.clientConnected();
+  onClientConnected(): void {
+    this.#delay.onClientConnected();
   }
 
   /** Closes the open batch at the end of an event loop iteration, unless more writes are expected soon. */
@@ -56,13 +56,13 @@ export class WritePath extends Component {
       this.#delay.skipIteration();
       return;
     }
-    this.#openSinceMs = Math.min(this.#openSinceMs, nowMs);
-    if (!this.#delay.shouldWait(this.pendingCommands, nowMs - this.#openSinceMs)) this.#closeBatch(nowMs);
+    this.#batchOpenedAtMs = Math.min(this.#batchOpenedAtMs, nowMs);
+    if (!this.#delay.shouldWait(this.pendingCommands, nowMs - this.#batchOpenedAtMs)) this.#closeBatch(nowMs);
   }
 
   #failRejected(): void {
-    if (this.#rejected.length > 0)
-      for (const completion of this.#rejected.splice(0)) completion.writeFailed('diskFull');
+    if (this.#rejectedWrites.length > 0)
+      for (const completion of this.#rejectedWrites.splice(0)) completion.onWriteFailed('diskFull');
   }
 
   #closeBatch(nowMs: number): void {
@@ -71,8 +71,8 @@ export class WritePath extends Component {
     const { hasAuthors } = this.#builder;
     // The session id and sequence number are filled in when the batch is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
-    this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions, hasAuthors));
-    this.#openSinceMs = NEVER;
+    this.batches.add(new LocalWriteBatch(bytes, Math.min(this.#batchOpenedAtMs, nowMs), this.#completions, hasAuthors));
+    this.#batchOpenedAtMs = NEVER;
     this.#completions = [];
   }
 
@@ -86,24 +86,24 @@ export class WritePath extends Component {
   }
 
   /** Calls `callback` once more writes can be accepted or the replica has stopped. */
-  onceCapacity(callback: () => void): void {
+  whenCapacityAvailable(callback: () => void): void {
     this.#capacityCallbacks.push(callback);
   }
 
-  override entriesApplied(): void {
+  override onEntriesApplied(): void {
     if (this.#capacityCallbacks.length > 0 && this.hasCapacity)
       for (const resume of this.#capacityCallbacks.splice(0)) resume();
   }
 
   override deadlineMs(): number {
-    return (this.batches.oldestAwaited?.acceptedAtMs ?? NEVER) + this.context.timing.requestTimeoutMs;
+    return (this.batches.oldestUnansweredBatch?.acceptedAtMs ?? NEVER) + this.context.timing.requestTimeoutMs;
   }
 
   override onTimer(nowMs: number): void {
     this.batches.failOlderThan(nowMs - this.context.timing.requestTimeoutMs, 'timeout');
   }
 
-  override replicaStopped(failure: Failure): void {
+  override onReplicaStopped(failure: Failure): void {
     this.#failRejected();
     this.#closeBatch(0);
     this.batches.failAll(failure);

@@ -1,5 +1,5 @@
 import type { Replica } from '../../replica/replica.ts';
-import { type Command, type Rejection, specOf } from '../../requests/commands.ts';
+import { type Command, commandSpecOf, type LevelRejection } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { authorize } from './authorization.ts';
 import type { User } from './credentials.ts';
@@ -7,7 +7,7 @@ import type { Denial, Denials } from './denials.ts';
 import type { FlushGuard } from './flush-guard.ts';
 
 /** `admitted`, or why a request must not run now. The last three are explained with the command table's level rule. */
-export type Verdict =
+export type AdmissionVerdict =
   | 'admitted'
   | Denial
   | 'flushDisabled'
@@ -17,7 +17,7 @@ export type Verdict =
    * linearizable read, and ask again.
    */
   | 'levelUnknown'
-  | Rejection
+  | LevelRejection
   | 'unavailable'
   | 'catchUp';
 
@@ -29,10 +29,10 @@ export interface Client {
   readonly hasCaughtUp: boolean;
 }
 
-type LevelSource = Pick<Replica, 'mayPropose' | 'status'>;
+type ClusterLevelSource = Pick<Replica, 'mayPropose' | 'status'>;
 
 interface AdmissionHost {
-  readonly replica: LevelSource;
+  readonly replica: ClusterLevelSource;
   readonly flushGuard: Pick<FlushGuard, 'admit'>;
   readonly denials: Pick<Denials, 'record'>;
 }
@@ -42,7 +42,7 @@ interface AdmissionHost {
  * grants or the cluster level call for a fallback, the fallback replaces `request.command`.
  * @param input the buffer that the request's ranges refer to
  */
-export function admit(request: Request, input: Buffer, client: Client, host: AdmissionHost): Verdict {
+export function admit(request: Request, input: Buffer, client: Client, host: AdmissionHost): AdmissionVerdict {
   const { user } = client;
   if (user !== null && user.grants !== null) {
     const missing = authorize(request, input, user.grants);
@@ -50,12 +50,12 @@ export function admit(request: Request, input: Buffer, client: Client, host: Adm
     if (denial !== null) return denial;
   }
   const { replica, flushGuard } = host;
-  const { kind, keys, op, level } = specOf(request.command);
+  const { kind, keys, op, level } = commandSpecOf(request.command);
   if (kind === 'write' && keys === 'all' && !flushGuard.admit(client, request.argLow)) return 'flushDisabled';
-  const { below } = level;
+  const { whenBelowMin: below } = level;
   if (below === 'admit') return 'admitted';
   if (below === 'unavailable' || below === 'catchUp') return op !== null && replica.mayPropose(op) ? 'admitted' : below;
-  if (hasLevel(request.command, replica)) return 'admitted';
+  if (hasClusterLevel(request.command, replica)) return 'admitted';
   // A numbered write belongs to a session, and opening the session has made the node catch up.
   if (!client.hasCaughtUp && request.number === 0) return 'levelUnknown';
   if (typeof below === 'object') return below;
@@ -69,7 +69,7 @@ export function wouldDeny(write: Request, input: Buffer, { user }: Client): bool
 }
 
 /** `mayPropose` is cheaper than `status`, but it is also false while the disks are full. */
-function hasLevel(command: Command, cluster: LevelSource): boolean {
-  const { op, level } = specOf(command);
+function hasClusterLevel(command: Command, cluster: ClusterLevelSource): boolean {
+  const { op, level } = commandSpecOf(command);
   return (op !== null && cluster.mayPropose(op)) || cluster.status().level >= level.min;
 }

@@ -1,7 +1,7 @@
 import { CommandReader } from '../../kv/operations/command-reader.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import { PROBE_KEY } from '../../requests/probe-key.ts';
-import { type ListingRequest, NOTHING, type Request } from '../../requests/request.ts';
+import { EMPTY_REPLY, type ListingRequest, type Request } from '../../requests/request.ts';
 import type { MissingPermission } from './denials.ts';
 import type { Grants } from './grants.ts';
 
@@ -21,7 +21,7 @@ type KeyAccess = 'read' | 'write';
  * @param input the buffer that the request's ranges refer to
  */
 export function authorize(request: Request, input: Buffer, grants: Grants): MissingPermission | null {
-  const { permission } = specOf(request.command);
+  const { permission } = commandSpecOf(request.command);
   switch (permission) {
     case 'none':
       return null;
@@ -29,7 +29,7 @@ export function authorize(request: Request, input: Buffer, grants: Grants): Miss
       return checkKeys(request, input, grants, 'write');
     case 'read': {
       const missing = checkKeys(request, input, grants, 'read');
-      if (missing === null || !isProbe(request, input)) return missing;
+      if (missing === null || !isHealthProbe(request, input)) return missing;
       request.command = Command.probe;
       return null;
     }
@@ -48,12 +48,12 @@ export function authorize(request: Request, input: Buffer, grants: Grants): Miss
   }
 }
 
-function isProbe(request: Request, input: Buffer): boolean {
+function isHealthProbe(request: Request, input: Buffer): boolean {
   return request.command === Command.get && !request.hasMoreKeys && request.key(input) === PROBE_KEY;
 }
 
 function checkKeys(request: Request, input: Buffer, grants: Grants, access: KeyAccess): MissingPermission | null {
-  const { keys } = specOf(request.command);
+  const { keys } = commandSpecOf(request.command);
   if (keys === 'many' && request.hasMoreKeys) return checkKeyList(request, input, grants, access);
   if (keys === 'one' || keys === 'many') {
     return checkKey(request.decodedKey ?? input, request.keyStart, request.keyEnd, grants, access);
@@ -74,7 +74,7 @@ function checkKeyList(request: Request, input: Buffer, grants: Grants, access: K
 function checkKey(bytes: Buffer, start: number, end: number, grants: Grants, access: KeyAccess) {
   const prefixes = access === 'read' ? grants.read : grants.write;
   if (prefixes.covers(bytes, start, end)) return null;
-  return { permission: access, target: `key ${quote(bytes.subarray(start, end))}` };
+  return { permission: access, target: `key ${quoteKey(bytes.subarray(start, end))}` };
 }
 
 /**
@@ -86,10 +86,10 @@ export function checkSelection(
   grants: Grants,
   access: KeyAccess,
 ): MissingPermission | null {
-  const key = selection?.key ?? NOTHING;
+  const key = selection?.key ?? EMPTY_REPLY;
   const missing = checkKey(key, 0, key.length, grants, access);
   if (missing === null || selection?.isExact) return missing;
-  return { permission: access, target: key.length === 0 ? 'all keys' : `prefix ${quote(key)}` };
+  return { permission: access, target: key.length === 0 ? 'all keys' : `prefix ${quoteKey(key)}` };
 }
 
 const reader = new CommandReader();
@@ -101,7 +101,7 @@ const reader = new CommandReader();
 export function checkTransaction(commands: Buffer, names: string, grants: Grants): MissingPermission | null {
   for (let offset = 0, index = 0; offset < commands.length; index++) {
     offset = reader.read(commands, offset);
-    const access = specOf(names.charCodeAt(index) as Command).permission === 'read' ? 'read' : 'write';
+    const access = commandSpecOf(names.charCodeAt(index) as Command).permission === 'read' ? 'read' : 'write';
     const missing = checkKey(commands, reader.keyStart, reader.valueStart, grants, access);
     if (missing !== null) return { ...missing, position: index + 1 };
   }
@@ -109,7 +109,7 @@ export function checkTransaction(commands: Buffer, names: string, grants: Grants
 }
 
 /** Percent-encodes everything but visible ASCII, because a key may contain line breaks and control characters. */
-function quote(key: Buffer): string {
+function quoteKey(key: Buffer): string {
   const encode = (character: string) => `%${Buffer.from(character, 'latin1').toString('hex').toUpperCase()}`;
   return `"${key.toString('latin1').replace(/[^!#$&-~]/g, encode)}"`;
 }

@@ -15,12 +15,12 @@ export function createFingerprints(
   const grants = [...(permissions?.users ?? [])].map(([name, { read, write, flush, admin }]) =>
     JSON.stringify([name, sortedSet(read), sortedSet(write), flush, admin]),
   );
-  const secret = hash(entries.map(({ user, password }) => `${user}:${password}`));
+  const secret = hashTextSet(entries.map(({ user, password }) => `${user}:${password}`));
   let passwords: Promise<string> | null = null;
   return {
-    users: shorten(hash(entries.map(({ user }) => user))),
+    users: toShortHex(hashTextSet(entries.map(({ user }) => user))),
     /** Null without a permissions file. */
-    permissions: permissions && shorten(hash([...grants, `enforce ${permissions.enforce}`])),
+    permissions: permissions && toShortHex(hashTextSet([...grants, `enforce ${permissions.enforce}`])),
     /**
      * Any digest of passwords lets its reader test guesses offline, so this one is for full administrators only. It
      * covers all passwords at once, and scrypt makes each guess expensive.
@@ -28,7 +28,7 @@ export function createFingerprints(
     passwords(cluster: string): Promise<string> {
       passwords ??= new Promise((resolve, reject) => {
         scrypt(secret, `raftkv ${cluster}`, FINGERPRINT_BYTES, (error, digest) =>
-          error === null ? resolve(shorten(digest)) : reject(error),
+          error === null ? resolve(toShortHex(digest)) : reject(error),
         );
       });
       return passwords;
@@ -40,12 +40,12 @@ function sortedSet(texts: readonly string[]): string[] {
   return [...new Set(texts)].sort();
 }
 
-function hash(texts: readonly string[]): Buffer {
+function hashTextSet(texts: readonly string[]): Buffer {
   return createHash('sha256')
     .update(JSON.stringify(sortedSet(texts)))
     .digest();
 }
 
-function shorten(digest: Buffer): string {
+function toShortHex(digest: Buffer): string {
   return digest.toString('hex', 0, FINGERPRINT_BYTES);
 }

@@ -35,31 +35,31 @@ export class PrefixSet {
   /** In UTF-8 and sorted. None starts with another, so at most one matches a key, and a binary search finds it. */
   readonly prefixes: readonly Buffer[];
   /** The number of bytes that all prefixes start with, such as an application's name. They are compared only once. */
-  readonly #sharedBytes: number;
+  readonly #commonPrefixBytes: number;
 
   constructor(prefixes: readonly string[]) {
     const kept: Buffer[] = [];
     for (const prefix of prefixes.map((text) => Buffer.from(text)).sort(Buffer.compare)) {
       const previous = kept.at(-1);
-      if (previous === undefined || compareStart(prefix, 0, prefix.length, previous, 0, previous.length) !== 0)
+      if (previous === undefined || compareWithPrefix(prefix, 0, prefix.length, previous, 0, previous.length) !== 0)
         kept.push(prefix);
     }
     this.prefixes = kept;
     const mismatch = kept[0]?.findIndex((byte, i) => byte !== kept.at(-1)?.[i]) ?? 0;
-    this.#sharedBytes = Math.max(0, mismatch);
+    this.#commonPrefixBytes = Math.max(0, mismatch);
   }
 
   /** Whether the bytes from `start` to `end` begin with one of the prefixes. */
   covers(bytes: Buffer, start: number, end: number): boolean {
     const { prefixes } = this;
-    const shared = this.#sharedBytes;
-    if (shared > 0 && compareStart(bytes, start, end, prefixes[0] as Buffer, 0, shared) !== 0) return false;
+    const shared = this.#commonPrefixBytes;
+    if (shared > 0 && compareWithPrefix(bytes, start, end, prefixes[0] as Buffer, 0, shared) !== 0) return false;
     let low = 0;
     let high = prefixes.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const prefix = prefixes[middle] as Buffer;
-      const order = compareStart(bytes, start, end, prefix, shared, prefix.length);
+      const order = compareWithPrefix(bytes, start, end, prefix, shared, prefix.length);
       if (order === 0) return true;
       if (order < 0) high = middle;
       else low = middle + 1;
@@ -72,7 +72,14 @@ export class PrefixSet {
  * Compares the bytes `from` to `to` of a key and a prefix. Returns 0 if they are equal, and a negative number if the
  * key sorts first.
  */
-function compareStart(bytes: Buffer, start: number, end: number, prefix: Buffer, from: number, to: number): number {
+function compareWithPrefix(
+  bytes: Buffer,
+  start: number,
+  end: number,
+  prefix: Buffer,
+  from: number,
+  to: number,
+): number {
   for (let i = from; i < to; i++) {
     if (start + i === end) return -1;
     const difference = (bytes[start + i] as number) - (prefix[i] as number);

@@ -5,7 +5,7 @@ import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/logger.ts';
 import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
-import type { PortTls } from '../../base/tls.ts';
+import type { PortTlsOptions } from '../../base/tls.ts';
 import { checkSelection } from '../access/authorization.ts';
 import { authenticateHeader, type Credentials } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
@@ -41,7 +41,7 @@ interface AccessOptions {
   readonly cluster: string;
   /** This node's host, as listed in its configuration file. */
   readonly host: string;
-  readonly tls: PortTls | null;
+  readonly tls: PortTlsOptions | null;
   /** The users of the client port, who may also use this port if it does not check certificates. */
   readonly credentials: Credentials | null;
   readonly denials: Denials;

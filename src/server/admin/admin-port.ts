@@ -8,7 +8,7 @@ import {
   listenerOptions,
   NO_PORT_SECURITY,
   type PortSecurity,
-  type PortTls,
+  type PortTlsOptions,
   secureServer,
 } from '../../base/tls.ts';
 import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
@@ -17,7 +17,7 @@ import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
-import type { Reading } from '../feed/reading.ts';
+import type { NodeMetricsReading } from '../feed/reading.ts';
 import {
   type AdminPermission,
   type Caller,
@@ -29,10 +29,16 @@ import { createArchivingHandlers } from './archiving.ts';
 import { limitConnections } from './connections.ts';
 import { clientsBody, type Diagnostics, slowLogBody } from './diagnostics.ts';
 import { createEventsHandler } from './events.ts';
-import { type LeaderContext, type LeaderReplica, leaderResponse, raiseLevel, readMemberChange } from './members.ts';
+import {
+  type LeaderContext,
+  type LeaderReplica,
+  leaderResponse,
+  raiseClusterLevel,
+  readMemberChange,
+} from './members.ts';
 import { pageResponse } from './page.ts';
 import type { Readiness, ReadinessWatch } from './readiness.ts';
-import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, send } from './responses.ts';
+import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, sendResponse } from './responses.ts';
 import { createSnapshotHandler } from './snapshot.ts';
 
 /**
@@ -71,8 +77,8 @@ const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http');
 /** Limit on the request line plus headers. Admin requests have few headers. */
 const HEADER_BYTES_MAX = 8 * 1024;
 /** Time allowed for receiving a complete request before the connection is closed. Probes send theirs immediately. */
-const REQUEST_MS_MAX = 5_000;
-/** How often Node.js checks for requests that have exceeded `REQUEST_MS_MAX`. */
+const REQUEST_TIMEOUT_MS = 5_000;
+/** How often Node.js checks for requests that have exceeded `REQUEST_TIMEOUT_MS`. */
 const REQUEST_CHECK_INTERVAL_MS = 1_000;
 const KEEP_ALIVE_MS = 5_000;
 const PROBE_PATHS: readonly string[] = ['/livez', '/readyz'];
@@ -96,7 +102,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly logger: Logger;
   readonly identity: NodeIdentity;
   readonly listedNodes: LeaderContext['listedNodes'];
-  readonly read: () => Reading;
+  readonly read: () => NodeMetricsReading;
   readonly readiness: ReadinessWatch;
   readonly feed: Pick<ClusterFeed, 'watch'>;
   /** Reads the HTML file of the live page or the lessons. Called on every request, so neither stays in memory. */
@@ -104,7 +110,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   /** Returns the replica for the routes that need it, or null before it exists and during shutdown. */
   readonly getReplica: () => AdminReplica | null;
   /** If null or omitted, the port serves plain HTTP. */
-  readonly tls?: PortTls | null;
+  readonly tls?: PortTlsOptions | null;
   /** Users for HTTP Basic authentication; see `createAccessCheck`. If null or omitted, no password is required. */
   readonly credentials?: Credentials | null;
   /** Records denied requests, together with those of the client port. */
@@ -172,14 +178,14 @@ async function openPort(
   const tryStartRequest = limitConnections(server);
   const admitRequest: CheckAccess = (request, response, permission) => {
     const caller = checkAccess(request, response, permission);
-    return 'status' in caller || tryStartRequest(request.socket, response) ? caller : BUSY;
+    return 'status' in caller || tryStartRequest(request.socket, response) ? caller : TOO_MANY_REQUESTS;
   };
   server.on('request', (request, response) => {
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
     const { permission, handle } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
-    if ('status' in caller) send(request, response, caller);
+    if ('status' in caller) sendResponse(request, response, caller);
     else void runHandler(() => handle(request, response, caller), path, response, options.logger);
   });
   server.on('clientError', (error, socket) => handleClientError(error, socket, options.clock));
@@ -187,15 +193,15 @@ async function openPort(
   const names = { portName: `${kind} port`, setting: `${kind}Port` };
   const port = await listen(server, { host, port: requestedPort, ...names, clock, logger, signal });
   server.on('error', (err) => options.logger.error({ err }, `the ${kind} port failed`));
-  return { port, replaceIdentity: security.replaceIdentity, close: () => close(server, security) };
+  return { port, replaceIdentity: security.replaceIdentity, close: () => closeServer(server, security) };
 }
 
-const BUSY = errorResponse(503, 'too many requests are in progress', 'Try again in a moment.');
+const TOO_MANY_REQUESTS = errorResponse(503, 'too many requests are in progress', 'Try again in a moment.');
 
 const HTTP_LIMITS = {
   maxHeaderSize: HEADER_BYTES_MAX,
-  headersTimeout: REQUEST_MS_MAX,
-  requestTimeout: REQUEST_MS_MAX,
+  headersTimeout: REQUEST_TIMEOUT_MS,
+  requestTimeout: REQUEST_TIMEOUT_MS,
   connectionsCheckingInterval: REQUEST_CHECK_INTERVAL_MS,
   keepAliveTimeout: KEEP_ALIVE_MS,
 };
@@ -217,14 +223,14 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     (request, response, caller) => {
       const replica = getReplica();
       return replica === null
-        ? send(request, response, REPLICA_UNAVAILABLE)
+        ? sendResponse(request, response, REPLICA_UNAVAILABLE)
         : handle(replica, request, response, caller);
     };
   const replicaHandler = (
     buildResponse: (replica: AdminReplica, request: IncomingMessage, caller: Caller) => Promise<AdminResponse>,
   ) =>
     withReplica(async (replica, request, response, caller) =>
-      send(request, response, await buildResponse(replica, request, caller)),
+      sendResponse(request, response, await buildResponse(replica, request, caller)),
     );
   const leaderHandler = (path: string, action: (replica: AdminReplica, caller: Caller) => object | Promise<object>) =>
     replicaHandler((replica, _, caller) => leaderResponse(replica, context, path, () => action(replica, caller)));
@@ -235,18 +241,18 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     const change = await readMemberChange(request);
     if ('status' in change) return change;
     return leaderResponse(replica, context, '/members', async () => {
-      if (isLeader(replica)) audit(logger, 'membership', caller, { change });
+      if (isLeader(replica)) logAuditEvent(logger, 'membership', caller, { change });
       await replica.changeMembers(change);
       return { committed: true };
     });
   });
   const upgrade = leaderHandler('/upgrade', (replica, caller) => {
-    if (isLeader(replica)) audit(logger, 'upgrade', caller);
-    return raiseLevel(replica);
+    if (isLeader(replica)) logAuditEvent(logger, 'upgrade', caller);
+    return raiseClusterLevel(replica);
   });
   const sendBackup = createSnapshotHandler(cluster, options.clock, logger);
   const backup = withReplica((replica, request, response, caller) => {
-    audit(logger, 'backup', caller);
+    logAuditEvent(logger, 'backup', caller);
     return sendBackup(replica, request, response);
   });
   const { sendLog, sendStoredSnapshot } = createArchivingHandlers(cluster, options.clock, logger);
@@ -254,7 +260,7 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     GET: {
       permission: 'admin',
       handle: withReplica((replica, request, response, caller) => {
-        audit(logger, action, caller);
+        logAuditEvent(logger, action, caller);
         return handle(replica.logExport, request, response);
       }),
     },
@@ -270,7 +276,10 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/learn', readOnlyRoute('monitor', () => pageResponse(() => options.page('learn')))],
     ['/livez', readOnlyRoute('none', () => ({ status: 200, body: { live: true } }))],
     ['/readyz', { GET: probeReadiness, HEAD: probeReadiness }],
-    ['/status', readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await statusOf(options, caller) }))],
+    [
+      '/status',
+      readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await buildStatusBody(options, caller) })),
+    ],
     ['/events', { GET: { permission: 'monitor', handle: createEventsHandler(options.feed) } }],
     ['/metrics', readOnlyRoute('monitor', async () => ({ status: 200, body: await renderMetrics(options) }))],
     ['/slowlog', diagnosticsRoute((diagnostics) => slowLogBody(identity, diagnostics))],
@@ -299,11 +308,16 @@ const AUDIT_MESSAGES = {
 };
 
 /** Logs before the action starts, so that there is a record even if the node dies during it. */
-function audit(logger: Logger, action: keyof typeof AUDIT_MESSAGES, { user, client }: Caller, details = {}): void {
+function logAuditEvent(
+  logger: Logger,
+  action: keyof typeof AUDIT_MESSAGES,
+  { user, client }: Caller,
+  details = {},
+): void {
   logger.info({ audit: action, user, client, ...details }, AUDIT_MESSAGES[action]);
 }
 
-async function statusOf({ identity, read, credentials }: AdminPortOptions, caller: Caller): Promise<StatusBody> {
+async function buildStatusBody({ identity, read, credentials }: AdminPortOptions, caller: Caller): Promise<StatusBody> {
   const fingerprints = credentials?.fingerprints;
   const access = {
     users: fingerprints?.users ?? null,
@@ -325,7 +339,8 @@ function readOnlyRoute(
   permission: Endpoint['permission'],
   buildResponse: (caller: Caller) => AdminResponse | Promise<AdminResponse>,
 ): Route {
-  const handle: Handler = async (request, response, caller) => send(request, response, await buildResponse(caller));
+  const handle: Handler = async (request, response, caller) =>
+    sendResponse(request, response, await buildResponse(caller));
   return { GET: { permission, handle }, HEAD: { permission, handle } };
 }
 
@@ -334,7 +349,11 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
     const sendReadiness = ({ ready, reason }: Readiness) => {
       request.socket.off('end', respondNow);
       if (response.headersSent) return;
-      send(request, response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
+      sendResponse(
+        request,
+        response,
+        ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } },
+      );
     };
     // If the client half-closes after its request, as `nc -N` does, the server closes its side too, so there is no time
     // to wait for a quorum. Respond immediately from local state instead.
@@ -348,7 +367,7 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
 function findEndpoint(routes: ReadonlyMap<string, Route>, path: string, method: string | undefined): Endpoint {
   const failWith = (error: AdminResponse): Endpoint => ({
     permission: PROBE_PATHS.includes(path) ? 'none' : 'monitor',
-    handle: (request, response) => send(request, response, error),
+    handle: (request, response) => sendResponse(request, response, error),
   });
   const route = routes.get(path);
   if (route === undefined) {
@@ -401,7 +420,7 @@ function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminRes
   if (code === 'HPE_HEADER_OVERFLOW')
     return errorResponse(431, `the request line and headers are longer than ${HEADER_BYTES_MAX} bytes`);
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
-    return errorResponse(408, `no complete request was received within ${REQUEST_MS_MAX / 1000} s`);
+    return errorResponse(408, `no complete request was received within ${REQUEST_TIMEOUT_MS / 1000} s`);
   return errorResponse(
     400,
     `invalid HTTP request: ${message}`,
@@ -410,7 +429,7 @@ function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminRes
 }
 
 /** Stops listening and closes every connection. */
-function close(server: Server, { abortHandshakes }: PortSecurity): Promise<void> {
+function closeServer(server: Server, { abortHandshakes }: PortSecurity): Promise<void> {
   return new Promise((resolve) => {
     server.close(() => resolve());
     abortHandshakes();

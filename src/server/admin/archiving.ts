@@ -4,7 +4,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { LogExport } from '../../replica/snapshots/log-export.ts';
 import { CLUSTER_ID_HEADER, encodeLogFrame } from './log-frames.ts';
-import { errorResponse, responseFromError, send } from './responses.ts';
+import { errorResponse, responseFromError, sendResponse } from './responses.ts';
 import { streamBackup, waitForEvent, writeHead } from './snapshot.ts';
 
 /**
@@ -18,19 +18,19 @@ import { streamBackup, waitForEvent, writeHead } from './snapshot.ts';
  */
 
 /** Limit on concurrent responses of both routes. Each buffers a frame or pins a snapshot file. */
-const RESPONSES_MAX = 8;
+const CONCURRENT_RESPONSES_MAX = 8;
 /** As large as a replication message, so that reading a frame from disk delays clients no more than a follower does. */
 const FRAME_BYTES = 1024 * 1024;
 /** A stream that has caught up checks for new entries at this interval. Polling adds no work to the write path. */
-const POLL_MS = 100;
+const POLL_INTERVAL_MS = 100;
 /** An idle stream sends an empty frame at this interval, so that both sides notice a dead connection. */
-const HEARTBEAT_MS = 1_000;
+const HEARTBEAT_INTERVAL_MS = 1_000;
 
 type ExportHandler = (log: LogExport, request: IncomingMessage, response: ServerResponse) => Promise<void>;
 
 const TOO_MANY_READERS = errorResponse(
   429,
-  `too many readers: this node is already sending ${RESPONSES_MAX} log streams or stored snapshots`,
+  `too many readers: this node is already sending ${CONCURRENT_RESPONSES_MAX} log streams or stored snapshots`,
   'Try again later, or use another node.',
 );
 
@@ -41,8 +41,8 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
     (handle: ExportHandler): ExportHandler =>
     async (log, request, response) => {
       // A pipelined request has no socket yet, and would hold its slot forever if it waited behind an endless stream.
-      if (activeResponses >= RESPONSES_MAX || response.socket === null)
-        return send(request, response, TOO_MANY_READERS);
+      if (activeResponses >= CONCURRENT_RESPONSES_MAX || response.socket === null)
+        return sendResponse(request, response, TOO_MANY_READERS);
       activeResponses++;
       try {
         response.setHeader(CLUSTER_ID_HEADER, log.bounds().clusterId);
@@ -50,7 +50,7 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
       } catch (error) {
         if (response.destroyed) return;
         if (!response.headersSent)
-          return send(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
+          return sendResponse(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
         // A node that is stopping ends its streams, which is not worth a warning.
         if (!(error instanceof RaftkvError && error.code === 'BACKUP_INVALID'))
           logger.warn({ err: error }, 'a log stream or snapshot download failed');
@@ -69,12 +69,16 @@ async function sendLog(log: LogExport, request: IncomingMessage, response: Serve
   const from = new URLSearchParams(request.url?.split('?', 2)[1]).get('from') ?? '';
   if (!/^[1-9]\d{0,15}$/.test(from) || !Number.isSafeInteger(Number(from))) {
     const remedy = 'Pass the index of the first entry to send, as in /log?from=1.';
-    return send(request, response, errorResponse(400, '`from` must be a positive integer', remedy));
+    return sendResponse(request, response, errorResponse(400, '`from` must be a positive integer', remedy));
   }
   const { firstIndex } = log.bounds();
   if (Number(from) < firstIndex) {
     const problem = `entry ${from} has been compacted; this node's log starts at entry ${firstIndex}`;
-    return send(request, response, errorResponse(410, problem, 'Use another node, or start from /snapshot/stored.'));
+    return sendResponse(
+      request,
+      response,
+      errorResponse(410, problem, 'Use another node, or start from /snapshot/stored.'),
+    );
   }
   response.writeHead(200, { 'content-type': 'application/octet-stream' });
   await streamEntries(log, Number(from), response, clock);
@@ -89,14 +93,14 @@ async function streamEntries(log: LogExport, fromIndex: number, response: Server
     const { firstIndex, lastIndex } = log.bounds();
     if (nextIndex < firstIndex) return;
     const run = nextIndex <= lastIndex ? await log.read(nextIndex, FRAME_BYTES) : { entries: [], timeMs: 0 };
-    if (run.entries.length > 0 || clock.monotonicMs() - sentAtMs >= HEARTBEAT_MS) {
+    if (run.entries.length > 0 || clock.monotonicMs() - sentAtMs >= HEARTBEAT_INTERVAL_MS) {
       nextIndex += run.entries.length;
       sentAtMs = clock.monotonicMs();
       if (!response.write(encodeLogFrame(run))) await waitForEvent(response, 'drain', clock, () => response.destroy());
     }
     // Even a stream that is catching up yields to the event loop after each frame.
     await new Promise<void>((resume) =>
-      nextIndex > lastIndex ? clock.after(POLL_MS, resume) : clock.endOfIteration(resume),
+      nextIndex > lastIndex ? clock.after(POLL_INTERVAL_MS, resume) : clock.endOfIteration(resume),
     );
   }
 }

@@ -1,6 +1,6 @@
 import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { addressOf } from '../../base/tls.ts';
+import { connectionKeyOf } from '../../base/tls.ts';
 
 /**
  * Connection and request limits that keep the admin port reachable for probes, no matter how many connections other
@@ -16,7 +16,7 @@ const CONNECTIONS_MAX = 64;
  * Limit on concurrent requests, excluding probes. It is below `CONNECTIONS_MAX`, so there is always a connection that
  * can be evicted.
  */
-const REQUESTS_MAX = 48;
+const CONCURRENT_REQUESTS_MAX = 48;
 
 interface Connection {
   /** Address and port of the client. */
@@ -37,7 +37,7 @@ export function limitConnections(server: Server): TryStartRequest {
   const connections = new Map<string, Connection>();
 
   const add = (socket: Socket) => {
-    const key = addressOf(socket);
+    const key = connectionKeyOf(socket);
     connections.set(key, { key, socket, activeRequests: 0 });
     socket.once('close', () => {
       if (connections.get(key)?.socket === socket) connections.delete(key);
@@ -55,11 +55,11 @@ export function limitConnections(server: Server): TryStartRequest {
   server.on('secureConnection', add);
 
   return (socket, response) => {
-    const connection = connections.get(addressOf(socket));
+    const connection = connections.get(connectionKeyOf(socket));
     let totalActive = 0;
     for (const { activeRequests: requests } of connections.values()) totalActive += requests;
     // An unknown connection has already been closed, so no response could be delivered.
-    if (connection === undefined || totalActive >= REQUESTS_MAX) return false;
+    if (connection === undefined || totalActive >= CONCURRENT_REQUESTS_MAX) return false;
     connection.activeRequests++;
     response.once('close', () => {
       connection.activeRequests--;

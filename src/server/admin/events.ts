@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { ClusterView } from '../feed/types.ts';
-import { errorResponse, send } from './responses.ts';
+import { errorResponse, sendResponse } from './responses.ts';
 
 /**
  * `GET /events`: streams views of the whole cluster as server-sent events named `cluster`. An event is sent on connect,
@@ -15,7 +15,7 @@ import { errorResponse, send } from './responses.ts';
  */
 const SKIPPED_EVENTS_MAX = 10;
 /** How long a browser waits before reconnecting. */
-const RETRY_MS = 1000;
+const BROWSER_RECONNECT_DELAY_MS = 1000;
 
 const TOO_MANY_WATCHERS = errorResponse(
   503,
@@ -41,12 +41,12 @@ export function createEventsHandler(
       else if (skipped > SKIPPED_EVENTS_MAX) response.destroy();
     });
     if (unwatch === null) {
-      send(request, response, TOO_MANY_WATCHERS);
+      sendResponse(request, response, TOO_MANY_WATCHERS);
       return;
     }
     response.once('close', unwatch);
     // `x-accel-buffering` stops nginx from holding events back until its buffer is full.
     response.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8', 'x-accel-buffering': 'no' });
-    response.write(`retry: ${RETRY_MS}\n\n`);
+    response.write(`retry: ${BROWSER_RECONNECT_DELAY_MS}\n\n`);
   };
 }

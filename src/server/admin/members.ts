@@ -26,17 +26,17 @@ import { type AdminResponse, errorResponse, type FailureBody, readBody, response
 export type LeaderReplica = Pick<Replica, 'members' | 'changeMembers' | 'status' | 'check' | 'raiseLevel'>;
 
 /** Identifies the responding node in the response bodies of the leader-only routes. */
-interface Responder {
+interface RespondingNode {
   readonly cluster: string;
   /** The id of the responding node. */
   readonly nodeId: number;
 }
 
-export interface MembersBody extends MembersView, Responder {}
+export interface MembersBody extends MembersView, RespondingNode {}
 
-export interface CheckBody extends CheckOutcome, Responder {}
+export interface CheckBody extends CheckOutcome, RespondingNode {}
 
-export interface UpgradeBody extends Responder {
+export interface UpgradeBody extends RespondingNode {
   /** The cluster level before the request. Equal to `level` if the cluster was already up to date. */
   readonly previousLevel: number;
   readonly level: number;
@@ -48,7 +48,7 @@ interface AdminAddress {
 }
 
 /** The response body from a node that is not the leader. Its `code` is NOT_LEADER. */
-export interface NotLeaderBody extends FailureBody, Responder {
+export interface NotLeaderBody extends FailureBody, RespondingNode {
   /** Null if no leader is known. */
   readonly leader: KnownLeader | null;
 }
@@ -68,7 +68,7 @@ export interface KnownLeader {
 }
 
 /** What a node needs to identify itself in responses and to redirect requests to the leader. */
-export interface LeaderContext extends Responder {
+export interface LeaderContext extends RespondingNode {
   /** The nodes of the configuration file, whose addresses take precedence over those in the log. */
   readonly listedNodes: readonly (AdminAddress & { readonly id: number })[];
   /** The URL scheme of this node's admin port. All nodes use the same scheme. */
@@ -76,7 +76,7 @@ export interface LeaderContext extends Responder {
 }
 
 /** Limit on the request body, far larger than any valid membership change. */
-const CHANGE_BYTES_MAX = 4 * 1024;
+const MEMBER_CHANGE_BODY_BYTES_MAX = 4 * 1024;
 const PORT_MAX = 65_535;
 
 function integerInRange(min: number, max: number) {
@@ -85,7 +85,7 @@ function integerInRange(min: number, max: number) {
 }
 
 const id = integerInRange(1, NODE_ID_MAX);
-const port = integerInRange(1, PORT_MAX);
+const portSchema = integerInRange(1, PORT_MAX);
 const address = z
   .strictObject(
     {
@@ -96,9 +96,9 @@ const address = z
           'must not be a wildcard address, because other nodes cannot connect to it',
         ),
       ),
-      clientPort: port,
-      peerPort: port,
-      adminPort: port,
+      clientPort: portSchema,
+      peerPort: portSchema,
+      adminPort: portSchema,
     },
     'must be an object with host, clientPort, peerPort and adminPort',
   )
@@ -146,7 +146,7 @@ export async function leaderResponse(
     if (error instanceof NotLeaderError) return redirectToLeader(error, replica, context, path);
     if (!(error instanceof RaftkvError)) return responseFromError(500, error);
     return error instanceof RejectedError && TRANSIENT_REJECTIONS.has(error.refusal)
-      ? responseFromError(503, withHealthProblem(error, replica))
+      ? responseFromError(503, appendHealthProblem(error, replica))
       : responseFromError(409, error);
   }
 }
@@ -160,7 +160,7 @@ const TRANSIENT_REJECTIONS: ReadonlySet<RejectionReason> = new Set([
   'STOPPING',
 ]);
 
-export async function raiseLevel(replica: LeaderReplica): Promise<Omit<UpgradeBody, keyof Responder>> {
+export async function raiseClusterLevel(replica: LeaderReplica): Promise<Omit<UpgradeBody, keyof RespondingNode>> {
   const previousLevel = replica.status().level;
   await replica.raiseLevel();
   return { previousLevel, level: replica.status().level };
@@ -177,7 +177,7 @@ function redirectToLeader(
   const { leader } = error;
   const known = leader && (listedNodes.find(({ id }) => id === leader.id) ?? leader.address);
   const address = known && { host: known.host, adminPort: known.adminPort };
-  const { message, code, remedy } = withHealthProblem(error, replica);
+  const { message, code, remedy } = appendHealthProblem(error, replica);
   const logged = leader?.address && { host: leader.address.host, adminPort: leader.address.adminPort };
   const loggedAddressDiffers = logged && (logged.host !== address?.host || logged.adminPort !== address.adminPort);
   const body: NotLeaderBody = {
@@ -197,7 +197,7 @@ function redirectToLeader(
  * Appends the replica's health problem, if any, to the error message, because "no leader" alone rarely explains the
  * cause.
  */
-function withHealthProblem(error: RaftkvError, replica: LeaderReplica): RaftkvError {
+function appendHealthProblem(error: RaftkvError, replica: LeaderReplica): RaftkvError {
   const { healthProblem } = replica.status();
   if (healthProblem === '') return error;
   return new RaftkvError(error.code, `${error.message}: ${healthProblem}`, error.remedy, error);
@@ -209,8 +209,8 @@ export async function readMemberChange(request: IncomingMessage): Promise<Member
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
     return errorResponse(415, 'the content type must be application/json', 'Send content-type: application/json.');
   }
-  const text = await readBody(request, CHANGE_BYTES_MAX);
-  if (text === null) return errorResponse(413, `the body is larger than ${CHANGE_BYTES_MAX} bytes`);
+  const text = await readBody(request, MEMBER_CHANGE_BODY_BYTES_MAX);
+  if (text === null) return errorResponse(413, `the body is larger than ${MEMBER_CHANGE_BODY_BYTES_MAX} bytes`);
   let raw: unknown;
   try {
     raw = JSON.parse(text);

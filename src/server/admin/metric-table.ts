@@ -7,14 +7,14 @@ import type { PeerStats } from '../../transport/peers.ts';
 import type { Denials } from '../access/denials.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
-import type { Reading } from '../feed/reading.ts';
+import type { NodeMetricsReading } from '../feed/reading.ts';
 
 /**
  * Defines every Prometheus metric of a node (its name, description and source) and formats them for `GET /metrics`.
  * Names follow the Prometheus conventions: base units, and `_total` for counters.
  */
 
-interface MetricSources extends Reading {
+interface MetricSources extends NodeMetricsReading {
   readonly denials?: Pick<Denials, 'counts'> | undefined;
   readonly slowRequests?: Pick<SlowRequests, 'durations'> | undefined;
   readonly stalls?: Pick<StallDetector, 'count' | 'totalMs'> | undefined;
@@ -25,20 +25,20 @@ interface MetricDefinition<V> {
   /** The name of the metric's label, if any. `read` then returns one sample per label value. */
   readonly label?: string;
   /** Extracts the metric's value from a reading. Returns undefined or null if it currently has no value. */
-  readonly read: (reading: MetricSources) => V | ByLabel<V> | undefined | null;
+  readonly read: (reading: MetricSources) => V | ValuesByLabel<V> | undefined | null;
 }
 
 /** Metric definitions by metric name. */
 type MetricTable<V> = Readonly<Record<string, MetricDefinition<V>>>;
 
-type ByLabel<V> = Iterable<readonly [label: string | number, value: V]>;
+type ValuesByLabel<V> = Iterable<readonly [label: string | number, value: V]>;
 
-/** Returns a function that defines metrics whose values are fields of one section of a `Reading`. */
+/** Returns a function that defines metrics whose values are fields of one section of a `NodeMetricsReading`. */
 const fieldMetrics =
-  <Section>(selectSection: (reading: Reading) => Section | null | undefined) =>
+  <Section>(selectSection: (reading: NodeMetricsReading) => Section | null | undefined) =>
   <Field extends keyof Section>(field: Field, help: string) => ({
     help,
-    read: (reading: Reading) => selectSection(reading)?.[field],
+    read: (reading: NodeMetricsReading) => selectSection(reading)?.[field],
   });
 const statusMetric = fieldMetrics(({ status }) => status);
 const replicaMetric = fieldMetrics(({ replica }) => replica);
@@ -310,16 +310,16 @@ const MISNAMED_GAUGES = [
 const EVENT_LOOP_SAMPLE_MS = 50;
 
 /** Holds the default process metrics of `prom-client`. */
-const registry = new Registry();
-collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLE_MS });
-for (const name of MISNAMED_GAUGES) registry.removeSingleMetric(name);
+const processMetricsRegistry = new Registry();
+collectDefaultMetrics({ register: processMetricsRegistry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLE_MS });
+for (const name of MISNAMED_GAUGES) processMetricsRegistry.removeSingleMetric(name);
 
 /** Formats all metrics in the Prometheus text format. */
 export async function formatMetrics(reading: MetricSources): Promise<string> {
   const build = `version="${reading.version}",revision="${readCommit()}",node_version="${process.version}"`;
   return [
-    await registry.metrics(),
-    formatMetric('raftkv_build_info', 'gauge', BUILD_HELP, formatSamples('raftkv_build_info', build, 1)),
+    await processMetricsRegistry.metrics(),
+    formatMetric('raftkv_build_info', 'gauge', BUILD_INFO_HELP, formatSamples('raftkv_build_info', build, 1)),
     ...Object.entries(GAUGES).map(([name, definition]) => readAndFormatMetric(name, 'gauge', definition, reading)),
     ...Object.entries(COUNTERS).map(([name, definition]) => readAndFormatMetric(name, 'counter', definition, reading)),
     ...Object.entries(HISTOGRAMS).map(([name, definition]) =>
@@ -328,7 +328,7 @@ export async function formatMetrics(reading: MetricSources): Promise<string> {
   ].join('\n');
 }
 
-const BUILD_HELP =
+const BUILD_INFO_HELP =
   'Always 1. The labels give the raftkv version, the commit it was built from and the Node.js version.';
 
 /** Formats one metric in the Prometheus text format. */
@@ -349,7 +349,7 @@ function readAndFormatMetric<V extends number | Histogram>(
   return formatMetric(name, type, help, samples.flat());
 }
 
-function isByLabel<V extends number | Histogram>(values: V | ByLabel<V>): values is ByLabel<V> {
+function isByLabel<V extends number | Histogram>(values: V | ValuesByLabel<V>): values is ValuesByLabel<V> {
   return typeof values === 'object' && Symbol.iterator in values;
 }
 

@@ -18,11 +18,11 @@ export interface ReadinessWatch {
 }
 
 /** Timeout for confirming readiness with a quorum. Shorter than the typical probe timeout of one second. */
-const CONFIRM_MS_MAX = 500;
+const QUORUM_CONFIRM_TIMEOUT_MS = 500;
 
 const READY: Readiness = { ready: true, reason: '' };
 /** Reported once a committed membership change removes this node. */
-const LEAVING = notReady('this node is being removed from the cluster');
+const NOT_READY_BEING_REMOVED = notReady('this node is being removed from the cluster');
 const MB = 1_000_000;
 
 /**
@@ -34,7 +34,7 @@ export function recoveryReadiness(readBytes: () => number): ReadinessWatch {
   return { current, confirm: async () => current() };
 }
 
-export const STOPPING = fixedReadiness(notReady('stopping'));
+export const STOPPING_READINESS = fixedReadiness(notReady('stopping'));
 
 /**
  * Wraps `watch` to report not ready while `isLeaving` is true, that is, once a committed membership change removes this
@@ -42,8 +42,8 @@ export const STOPPING = fixedReadiness(notReady('stopping'));
  */
 export function notReadyWhileLeaving(watch: () => ReadinessWatch, isLeaving: () => boolean): ReadinessWatch {
   return {
-    current: () => (isLeaving() ? LEAVING : watch().current()),
-    confirm: async () => (isLeaving() ? LEAVING : watch().confirm()),
+    current: () => (isLeaving() ? NOT_READY_BEING_REMOVED : watch().current()),
+    confirm: async () => (isLeaving() ? NOT_READY_BEING_REMOVED : watch().confirm()),
   };
 }
 
@@ -62,11 +62,11 @@ export function watchReadiness(
 ): ReadinessWatch {
   let hasServed = false;
   const firstRead: ReadCompletion = {
-    readable() {
+    onReadReady() {
       hasServed = true;
       onServing();
     },
-    readFailed(failure) {
+    onReadFailed(failure) {
       // The read already waited for a full request timeout, so retrying immediately is not a busy loop.
       if (failure === 'timeout') replica.read(firstRead);
     },
@@ -79,18 +79,18 @@ export function watchReadiness(
     return notReady(notReadyReason(status));
   };
   /**
-   * Resolves with whether a linearizable read succeeds within `CONFIRM_MS_MAX`. Elapsed time is checked too, because
-   * the confirmation could date from before a pause of this process.
+   * Resolves with whether a linearizable read succeeds within `QUORUM_CONFIRM_TIMEOUT_MS`. Elapsed time is checked too,
+   * because the confirmation could date from before a pause of this process.
    */
   const confirmWithRead = () =>
     new Promise<boolean>((resolve) => {
       const startMs = clock.monotonicMs();
       const finish = (isConfirmed: boolean) => {
         cancel();
-        resolve(isConfirmed && clock.monotonicMs() - startMs <= CONFIRM_MS_MAX);
+        resolve(isConfirmed && clock.monotonicMs() - startMs <= QUORUM_CONFIRM_TIMEOUT_MS);
       };
-      const cancel = clock.after(CONFIRM_MS_MAX, () => finish(false));
-      replica.read({ readable: () => finish(true), readFailed: () => finish(false) });
+      const cancel = clock.after(QUORUM_CONFIRM_TIMEOUT_MS, () => finish(false));
+      replica.read({ onReadReady: () => finish(true), onReadFailed: () => finish(false) });
     });
   return {
     current,

@@ -41,7 +41,7 @@ export const REPLICA_UNAVAILABLE = errorResponse(
   'Try another node.',
 );
 
-export function send(
+export function sendResponse(
   request: IncomingMessage,
   response: ServerResponse,
   { status, body, headers }: AdminResponse,

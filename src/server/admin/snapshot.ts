@@ -3,7 +3,7 @@ import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Backup, Replica } from '../../replica/replica.ts';
-import { errorResponse, responseFromError, send } from './responses.ts';
+import { errorResponse, responseFromError, sendResponse } from './responses.ts';
 
 /**
  * `GET /snapshot` downloads a backup file that contains every write acknowledged before the request. `GET
@@ -19,10 +19,13 @@ import { errorResponse, responseFromError, send } from './responses.ts';
 /**
  * Limit on distinct snapshots being downloaded. Each keeps its file, and so its disk space, until its downloads end.
  */
-const SNAPSHOTS_MAX = 2;
+const CONCURRENT_SNAPSHOTS_MAX = 2;
 /** A client that does not read a chunk within this time is disconnected, so that the snapshot file can be released. */
-const STALLED_MS_MAX = 60_000;
-/** Each download holds one chunk in memory. Even a slow network can transfer a chunk within `STALLED_MS_MAX`. */
+const STALLED_DOWNLOAD_TIMEOUT_MS = 60_000;
+/**
+ * Each download holds one chunk in memory. Even a slow network can transfer a chunk within
+ * `STALLED_DOWNLOAD_TIMEOUT_MS`.
+ */
 const CHUNK_BYTES = 64 * 1024;
 
 /** Creates the handler for `GET /snapshot`. */
@@ -38,13 +41,13 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
     request: IncomingMessage,
     response: ServerResponse,
   ): Promise<void> => {
-    if (countActiveSnapshots() >= SNAPSHOTS_MAX) {
+    if (countActiveSnapshots() >= CONCURRENT_SNAPSHOTS_MAX) {
       const rejection = errorResponse(
         429,
-        `too many snapshot downloads: ${SNAPSHOTS_MAX} snapshots are already being downloaded from this node`,
+        `too many snapshot downloads: ${CONCURRENT_SNAPSHOTS_MAX} snapshots are already being downloaded from this node`,
         'Try again later, or use another node.',
       );
-      return send(request, response, rejection);
+      return sendResponse(request, response, rejection);
     }
     const isStale = new URLSearchParams(request.url?.split('?', 2)[1]).has('stale');
     waiting.add(response);
@@ -59,13 +62,15 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
       writeHead(response, backup, cluster);
       const { sentBytes, hasStalled, isComplete } = await streamBackup(backup, response, clock);
       if (isComplete) return;
-      const reason = hasStalled ? `the client read nothing for ${STALLED_MS_MAX / 1000} s` : 'the connection was lost';
+      const reason = hasStalled
+        ? `the client read nothing for ${STALLED_DOWNLOAD_TIMEOUT_MS / 1000} s`
+        : 'the connection was lost';
       const reader = request.socket.remoteAddress;
       logger.warn({ reader, sentBytes, bytes: backup.info.byteLength }, `a backup download was interrupted: ${reason}`);
     } catch (error) {
       if (response.destroyed) return;
       if (!response.headersSent)
-        return send(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
+        return sendResponse(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
       logger.warn({ err: error }, 'a snapshot download failed');
       // Abort the response, so that the client cannot mistake a partial file for a complete one.
       response.destroy();
@@ -116,7 +121,8 @@ export async function streamBackup(backup: Backup, response: ServerResponse, clo
 }
 
 /**
- * Resolves when `event` fires or the connection closes. Calls `onStalled` if neither happens within `STALLED_MS_MAX`.
+ * Resolves when `event` fires or the connection closes. Calls `onStalled` if neither happens within
+ * `STALLED_DOWNLOAD_TIMEOUT_MS`.
  */
 export function waitForEvent(
   response: ServerResponse,
@@ -126,7 +132,7 @@ export function waitForEvent(
 ): Promise<void> {
   return new Promise((resolve) => {
     if (response.destroyed) return resolve();
-    const cancel = clock.after(STALLED_MS_MAX, onStalled);
+    const cancel = clock.after(STALLED_DOWNLOAD_TIMEOUT_MS, onStalled);
     const finish = () => {
       cancel();
       response.off(event, finish);

@@ -33,10 +33,12 @@ export async function openClientPort(options: ClientPortOptions) {
   const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
   const address = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
   const listeners = [
-    await openListener({ ...shared, ...address }, (socket) => accept(socket, host, host.protocols.clientPort, clients)),
+    await openListener({ ...shared, ...address }, (socket) =>
+      acceptConnection(socket, host, host.protocols.clientPort, clients),
+    ),
   ];
   const port = listeners[0]?.port ?? 0;
-  const host = createHost({ ...options, port }, limits, clients);
+  const host = createConnectionHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
   const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
     for (const connection of [...clients]) connection.reauthorize();
@@ -67,7 +69,7 @@ export async function openClientPort(options: ClientPortOptions) {
       for (const listener of listeners) listener.replaceIdentity(identity);
     },
     /** Starts or stops sending clients to other nodes, because the cluster is about to remove this one. */
-    leave: (isLeaving: boolean) => clients.leave(isLeaving),
+    leave: (isLeaving: boolean) => clients.setLeaving(isLeaving),
     /**
      * Stops accepting connections, drains the open ones, and resolves when all are closed. `giveUp` must fail all
      * requests that are pending at the replica. It is called after `drainMsMax`, or immediately if `failsAtOnce` is
@@ -77,7 +79,7 @@ export async function openClientPort(options: ClientPortOptions) {
       stopIdleChecks();
       stopReauthorizing?.();
       const closed = listeners.map((listener) => listener.close());
-      await Promise.all([...closed, clients.end(options.clock, limits, giveUp, failsAtOnce)]);
+      await Promise.all([...closed, clients.drainAndCloseAll(options.clock, limits, giveUp, failsAtOnce)]);
     },
     /** Closes all connections without replies. Call it before `stop` if the node has failed. */
     destroy() {
@@ -88,7 +90,7 @@ export async function openClientPort(options: ClientPortOptions) {
   try {
     const httpAddress = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
     const open = openListener({ ...shared, ...httpAddress }, (socket) =>
-      accept(socket, host, host.protocols.httpPort, clients),
+      acceptConnection(socket, host, host.protocols.httpPort, clients),
     );
     listeners.push(await open);
     return clientPort;
@@ -99,7 +101,7 @@ export async function openClientPort(options: ClientPortOptions) {
 }
 
 /** Separate from listening, so that tests can bring their own sockets. */
-export function createHost(
+export function createConnectionHost(
   options: ClientPortOptions,
   limits: ClientLimits,
   clients: ConnectionSet,
@@ -107,8 +109,8 @@ export function createHost(
   return {
     ...createSharedState(options, limits, clients),
     serveSoon: createScheduler(),
-    established: (connection) => clients.established(connection),
-    closed: (connection) => clients.closed(connection),
+    onEstablished: (connection) => clients.markEstablished(connection),
+    onClosed: (connection) => clients.remove(connection),
   };
 }
 
@@ -140,23 +142,28 @@ function createScheduler(): (connection: Connection) => void {
  * At the connection limit, the oldest connection that has not sent anything or logged in is closed instead of the new
  * one. Otherwise, connections that cost their client nothing could lock everyone else out.
  */
-function accept(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol, clients: ConnectionSet): void {
+function acceptConnection(
+  socket: Socket,
+  host: ConnectionHost<Connection>,
+  protocol: Protocol,
+  clients: ConnectionSet,
+): void {
   host.counters.total_connections++;
   if (clients.connections.size >= host.limits.connectionsMax) {
     host.counters.rejected_connections++;
-    const [oldest] = clients.pending;
+    const [oldest] = clients.unestablished;
     if (oldest === undefined) {
-      refuse(socket, protocol);
+      refuseConnection(socket, protocol);
       return;
     }
     oldest.destroy();
-    clients.closed(oldest);
+    clients.remove(oldest);
   }
   clients.add(new Connection(socket, host, protocol));
-  host.replica.clientConnected();
+  host.replica.onClientConnected();
 }
 
-function refuse(socket: Socket, { tooManyConnections }: Protocol): void {
+function refuseConnection(socket: Socket, { tooManyConnections }: Protocol): void {
   socket.on('error', () => {});
   socket.end(tooManyConnections, () => socket.destroy());
 }

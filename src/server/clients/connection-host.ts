@@ -88,6 +88,6 @@ export interface ConnectionHost<Connection> extends ReturnType<typeof createShar
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
   /** Called when the client has logged in or, if it does not have to, has sent its first byte. */
-  established(connection: Connection): void;
-  closed(connection: Connection): void;
+  onEstablished(connection: Connection): void;
+  onClosed(connection: Connection): void;
 }

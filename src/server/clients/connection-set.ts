@@ -5,9 +5,9 @@ import type { Connection } from './connection.ts';
 /** The open client connections, and their shutdown. */
 export class ConnectionSet implements Iterable<Connection> {
   #connections = new Set<Connection>();
-  #pending = new Set<Connection>();
+  #unestablished = new Set<Connection>();
   /** The number of connections closed since the sets were last rebuilt. */
-  #closedCount = 0;
+  #closedSinceReallocation = 0;
   /** Whether clients are being sent to other nodes. */
   #isLeaving = false;
   #emptyCallbacks: (() => void)[] = [];
@@ -19,8 +19,8 @@ export class ConnectionSet implements Iterable<Connection> {
   }
 
   /** The connections that have sent nothing yet or have not logged in, oldest first. */
-  get pending(): ReadonlySet<Connection> {
-    return this.#pending;
+  get unestablished(): ReadonlySet<Connection> {
+    return this.#unestablished;
   }
 
   [Symbol.iterator](): Iterator<Connection> {
@@ -30,19 +30,19 @@ export class ConnectionSet implements Iterable<Connection> {
   add(connection: Connection): void {
     connection.id = ++this.#lastId;
     this.#connections.add(connection);
-    this.#pending.add(connection);
+    this.#unestablished.add(connection);
     if (this.#isLeaving) connection.refuseRequests();
   }
 
-  established(connection: Connection): void {
-    this.#pending.delete(connection);
+  markEstablished(connection: Connection): void {
+    this.#unestablished.delete(connection);
   }
 
-  closed(connection: Connection): void {
+  remove(connection: Connection): void {
     this.#connections.delete(connection);
-    this.#pending.delete(connection);
-    this.#closedCount++;
-    if (this.#closedCount > this.#connections.size) this.#renewSets();
+    this.#unestablished.delete(connection);
+    this.#closedSinceReallocation++;
+    if (this.#closedSinceReallocation > this.#connections.size) this.#reallocateSets();
     this.#notifyIfEmpty();
   }
 
@@ -51,20 +51,20 @@ export class ConnectionSet implements Iterable<Connection> {
    * reaches the old generation, closed connections stay in memory until a full garbage collection
    * (docs/internals/design/performance.md, "Connection sets are recreated").
    */
-  #renewSets(): void {
+  #reallocateSets(): void {
     this.#connections = new Set(this.#connections);
-    this.#pending = new Set(this.#pending);
-    this.#closedCount = 0;
+    this.#unestablished = new Set(this.#unestablished);
+    this.#closedSinceReallocation = 0;
   }
 
   /** Drains all open connections. While `isLeaving` is true, new connections have their requests refused. */
-  leave(isLeaving: boolean): void {
+  setLeaving(isLeaving: boolean): void {
     this.#isLeaving = isLeaving;
     if (isLeaving) for (const connection of this) connection.drain();
   }
 
   /** Drains all connections, and resolves when they are closed. See `ClientPort.stop` for the arguments. */
-  async end(clock: Clock, limits: ClientLimits, giveUp: () => void, failsAtOnce: boolean): Promise<void> {
+  async drainAndCloseAll(clock: Clock, limits: ClientLimits, giveUp: () => void, failsAtOnce: boolean): Promise<void> {
     let cancel = clock.after(failsAtOnce ? 0 : limits.drainMsMax, () => {
       giveUp();
       for (const connection of this) connection.refuseRequests();
@@ -72,7 +72,7 @@ export class ConnectionSet implements Iterable<Connection> {
         for (const connection of this) connection.destroy();
       });
     });
-    this.leave(true);
+    this.setLeaving(true);
     await new Promise<void>((resolve) => {
       this.#emptyCallbacks.push(resolve);
       this.#notifyIfEmpty();

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Replica } from '../../replica/replica.ts';
-import { kindOf } from '../../requests/commands.ts';
+import { commandKindOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import type { User } from '../access/credentials.ts';
 import { ArrivalTimes } from '../diagnostics/arrival-times.ts';
@@ -60,7 +60,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   #outputState: OutputState = 'serving';
   /** Whether there has been any I/O since the last idle check. */
   #hadActivity = true;
-  #idleChecks = 0;
+  #consecutiveIdleChecks = 0;
 
   /** @param protocol the port's protocol, which may hand over to another one when the first byte arrives */
   constructor(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol) {
@@ -70,7 +70,9 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.replica = host.replica;
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
-    this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, () => host.established(this));
+    this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, () =>
+      host.onEstablished(this),
+    );
     this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
       host.serveSoon(this);
@@ -99,7 +101,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   get activity(): ConnectionActivity {
     if (this.#inputState === 'stopped') return 'closing';
     if (this.#pipeline.stream !== null) return 'streaming';
-    if (this.#reader.isSwallowing) return 'skipping';
+    if (this.#reader.isSkippingDataBlock) return 'skipping';
     if (this.#socket.writableLength > 0) return 'writing';
     return this.#pipeline.head === null ? 'reading' : 'waiting';
   }
@@ -108,7 +110,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   serve(): void {
     const { clock, scheduler, memory, slowRequests } = this.#host;
     if (this.#outputState === 'closed' || scheduler.isPostponed(this)) return;
-    this.lastProgressAt = memory.chunks;
+    this.lastProgressAt = memory.receivedChunkCount;
     this.nowMs = clock.wallMs();
     if (slowRequests !== null) this.activeAtMs = slowRequests.clock.nowMsAt(this.nowMs);
     if (this.#writer.isMidValue) this.#writer.send();
@@ -125,13 +127,13 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   /** Executes the requests that have arrived, refuses later ones, and then closes the connection. */
   drain(): void {
-    this.#raiseOutput('drain');
+    this.#applyOutputEvent('drain');
     this.#host.serveSoon(this);
   }
 
   /** Like `drain`, but also refuses the requests that are waiting in the input buffer. */
   refuseRequests(): void {
-    this.#raiseOutput('refuse');
+    this.#applyOutputEvent('refuse');
     this.#host.serveSoon(this);
   }
 
@@ -158,12 +160,12 @@ export class Connection implements ReplyContext, MemoryHolder {
   checkIdle(): number {
     const { stream, head } = this.#pipeline;
     const awaitsStream = stream !== null && this.#socket.writableLength === 0;
-    const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.awaited ?? 0) > 0;
+    const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
-    this.#idleChecks = wasActive || awaitsNode ? 0 : this.#idleChecks + 1;
+    this.#consecutiveIdleChecks = wasActive || awaitsNode ? 0 : this.#consecutiveIdleChecks + 1;
     this.#hadActivity = false;
-    return this.#idleChecks;
+    return this.#consecutiveIdleChecks;
   }
 
   get idleTimeoutMs(): number {
@@ -174,13 +176,13 @@ export class Connection implements ReplyContext, MemoryHolder {
   }
 
   handleStreamFailure(): void {
-    this.#raiseInput('streamFailed');
+    this.#applyInputEvent('streamFailed');
   }
 
-  fetched(key: string, item: FoundItem | null): void {
+  onKeyFetched(key: string, item: FoundItem | null): void {
     const { prefixes, watchers } = this.#host;
     if (prefixes.isCounting) prefixes.countGet(key, item !== null);
-    if (watchers.hasFetchers) watchers.fetched(key, item, this);
+    if (watchers.hasFetchWatchers) watchers.onKeyFetched(key, item, this);
   }
 
   mayContinue(): boolean {
@@ -195,7 +197,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     return this.#host.scheduler.canWriteValue(bytes, this);
   }
 
-  #raiseInput(event: InputEvent): void {
+  #applyInputEvent(event: InputEvent): void {
     const previous = this.#inputState;
     const next = INPUT_TRANSITIONS[previous][event];
     if (next === undefined) return;
@@ -205,7 +207,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   }
 
   /** Returns whether the state has changed. */
-  #raiseOutput(event: OutputEvent): boolean {
+  #applyOutputEvent(event: OutputEvent): boolean {
     const next = OUTPUT_TRANSITIONS[this.#outputState][event];
     if (next !== undefined) this.#outputState = next;
     return next !== undefined;
@@ -216,11 +218,11 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.#hadActivity = true;
     if (hasInputEnded(this.#inputState) || !parsesRequests(this.#inputState)) return;
     const startsRequest = this.#reader.input.buffer === null;
-    const chunks = ++this.#host.memory.chunks;
+    const chunks = ++this.#host.memory.receivedChunkCount;
     this.#noteArrival(chunk.length);
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
-    if (this.#pipeline.head?.awaited === 0) this.#host.serveSoon(this);
+    if (this.#pipeline.head?.pendingResultCount === 0) this.#host.serveSoon(this);
     this.#advanceStates();
   }
 
@@ -235,17 +237,17 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   /** Thousands of clients may disconnect at once, so closing their connections is time-sliced. */
   #endInput(): void {
-    this.#raiseInput('endOfInput');
+    this.#applyInputEvent('endOfInput');
     if (this.mayContinue()) this.#host.serveSoon(this);
   }
 
   #handleClose(): void {
-    if (!this.#raiseOutput('close')) return;
-    this.#raiseInput('stop');
+    if (!this.#applyOutputEvent('close')) return;
+    this.#applyInputEvent('stop');
     this.#reader.input.clear();
     this.#writer.release();
     this.#pipeline.abandon();
-    this.#host.closed(this);
+    this.#host.onClosed(this);
   }
 
   /** Submits the complete requests in the input, up to the first that must wait. Returns whether any was consumed. */
@@ -260,7 +262,7 @@ export class Connection implements ReplyContext, MemoryHolder {
       this.arrivals.consumed(bufferedBytes - input.length);
       if (outcome === 'consumed') count++;
     }
-    this.#raiseInput(outcome === 'mustWait' ? 'mustWait' : 'caughtUp');
+    this.#applyInputEvent(outcome === 'mustWait' ? 'mustWait' : 'caughtUp');
     return count > 0;
   }
 
@@ -279,7 +281,7 @@ export class Connection implements ReplyContext, MemoryHolder {
         return this.#submitParsed(buffer) ? 'consumed' : 'mustWait';
       case 'reply':
         this.#pipeline.queueReply(reader.reply);
-        if (reader.isRejected) this.#raiseInput('stop');
+        if (reader.isRejected) this.#applyInputEvent('stop');
         return 'consumed';
       case 'skipped':
         return 'consumed';
@@ -294,19 +296,19 @@ export class Connection implements ReplyContext, MemoryHolder {
   #submitParsed(buffer: Buffer): boolean {
     const { parser } = this.protocol;
     const pipeline = this.#pipeline;
-    if (kindOf(parser.command) === 'end') {
-      this.#raiseInput('stop');
+    if (commandKindOf(parser.command) === 'end') {
+      this.#applyInputEvent('stop');
       if (pipeline.stream !== null) this.#host.serveSoon(this);
       return true;
     }
     const isRefusing = this.#outputState === 'refusing' || this.#outputState === 'closing';
     if (!pipeline.submit(parser.source ?? buffer, this.#reader.requestBytes, isRefusing)) return false;
     this.traffic.requests++;
-    if (kindOf(parser.command) === 'write') this.traffic.writes++;
-    this.#reader.accept();
+    if (commandKindOf(parser.command) === 'write') this.traffic.writes++;
+    this.#reader.consumeRequest();
     if (pipeline.stream === null) {
-      if (parser.isLast) this.#raiseInput('stop');
-    } else if (parser.isLast || !pipeline.stream.allowsRequests) this.#raiseInput('takeOver');
+      if (parser.isLastOnConnection) this.#applyInputEvent('stop');
+    } else if (parser.isLastOnConnection || !pipeline.stream.allowsRequests) this.#applyInputEvent('takeOver');
     return true;
   }
 
@@ -318,16 +320,16 @@ export class Connection implements ReplyContext, MemoryHolder {
   #advanceStates(): void {
     const { limits, memory } = this.#host;
     const { input } = this.#reader;
-    if (this.#outputState === 'draining' && !hasWaitingRequest(this.#inputState)) this.#raiseOutput('refuse');
+    if (this.#outputState === 'draining' && !hasWaitingRequest(this.#inputState)) this.#applyOutputEvent('refuse');
     if (this.#outputState === 'refusing') this.#scheduleClose();
     if (hasWaitingRequest(this.#inputState)) {
       // While draining, new requests stay in the socket until they can be refused.
       const mustPause = this.#outputState === 'draining' || input.length >= memory.share(limits.heldInputBytesMax);
-      this.#raiseInput(mustPause ? 'throttle' : 'unthrottle');
+      this.#applyInputEvent(mustPause ? 'throttle' : 'unthrottle');
     } else if (this.#inputState === 'reading') input.shrink();
     else input.clear();
     const isFlushed = this.#inputState === 'stopped' && this.#pipeline.isFlushed && !this.#writer.isMidValue;
-    if (isFlushed && this.#raiseOutput('flushed')) this.#writer.end();
+    if (isFlushed && this.#applyOutputEvent('flushed')) this.#writer.end();
     memory.reclaimSoon();
   }
 
@@ -340,12 +342,12 @@ export class Connection implements ReplyContext, MemoryHolder {
     const { clock, limits } = this.#host;
     if (this.#pipeline.wantsShutdownNotice && !hasInputEnded(this.#inputState)) {
       this.#pipeline.queueReply(this.protocol.encodeStatus('stopped'));
-      this.#raiseInput('stop');
+      this.#applyInputEvent('stop');
       this.#host.serveSoon(this);
     } else if (this.#pipeline.head === null) {
       // Waits one more event loop iteration, to read the requests that arrived while this process was busy.
       clock.after(limits.shutdownGraceMs, () => clock.endOfIteration(() => this.#endInput()));
     } else return;
-    this.#raiseOutput('scheduleClose');
+    this.#applyOutputEvent('scheduleClose');
   }
 }

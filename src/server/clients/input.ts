@@ -4,16 +4,16 @@ import type { PortMemory } from '../sharing/memory.ts';
 const { trustedLengthBytes, retainedChunkBytes, reusedBufferBytes } = THRESHOLDS;
 
 /** The most recently released large buffer. One is enough for clients that send large values one after another. */
-let free: Buffer | null = null;
+let spareBuffer: Buffer | null = null;
 
-function canReuse(capacity: number): boolean {
-  return free !== null && free.length >= capacity && free.length <= 2 * capacity;
+function canReuseSpareBuffer(capacity: number): boolean {
+  return spareBuffer !== null && spareBuffer.length >= capacity && spareBuffer.length <= 2 * capacity;
 }
 
-function allocate(capacity: number): Buffer {
-  if (free === null || !canReuse(capacity)) return Buffer.allocUnsafe(capacity);
-  const memory = free;
-  free = null;
+function allocateBuffer(capacity: number): Buffer {
+  if (spareBuffer === null || !canReuseSpareBuffer(capacity)) return Buffer.allocUnsafe(capacity);
+  const memory = spareBuffer;
+  spareBuffer = null;
   return memory;
 }
 
@@ -32,11 +32,11 @@ export class Input {
   /** The length of the incomplete request, if known; otherwise 0. */
   needBytes = 0;
   /** How much of the incomplete line has already been searched for its end. */
-  scanned = 0;
+  scannedBytes = 0;
   /** Whether `buffer` was allocated here, and so may be written to. Otherwise it is a chunk from the socket. */
-  #owned = false;
+  #ownsBuffer = false;
   /** The chunks of the incomplete request that follow the bytes in `buffer`. */
-  #retained: Buffer[] = [];
+  #retainedChunks: Buffer[] = [];
   #retainedBytes = 0;
   readonly #memory: PortMemory;
 
@@ -55,14 +55,14 @@ export class Input {
   append(chunk: Buffer): void {
     const { buffer } = this;
     if (buffer === null) {
-      this.#set(chunk, chunk.length, false);
+      this.#setBuffer(chunk, chunk.length, false);
       return;
     }
     const wanted = this.length + chunk.length;
-    const hasCapacity = this.#owned && wanted <= buffer.length;
+    const hasCapacity = this.#ownsBuffer && wanted <= buffer.length;
     const isKept = chunk.length >= retainedChunkBytes && wanted < this.needBytes;
-    if (!hasCapacity && isKept && (this.#memory.isUnderPressure || !canReuse(this.needBytes))) {
-      this.#retained.push(chunk);
+    if (!hasCapacity && isKept && (this.#memory.isUnderPressure || !canReuseSpareBuffer(this.needBytes))) {
+      this.#retainedChunks.push(chunk);
       this.#retainedBytes += chunk.length;
       this.#memory.add(chunk.length);
       return;
@@ -70,7 +70,7 @@ export class Input {
     if (hasCapacity) {
       if (this.end + chunk.length > buffer.length) this.#compact(buffer);
     } else {
-      this.#move(buffer, this.#capacityFor(wanted));
+      this.#moveToNewBuffer(buffer, this.#capacityFor(wanted));
     }
     chunk.copy(this.buffer ?? buffer, this.end);
     this.end += chunk.length;
@@ -80,9 +80,9 @@ export class Input {
   consume(bytes: number): void {
     // A request without a data block may keep referencing its bytes (`Request.keyList`), so the buffer must not be
     // written to or recycled.
-    if (this.needBytes === 0 && this.buffer !== null && 2 * bytes >= this.buffer.length) this.#owned = false;
+    if (this.needBytes === 0 && this.buffer !== null && 2 * bytes >= this.buffer.length) this.#ownsBuffer = false;
     this.start += bytes;
-    this.scanned = 0;
+    this.scannedBytes = 0;
     this.needBytes = 0;
     if (this.start === this.end) this.clear();
   }
@@ -90,13 +90,13 @@ export class Input {
   clear(): void {
     if (this.buffer === null) return;
     this.#memory.add(-this.heldBytes);
-    this.#recycle();
+    this.#recycleBuffer();
     this.buffer = null;
     this.#clearRetained();
     this.start = 0;
     this.end = 0;
     this.needBytes = 0;
-    this.scanned = 0;
+    this.scannedBytes = 0;
   }
 
   /** Moves an incomplete request to a buffer that fits it, so that it does not pin a much larger one. */
@@ -105,7 +105,7 @@ export class Input {
     if (buffer === null || this.#retainedBytes > 0) return;
     if (this.needBytes > 0 && this.length >= Math.max(retainedChunkBytes, buffer.length / 2)) return;
     const capacity = this.#capacityFor(this.length);
-    if (!this.#owned || buffer.length > 2 * capacity) this.#move(buffer, capacity);
+    if (!this.#ownsBuffer || buffer.length > 2 * capacity) this.#moveToNewBuffer(buffer, capacity);
   }
 
   /** Allocates the whole request at once, to copy it only once, unless the port is short of memory. */
@@ -122,31 +122,31 @@ export class Input {
     this.start = 0;
   }
 
-  #move(from: Buffer, capacity: number): void {
-    const to = allocate(capacity);
+  #moveToNewBuffer(from: Buffer, capacity: number): void {
+    const to = allocateBuffer(capacity);
     let end = from.copy(to, 0, this.start, this.end);
-    for (const chunk of this.#retained) end += chunk.copy(to, end);
-    this.#set(to, end, true);
+    for (const chunk of this.#retainedChunks) end += chunk.copy(to, end);
+    this.#setBuffer(to, end, true);
   }
 
-  #set(buffer: Buffer, length: number, owned: boolean): void {
+  #setBuffer(buffer: Buffer, length: number, owned: boolean): void {
     this.#memory.add(buffer.length - this.heldBytes);
-    this.#recycle();
+    this.#recycleBuffer();
     this.#clearRetained();
     this.buffer = buffer;
     this.start = 0;
     this.end = length;
-    this.#owned = owned;
+    this.#ownsBuffer = owned;
   }
 
-  #recycle(): void {
-    if (!this.#owned || this.buffer === null || this.buffer.length < reusedBufferBytes) return;
-    free = this.buffer;
+  #recycleBuffer(): void {
+    if (!this.#ownsBuffer || this.buffer === null || this.buffer.length < reusedBufferBytes) return;
+    spareBuffer = this.buffer;
   }
 
   #clearRetained(): void {
     if (this.#retainedBytes === 0) return;
-    this.#retained = [];
+    this.#retainedChunks = [];
     this.#retainedBytes = 0;
   }
 }

@@ -4,10 +4,10 @@ import type { Clock } from '../../base/clock.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import {
   CLIENT_TLS_VERSION_MIN,
-  type HandshakeGuard,
+  type HandshakeGuardOptions,
   listenerOptions,
   NO_PORT_SECURITY,
-  type PortTls,
+  type PortTlsOptions,
   secureServer,
 } from '../../base/tls.ts';
 
@@ -15,7 +15,7 @@ export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Null or absent for a port without TLS. */
-  readonly tls?: PortTls | null | undefined;
+  readonly tls?: PortTlsOptions | null | undefined;
 };
 
 /**
@@ -55,7 +55,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
 }
 
 /** `event` is emitted for sockets that have completed their handshake, including any certificate check. */
-async function createListener(tls: PortTls | null, guard: HandshakeGuard) {
+async function createListener(tls: PortTlsOptions | null, guard: HandshakeGuardOptions) {
   if (tls === null) return { server: createServer(SERVER_OPTIONS), event: 'connection', security: NO_PORT_SECURITY };
   const { createServer: createTlsServer } = await import('node:tls');
   const server = createTlsServer({ ...listenerOptions(tls, CLIENT_TLS_VERSION_MIN), ...SERVER_OPTIONS });

@@ -1,7 +1,7 @@
 import { Op } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { kindOf } from '../../requests/commands.ts';
+import { commandKindOf } from '../../requests/commands.ts';
 import { proposeRead } from '../requests/proposals.ts';
 import type { Slot, SlotQueue } from '../requests/slots.ts';
 
@@ -15,27 +15,27 @@ import type { Slot, SlotQueue } from '../requests/slots.ts';
  */
 export class PendingReads {
   /** Every read that is neither proposed nor executed is at or after this slot, and no write is. */
-  #first: Slot | null = null;
+  #firstPendingSlot: Slot | null = null;
   /** Whether the current pass has requested its confirmation. */
-  #isRequested = false;
+  #isConfirmationRequested = false;
   /** Why the last confirmation failed; null if it succeeded. */
-  #failure: Failure | null = null;
+  #confirmationFailure: Failure | null = null;
 
   get isEmpty(): boolean {
-    return this.#first === null;
+    return this.#firstPendingSlot === null;
   }
 
   beginPass(): void {
-    this.#isRequested = false;
+    this.#isConfirmationRequested = false;
   }
 
   /** Registers the read at the tail of the queue. */
   add(slot: Slot, replica: Replica): void {
-    this.#first ??= slot;
-    slot.ownsConfirmation = !this.#isRequested;
-    if (this.#isRequested) return;
-    this.#isRequested = true;
-    slot.awaited = 1;
+    this.#firstPendingSlot ??= slot;
+    slot.ownsReadConfirmation = !this.#isConfirmationRequested;
+    if (this.#isConfirmationRequested) return;
+    this.#isConfirmationRequested = true;
+    slot.pendingResultCount = 1;
     replica.read(slot);
   }
 
@@ -44,25 +44,25 @@ export class PendingReads {
    * @param hasCapacity whether the connection may hold the values that another read finds
    */
   propose(queue: SlotQueue, replica: Replica, hasCapacity: () => boolean): boolean {
-    for (let slot = this.#first; slot !== null; slot = slot.next) {
-      this.#first = slot;
-      if (kindOf(slot.command) !== 'read') continue;
+    for (let slot = this.#firstPendingSlot; slot !== null; slot = slot.next) {
+      this.#firstPendingSlot = slot;
+      if (commandKindOf(slot.command) !== 'read') continue;
       // Part of its reply may already be written.
-      const hasStarted = slot === queue.head && slot.awaited === 0;
+      const hasStarted = slot === queue.head && slot.pendingResultCount === 0;
       if (hasStarted || !hasCapacity() || !replica.mayPropose(Op.get) || !proposeRead(slot, replica)) return false;
     }
-    this.#first = null;
+    this.#firstPendingSlot = null;
     return true;
   }
 
   /** Passes the outcome of a shared confirmation on to the read at the head of the queue. */
   applyConfirmation(slot: Slot): void {
-    if (slot.ownsConfirmation) this.#failure = slot.failure;
-    else if (slot.found === null) slot.failure = this.#failure;
+    if (slot.ownsReadConfirmation) this.#confirmationFailure = slot.failure;
+    else if (slot.found === null) slot.failure = this.#confirmationFailure;
   }
 
   /** Must be called for every slot that leaves the queue, read or not, because slots are reused. */
   remove(slot: Slot): void {
-    if (slot === this.#first) this.#first = slot.next;
+    if (slot === this.#firstPendingSlot) this.#firstPendingSlot = slot.next;
   }
 }

@@ -1,14 +1,14 @@
 import type { Job } from '../../base/background-scheduler.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion } from '../../replica/replica.ts';
-import { Command, kindOf, specOf } from '../../requests/commands.ts';
-import { NOTHING, type Request } from '../../requests/request.ts';
-import { admit, type Client, type Verdict, wouldDeny } from '../access/admission.ts';
+import { Command, commandKindOf, commandSpecOf } from '../../requests/commands.ts';
+import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
+import { type AdmissionVerdict, admit, type Client, wouldDeny } from '../access/admission.ts';
 import { checkSelection } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { copyArguments, propose } from '../requests/proposals.ts';
-import { clusterTagOf, type Protocol, type ReplyContext, type Status } from '../requests/protocol.ts';
+import { type ConnectionReplyStatus, clusterTagOf, type Protocol, type ReplyContext } from '../requests/protocol.ts';
 import { type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
 import type { Stream, StreamSink } from '../streams/stream.ts';
 import { Subscription } from '../streams/subscribers.ts';
@@ -44,16 +44,16 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   readonly #owner: Owner;
   readonly #host: ConnectionHost<Owner>;
   readonly #queue = new SlotQueue();
-  readonly #reads = new PendingReads();
+  readonly #pendingReads = new PendingReads();
   readonly #session: ConnectionSession;
   readonly #transaction: ConnectionTransaction;
   #stream: Stream | null = null;
   /** The request that opens `#stream`, until its reply is written. */
-  #streamOpener: Slot | null = null;
+  #streamOpeningSlot: Slot | null = null;
   /** A request that later ones must wait for. The outcome of `session` or `begin` decides what they mean. */
-  #barrier: Slot | null = null;
+  #barrierSlot: Slot | null = null;
   /** The read that the verdict `levelUnknown` asks for, or why it has failed. */
-  #levelRead: 'none' | 'pending' | 'done' | Failure = 'none';
+  #clusterLevelReadState: 'none' | 'pending' | 'done' | Failure = 'none';
   /** The memory that the queued requests hold, or will hold once their results arrive. */
   #queuedBytes = 0;
   /** Since when replies that are ready have been held back, by the `RequestClock`; Infinity if none are. */
@@ -92,7 +92,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   }
 
   get hasCaughtUp(): boolean {
-    return this.#levelRead === 'done' || this.#transaction.isOpen;
+    return this.#clusterLevelReadState === 'done' || this.#transaction.isOpen;
   }
 
   /** The memory that closing the connection would free. */
@@ -107,7 +107,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
 
   /** Called before each pass over the input buffer. */
   beginPass(): void {
-    this.#reads.beginPass();
+    this.#pendingReads.beginPass();
   }
 
   /**
@@ -117,15 +117,15 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
    * @param isRefusing whether the node is shutting down and executes no more requests
    */
   submit(input: Buffer, requestBytes: number, isRefusing: boolean): boolean {
-    if (this.#barrier !== null || this.#levelRead === 'pending') return false;
+    if (this.#barrierSlot !== null || this.#clusterLevelReadState === 'pending') return false;
     const { parser } = this.#owner.protocol;
-    const status = this.#stream === null ? this.#transaction.take(parser, input) : restrictToSync(parser);
+    const status = this.#stream === null ? this.#transaction.tryHandleLocally(parser, input) : restrictToSync(parser);
     if (status !== null) {
       if (status !== 'queued') this.#queueStatus(status, parser);
       return true;
     }
     if (isRefusing) {
-      this.#transaction.end();
+      this.#transaction.discard();
       this.#queueStatus('stopping', parser);
       return true;
     }
@@ -134,7 +134,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
 
   /** Queues a reply that is already encoded. */
   queueReply(reply: Buffer): void {
-    this.#addSlot(Command.reply, NOTHING).argument = reply;
+    this.#addSlot(Command.reply, EMPTY_REPLY).argument = reply;
   }
 
   /** Writes the replies that are ready, from the head of the queue, for as long as the client keeps up. */
@@ -142,14 +142,14 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     // The client would mistake a reply in the middle of a stream's message for a part of that message.
     if (this.#stream?.isMidMessage) return;
     const { slots, scheduler } = this.#host;
-    for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
+    for (let slot = this.#queue.head; slot !== null && slot.pendingResultCount === 0; slot = this.#queue.head) {
       this.#replyBlockedAtMs = Math.min(this.#replyBlockedAtMs, this.#owner.activeAtMs);
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
       if (!sink.hasCapacity() || scheduler.isPostponed(this.#owner)) return;
-      this.#settle(slot);
+      this.#applyOutcome(slot);
       if (!this.#owner.protocol.writeReply(slot, context)) return;
       this.#recordIfSlow(slot, slot.failure ?? 'completed', this.#owner.activeAtMs);
-      this.#reads.remove(slot);
+      this.#pendingReads.remove(slot);
       this.#queue.shift();
       this.#queuedBytes -= slot.heldBytes;
       slots.release(slot);
@@ -174,12 +174,12 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   /** Releases everything after the connection has closed. */
   abandon(): void {
     this.#stream?.close();
-    this.#transaction.end();
+    this.#transaction.discard();
     for (let slot = this.#queue.head; slot !== null; slot = this.#queue.head) {
       this.#recordIfSlow(slot, 'disconnected', this.#host.slowRequests?.clock.nowMs() ?? 0);
       this.#queue.shift();
       // The replica still has a reference to such a slot, so it must not be reused before its last result arrives.
-      if (slot.awaited > 0) slot.abandon();
+      if (slot.pendingResultCount > 0) slot.abandon();
       else this.#host.slots.release(slot);
     }
   }
@@ -192,61 +192,61 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     this.#queuedBytes += bytes;
   }
 
-  readable(): void {
-    this.#levelRead = 'done';
+  onReadReady(): void {
+    this.#clusterLevelReadState = 'done';
     this.#host.serveSoon(this.#owner);
   }
 
-  readFailed(failure: Failure): void {
-    this.#levelRead = failure;
+  onReadFailed(failure: Failure): void {
+    this.#clusterLevelReadState = failure;
     this.#host.serveSoon(this.#owner);
   }
 
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(parser: Request, input: Buffer, requestBytes: number): boolean {
     const { limits, largeWrites, prefixes, replica } = this.#host;
-    const kind = kindOf(parser.command);
+    const kind = commandKindOf(parser.command);
     const isWrite = kind === 'write';
     const bytes = parser.command === Command.commit ? this.#transaction.length : requestBytes;
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
     const isLarge = isWrite && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
     if (kind !== 'local' && !largeWrites.maySubmit(this.#owner, isLarge)) return false;
     // A denied write must not put anything into the log, not even the reads before it.
-    const followsReads = isWrite && !this.#reads.isEmpty && !wouldDeny(parser, input, this);
-    if (followsReads && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
+    const followsReads = isWrite && !this.#pendingReads.isEmpty && !wouldDeny(parser, input, this);
+    if (followsReads && !this.#pendingReads.propose(this.#queue, replica, this.hasCapacity)) return false;
     const verdict = admit(parser, input, this, this.#host);
-    if (verdict === 'levelUnknown') return this.#learnLevel(parser, input);
+    if (verdict === 'levelUnknown') return this.#refreshClusterLevel(parser, input);
     const slot = this.#addRequest(parser, input);
     if (isWrite && prefixes.isCounting && verdict === 'admitted') prefixes.countWrite(parser, input);
     if (verdict !== 'admitted') this.#deny(slot, parser, verdict);
     else if (isWrite) this.#startWrite(slot, parser, input);
     else if (kind === 'read') this.#startRead(slot, parser, input);
     else this.#startLocal(slot, parser);
-    if (isLarge && slot.awaited > 0) {
+    if (isLarge && slot.pendingResultCount > 0) {
       slot.largeWriteBytes = bytes;
-      largeWrites.began(bytes);
+      largeWrites.onWriteProposed(bytes);
     }
-    if (parser.command === Command.session || parser.command === Command.begin) this.#barrier = slot;
+    if (parser.command === Command.session || parser.command === Command.begin) this.#barrierSlot = slot;
     // A later write would overtake the remaining parts.
-    if (this.#host.commandSplitter.isInParts(slot)) this.#barrier = slot;
+    if (this.#host.commandSplitter.isInParts(slot)) this.#barrierSlot = slot;
     return true;
   }
 
   /** Starts a linearizable read and makes the write wait for it. If that read has failed, the write fails as well. */
-  #learnLevel(parser: Request, input: Buffer): boolean {
-    const state = this.#levelRead;
+  #refreshClusterLevel(parser: Request, input: Buffer): boolean {
+    const state = this.#clusterLevelReadState;
     if (state === 'none' || state === 'pending' || state === 'done') {
-      this.#levelRead = 'pending';
+      this.#clusterLevelReadState = 'pending';
       this.#host.replica.read(this);
       return false;
     }
-    this.#levelRead = 'none';
+    this.#clusterLevelReadState = 'none';
     const slot = this.#addRequest(parser, input);
     slot.failure = state;
     return true;
   }
 
-  #deny(slot: Slot, parser: Request, verdict: Exclude<Verdict, 'admitted' | 'levelUnknown'>): void {
+  #deny(slot: Slot, parser: Request, verdict: Exclude<AdmissionVerdict, 'admitted' | 'levelUnknown'>): void {
     switch (verdict) {
       case 'flushDisabled':
         this.#setStatus(slot, verdict);
@@ -255,8 +255,8 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
         // The reply writer reports a transaction without a result as a temporary error.
         return;
       case 'catchUp':
-        slot.ownsConfirmation = true;
-        slot.awaited = 1;
+        slot.ownsReadConfirmation = true;
+        slot.pendingResultCount = 1;
         this.#host.replica.read(slot);
         return;
       default: {
@@ -275,7 +275,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     const { command } = parser;
     if (command === Command.transact) slot.argument = parser.subject;
     const source = command === Command.commit ? this.#transaction.commit(slot, parser) : input;
-    if (specOf(command).keys === 'nested') slot.trace.noteTransaction(parser, source);
+    if (commandSpecOf(command).keys === 'nested') slot.trace.noteTransaction(parser, source);
     if (parser.number === 0 && command !== Command.session) {
       propose(slot, parser, source, this.#host.commandSplitter);
       return;
@@ -287,48 +287,48 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   #startRead(slot: Slot, parser: Request, input: Buffer): void {
     copyArguments(slot, parser, input);
     if (parser.command === Command.follow) this.#subscribe(slot, parser);
-    this.#reads.add(slot, this.#host.replica);
+    this.#pendingReads.add(slot, this.#host.replica);
   }
 
   #startLocal(slot: Slot, parser: Request): void {
     const { replica, watchers } = this.#host;
     if (parser.command === Command.watch) {
-      this.#stream = watchers.add(parser.subject, this.#wake);
-      if (this.#stream !== null) this.#streamOpener = slot;
+      this.#stream = watchers.add(parser.subject, this.#scheduleServe);
+      if (this.#stream !== null) this.#streamOpeningSlot = slot;
       this.#setStatus(slot, this.#stream === null ? 'tooManyWatchers' : 'ok');
     } else if (parser.command === Command.notice) {
       this.wantsShutdownNotice = true;
       this.#setStatus(slot, { kind: 'noticePromised', clusterTag: clusterTagOf(replica) });
-    } else slot.argument = specOf(parser.command).reply === 'stats' ? parser.subject : parser.reply;
+    } else slot.argument = commandSpecOf(parser.command).reply === 'stats' ? parser.subject : parser.reply;
   }
 
   #subscribe(slot: Slot, { listing }: Request): void {
     const format = this.#owner.protocol.subscriptionFormat();
     if (listing === null || format === null) throw new Error('the parser has accepted an incomplete subscription');
-    this.#stream = new Subscription(this.#host.subscribers, listing, format, this.#wake);
-    this.#streamOpener = slot;
+    this.#stream = new Subscription(this.#host.subscribers, listing, format, this.#scheduleServe);
+    this.#streamOpeningSlot = slot;
   }
 
-  readonly #wake = (): void => this.#host.serveSoon(this.#owner);
+  readonly #scheduleServe = (): void => this.#host.serveSoon(this.#owner);
 
   /** Applies the outcome of the request at the head of the queue to the connection, before its reply is written. */
-  #settle(slot: Slot): void {
-    if (kindOf(slot.command) === 'read') this.#reads.applyConfirmation(slot);
-    if (slot === this.#streamOpener) this.#openStream(slot);
-    if (slot.failure !== null) this.#fail(slot, slot.failure);
+  #applyOutcome(slot: Slot): void {
+    if (commandKindOf(slot.command) === 'read') this.#pendingReads.applyConfirmation(slot);
+    if (slot === this.#streamOpeningSlot) this.#openStream(slot);
+    if (slot.failure !== null) this.#failSlot(slot, slot.failure);
     else if (slot.command === Command.current) this.#stream?.sync();
     else if (slot.command === Command.begin) this.#setStatus(slot, this.#transaction.finishBegin());
     else if (slot.command === Command.session) this.#finishSessionChange(slot);
-    if (slot === this.#barrier) this.#barrier = null;
+    if (slot === this.#barrierSlot) this.#barrierSlot = null;
   }
 
   #finishSessionChange(slot: Slot): void {
     if (slot.code === 'tooManySessions') this.#host.counters.sessions_refused++;
-    this.#setStatus(slot, this.#session.finishChange(slot));
+    this.#setStatus(slot, this.#session.finishSessionCommand(slot));
   }
 
   #openStream(opener: Slot): void {
-    this.#streamOpener = null;
+    this.#streamOpeningSlot = null;
     if (opener.failure === null) {
       this.#stream?.start();
       return;
@@ -337,17 +337,17 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     this.#owner.handleStreamFailure();
   }
 
-  #fail(slot: Slot, failure: Failure): void {
+  #failSlot(slot: Slot, failure: Failure): void {
     const isRead = isReadOnly(slot);
     this.#host.counters[isRead ? 'failed_reads' : 'failed_writes'][failure]++;
     slot.replaceReply(this.#owner.protocol.failures[isRead ? 'reads' : 'writes'][failure]);
   }
 
-  #setStatus(slot: Slot, status: Status): void {
+  #setStatus(slot: Slot, status: ConnectionReplyStatus): void {
     slot.replaceReply(this.#owner.protocol.encodeStatus(status));
   }
 
-  #queueStatus(status: Status, { noreply }: Request): void {
+  #queueStatus(status: ConnectionReplyStatus, { noreply }: Request): void {
     if (!noreply) this.queueReply(this.#owner.protocol.encodeStatus(status));
   }
 
@@ -370,14 +370,14 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     const data = this.#owner.protocol.capture(command, input, slot.protocolData);
     slot.protocolData = data;
     slot.user = this.#owner.user;
-    if (data !== null && data.heldBytes > 0) slot.hold(data.heldBytes);
+    if (data !== null && data.heldBytes > 0) slot.chargeMemory(data.heldBytes);
     this.#queue.push(slot);
     return slot;
   }
 }
 
 /** A subscriber may only send a no-op, which then asks for the current position. Returns the error for the rest. */
-function restrictToSync(parser: Request): Status | null {
+function restrictToSync(parser: Request): ConnectionReplyStatus | null {
   if (parser.command !== Command.noop) return 'subscribed';
   parser.command = Command.current;
   return null;
@@ -388,5 +388,5 @@ function isReadOnly({ command, found }: Slot): boolean {
   // Once in the log, an `mg` with N may create the item, and one with R may win the right to refresh it.
   if (command === Command.metaRefresh && found !== null) return false;
   // `begin` only checks whether the cluster supports transactions.
-  return kindOf(command) === 'read' || command === Command.begin;
+  return commandKindOf(command) === 'read' || command === Command.begin;
 }

@@ -1,5 +1,5 @@
-import { NOTHING } from '../../requests/request.ts';
-import { SwallowedBlock } from '../../requests/swallowed-block.ts';
+import { EMPTY_REPLY } from '../../requests/request.ts';
+import { SkippedDataBlock } from '../../requests/swallowed-block.ts';
 import type { User } from '../access/credentials.ts';
 import type { Login, Protocol } from '../requests/protocol.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
@@ -7,7 +7,7 @@ import type { PortMemory } from '../sharing/memory.ts';
 import { Input } from './input.ts';
 
 /** What comes next in the input. */
-type Found =
+type NextInputKind =
   /** A request, which the parser now holds. */
   | 'request'
   /** Something that only needs `RequestReader.reply`: a login attempt, or a client that waits to send a body. */
@@ -25,7 +25,7 @@ type Found =
 export class RequestReader {
   readonly input: Input;
   protocol: Protocol;
-  reply: Buffer = NOTHING;
+  reply: Buffer = EMPTY_REPLY;
   /** The size of the request that `next` found last. */
   requestBytes = 0;
   /** The user of the current request; null if the node has no `authFile`, or before the first login. */
@@ -38,8 +38,8 @@ export class RequestReader {
   #loginAttemptsLeft: number;
   readonly #onEstablished: () => void;
   /** Whether the interim reply to the current request has been sent. */
-  #hasSentInterim = false;
-  #swallowed: SwallowedBlock | null = null;
+  #hasSentInterimReply = false;
+  #skippedBlock: SkippedDataBlock | null = null;
 
   /** @param onEstablished called when the client has logged in or, if it does not have to, has sent its first byte */
   constructor(protocol: Protocol, loginAttemptsMax: number, memory: PortMemory, onEstablished: () => void) {
@@ -60,12 +60,12 @@ export class RequestReader {
 
   /** Whether the request that is being received is large enough to be time-sliced. */
   get isInLargeRequest(): boolean {
-    const { scanned, length, needBytes } = this.input;
+    const { scannedBytes: scanned, length, needBytes } = this.input;
     return scanned >= THRESHOLDS.largeLineBytes || Math.max(length, needBytes) >= THRESHOLDS.largeRequestBytes;
   }
 
-  get isSwallowing(): boolean {
-    return this.#swallowed !== null;
+  get isSkippingDataBlock(): boolean {
+    return this.#skippedBlock !== null;
   }
 
   append(chunk: Buffer): void {
@@ -73,50 +73,52 @@ export class RequestReader {
       this.protocol = this.protocol.negotiate(chunk[0]) ?? this.protocol;
       this.#state = 'loggingIn';
       this.user = this.protocol.login?.anonymous ?? null;
-      if (this.#mayStartWithoutLogin()) this.#establish(this.user === null ? 'established' : 'anonymous');
+      if (this.#mayStartWithoutLogin()) this.#markEstablished(this.user === null ? 'established' : 'anonymous');
     }
     this.input.append(chunk);
   }
 
-  /** Parses the start of `buffer`, which must be `input.buffer`. A request stays in the input until `accept`. */
-  next(buffer: Buffer): Found {
+  /**
+   * Parses the start of `buffer`, which must be `input.buffer`. A request stays in the input until `consumeRequest`.
+   */
+  next(buffer: Buffer): NextInputKind {
     const { input } = this;
     const { parser, login, requestLogin } = this.protocol;
     const mayLogIn = login !== null && this.#state !== 'established';
     if (mayLogIn && this.#state !== 'anonymous') return this.#readLogin(buffer, login);
-    if (this.#swallowed !== null) {
-      input.consume(this.#swallowed.take(buffer, input.start, input.end));
-      if (this.#swallowed.done) this.#swallowed = null;
+    if (this.#skippedBlock !== null) {
+      input.consume(this.#skippedBlock.skip(buffer, input.start, input.end));
+      if (this.#skippedBlock.isDone) this.#skippedBlock = null;
       return 'skipped';
     }
     if (input.length < input.needBytes) return 'incomplete';
-    this.requestBytes = parser.parse(buffer, input.start, input.end, input.scanned);
+    this.requestBytes = parser.parse(buffer, input.start, input.end, input.scannedBytes);
     if (requestLogin?.hasAuthenticated) {
       this.user = requestLogin.user;
-      if (this.#state !== 'established') this.#establish('established');
+      if (this.#state !== 'established') this.#markEstablished('established');
     }
     if (this.requestBytes > 0) {
       if (mayLogIn && this.#startsLogin(buffer, login)) return this.#readLogin(buffer, login);
       // The request is parsed again if it has to wait.
-      input.scanned = Math.max(input.scanned, parser.scannedBytes);
+      input.scannedBytes = Math.max(input.scannedBytes, parser.scannedBytes);
       return 'request';
     }
     const wasLarge = this.isInLargeRequest;
     input.needBytes = parser.needBytes;
-    input.scanned = parser.scannedBytes;
-    if (parser.interim !== NOTHING && !this.#hasSentInterim) {
-      this.#hasSentInterim = true;
-      this.reply = parser.interim;
+    input.scannedBytes = parser.scannedBytes;
+    if (parser.interimReply !== EMPTY_REPLY && !this.#hasSentInterimReply) {
+      this.#hasSentInterimReply = true;
+      this.reply = parser.interimReply;
       return 'reply';
     }
     return !wasLarge && this.isInLargeRequest ? 'large' : 'incomplete';
   }
 
   /** Removes the request that `next` found from the input. */
-  accept(): void {
+  consumeRequest(): void {
     const { swallowBytes, swallowEndBytes } = this.protocol.parser;
-    if (swallowBytes >= 0) this.#swallowed = new SwallowedBlock(swallowBytes, swallowEndBytes);
-    this.#hasSentInterim = false;
+    if (swallowBytes >= 0) this.#skippedBlock = new SkippedDataBlock(swallowBytes, swallowEndBytes);
+    this.#hasSentInterimReply = false;
     this.input.consume(this.requestBytes);
   }
 
@@ -134,19 +136,19 @@ export class RequestReader {
     return true;
   }
 
-  #readLogin(buffer: Buffer, login: Login): Found {
+  #readLogin(buffer: Buffer, login: Login): NextInputKind {
     const bytes = login.parse(buffer, this.input.start, this.input.end);
     if (bytes === 0) return 'incomplete';
     this.input.consume(bytes);
     this.reply = login.reply;
     if (login.outcome === 'admitted') {
       this.user = login.user;
-      this.#establish('established');
+      this.#markEstablished('established');
     } else if (login.outcome === 'hangUp' || --this.#loginAttemptsLeft <= 0) this.#state = 'rejected';
     return 'reply';
   }
 
-  #establish(state: 'anonymous' | 'established'): void {
+  #markEstablished(state: 'anonymous' | 'established'): void {
     this.#state = state;
     this.#onEstablished();
   }

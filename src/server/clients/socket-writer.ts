@@ -17,15 +17,15 @@ export class SocketWriter {
   readonly #socket: Socket;
   readonly #host: WriterHost;
   /** The unused part of an output buffer that the socket has taken over. */
-  #slackBytes = 0;
+  #unusedBufferBytes = 0;
   /** How much is currently charged to the port's memory. */
-  #countedBytes = 0;
+  #chargedBytes = 0;
   /** Whether the socket has buffered bytes, and `onDrained` is still to be called. */
-  #isWaiting = false;
+  #isWaitingForDrain = false;
   #cancelLinger: (() => void) | null = null;
   /** The large value that is being sent. */
-  #large: LargeValue | null = null;
-  #sentBytes = 0;
+  #largeValue: LargeValue | null = null;
+  #largeValueSentBytes = 0;
   readonly #connection: Job;
   readonly #onDrained: () => void;
 
@@ -42,7 +42,7 @@ export class SocketWriter {
 
   /** Whether a large value is partly sent, so that no other reply may be written. */
   get isMidValue(): boolean {
-    return this.#large !== null;
+    return this.#largeValue !== null;
   }
 
   /**
@@ -55,48 +55,48 @@ export class SocketWriter {
       this.send();
       if (!scheduler.canContinue(this.#connection)) return false;
     }
-    return this.#large === null && this.#socket.writableLength <= limits.unsentBytesMax;
+    return this.#largeValue === null && this.#socket.writableLength <= limits.unsentBytesMax;
   }
 
   /** Flushes the output buffer, or continues with the large value that is being sent. */
   send(): void {
     const { output, scheduler } = this.#host;
     if (!output.isEmpty) {
-      const large = output.takeLarge();
+      const large = output.takeLargeValue();
       if (large === null) {
         this.#write();
         return;
       }
-      this.#setLarge(large);
-      this.#sendPiece(large);
+      this.#setLargeValue(large);
+      this.#sendLargeValueChunk(large);
     }
-    while (this.#large !== null && this.#socket.writableLength === 0 && scheduler.canContinue(this.#connection)) {
-      this.#sendPiece(this.#large);
+    while (this.#largeValue !== null && this.#socket.writableLength === 0 && scheduler.canContinue(this.#connection)) {
+      this.#sendLargeValueChunk(this.#largeValue);
     }
   }
 
-  #sendPiece({ value, rest }: LargeValue): void {
+  #sendLargeValueChunk({ value, rest }: LargeValue): void {
     const { output } = this.#host;
-    const end = this.#sentBytes + output.room;
-    output.bytes(value.subarray(this.#sentBytes, end));
-    this.#sentBytes = end;
+    const end = this.#largeValueSentBytes + output.freeBytes;
+    output.bytes(value.subarray(this.#largeValueSentBytes, end));
+    this.#largeValueSentBytes = end;
     if (end >= value.length) {
       output.bytes(rest);
-      this.#setLarge(null);
+      this.#setLargeValue(null);
     }
     this.#write();
   }
 
   /** A value without a key is charged by its producer, because many clients may share it. */
-  #largeBytes(): number {
-    return this.#large === null || this.#large.key === '' ? 0 : this.#large.value.length;
+  #chargedLargeValueBytes(): number {
+    return this.#largeValue === null || this.#largeValue.key === '' ? 0 : this.#largeValue.value.length;
   }
 
-  #setLarge(large: LargeValue | null): void {
-    const countedBytes = this.#largeBytes();
-    this.#large = large;
-    this.#host.memory.addValue(this.#largeBytes() - countedBytes);
-    this.#sentBytes = 0;
+  #setLargeValue(large: LargeValue | null): void {
+    const countedBytes = this.#chargedLargeValueBytes();
+    this.#largeValue = large;
+    this.#host.memory.addValue(this.#chargedLargeValueBytes() - countedBytes);
+    this.#largeValueSentBytes = 0;
   }
 
   /** Writes the output buffer to the socket, or discards it if the socket is no longer writable. */
@@ -106,63 +106,64 @@ export class SocketWriter {
     counters.bytes_written += output.length;
     if (!socket.writable) {
       output.clear();
-      this.#setLarge(null);
+      this.#setLargeValue(null);
       return;
     }
     if (socket.writableLength > 0) {
-      socket.write(Buffer.from(output.gathered()), this.#written);
+      socket.write(Buffer.from(output.bufferedBytes()), this.#onWriteComplete);
       output.clear();
-      this.count();
+      this.chargeUnsentBytes();
       return;
     }
-    socket.write(output.gathered(), this.#written);
+    socket.write(output.bufferedBytes(), this.#onWriteComplete);
     if (socket.writableLength === 0) {
       // The kernel has copied everything, so the buffer can be reused.
       output.clear();
       return;
     }
-    this.#isWaiting = true;
-    this.#slackBytes = output.memory.length - socket.writableLength;
-    output.detach();
-    this.count();
+    this.#isWaitingForDrain = true;
+    this.#unusedBufferBytes = output.underlyingBuffer.length - socket.writableLength;
+    output.detachBuffer();
+    this.chargeUnsentBytes();
   }
 
   /** Called when the socket has completed a write. */
-  readonly #written = (): void => {
-    if (!this.#isWaiting || this.count() > 0) return;
-    this.#isWaiting = false;
+  readonly #onWriteComplete = (): void => {
+    if (!this.#isWaitingForDrain || this.chargeUnsentBytes() > 0) return;
+    this.#isWaitingForDrain = false;
     this.#onDrained();
   };
 
   /** Charges the unsent bytes to the port's memory, and returns their size. */
-  count(): number {
+  chargeUnsentBytes(): number {
     const unread = this.#socket.writableLength;
-    return this.#hold(unread === 0 ? 0 : unread + this.#slackBytes);
+    return this.#setChargedBytes(unread === 0 ? 0 : unread + this.#unusedBufferBytes);
   }
 
   /** The memory that closing the connection would free. */
   heldBytes(): number {
-    const large = this.#large;
-    if (large === null || this.#host.replica.get(large.key)?.stableValue === large.value) return this.count();
-    return this.count() + this.#largeBytes();
+    const large = this.#largeValue;
+    if (large === null || this.#host.replica.get(large.key)?.stableValue === large.value)
+      return this.chargeUnsentBytes();
+    return this.chargeUnsentBytes() + this.#chargedLargeValueBytes();
   }
 
   /** Half-closes the socket. Node.js destroys it when the client has closed its side, too. */
   end(): void {
     const socket = this.#socket;
     socket.end(() => {
-      if (!socket.destroyed && !socket.readableEnded) this.#linger(this.#host.limits.lingerTotalMsMax);
+      if (!socket.destroyed && !socket.readableEnded) this.#closeAfterLinger(this.#host.limits.lingerTotalMsMax);
     });
   }
 
   /** Closes the socket once the client has stopped sending, or after `leftMs` at the latest. */
-  #linger(leftMs: number): void {
+  #closeAfterLinger(leftMs: number): void {
     const socket = this.#socket;
     const { bytesRead } = socket;
     const waitMs = Math.min(leftMs, this.#host.limits.lingerMsMax);
     this.#cancelLinger?.();
     this.#cancelLinger = this.#host.clock.after(waitMs, () => {
-      if (leftMs > waitMs && socket.bytesRead > bytesRead) this.#linger(leftMs - waitMs);
+      if (leftMs > waitMs && socket.bytesRead > bytesRead) this.#closeAfterLinger(leftMs - waitMs);
       else socket.destroy();
     });
   }
@@ -170,14 +171,14 @@ export class SocketWriter {
   /** Releases all memory after the socket has closed. */
   release(): void {
     this.#cancelLinger?.();
-    this.#isWaiting = false;
-    this.#hold(0);
-    this.#setLarge(null);
+    this.#isWaitingForDrain = false;
+    this.#setChargedBytes(0);
+    this.#setLargeValue(null);
   }
 
-  #hold(bytes: number): number {
-    this.#host.memory.add(bytes - this.#countedBytes);
-    this.#countedBytes = bytes;
+  #setChargedBytes(bytes: number): number {
+    this.#host.memory.add(bytes - this.#chargedBytes);
+    this.#chargedBytes = bytes;
     return bytes;
   }
 }

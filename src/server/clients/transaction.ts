@@ -1,13 +1,13 @@
 import { CommandList, fitsTransaction } from '../../kv/operations/command-list.ts';
 import { Op, opTraits } from '../../kv/operations/operations.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { admit, type Client } from '../access/admission.ts';
 import { checkTransaction } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
 import type { Grants } from '../access/grants.ts';
-import { writeOf } from '../requests/proposals.ts';
-import type { Status } from '../requests/protocol.ts';
+import { buildWriteCommand } from '../requests/proposals.ts';
+import type { ConnectionReplyStatus } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
@@ -30,11 +30,11 @@ export class ConnectionTransaction {
   /** Null while no transaction is open. */
   #commands: CommandList | null = null;
   /** The `Command` of each buffered command, as one character. */
-  #names = '';
+  #commandKindCodes = '';
   /** A cluster never loses support for transactions, so once this is true, `begin` succeeds even with full disks. */
   #isSupported = false;
   /** The error that `commit` will report; null while all commands are valid. */
-  #error: Status | null = null;
+  #commitError: ConnectionReplyStatus | null = null;
 
   constructor(client: Client, host: TransactionHost) {
     this.#client = client;
@@ -58,7 +58,7 @@ export class ConnectionTransaction {
    * Handles a request that the transaction can settle without the cluster. Returns its reply, or `queued` for a
    * buffered command. Returns null for any other request, which the caller must execute.
    */
-  take(parser: Request, input: Buffer): Status | 'queued' | null {
+  tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | null {
     const { command } = parser;
     if (this.#commands === null) {
       if (command === Command.commit || command === Command.abort || command === Command.check) return 'noTransaction';
@@ -67,22 +67,22 @@ export class ConnectionTransaction {
       return this.#isSupported ? this.#begin() : null;
     }
     if (command === Command.commit) {
-      if (this.#error === null) return null;
-      const error = this.#error;
-      this.end();
+      if (this.#commitError === null) return null;
+      const error = this.#commitError;
+      this.discard();
       return error;
     }
     if (command === Command.abort) {
-      this.end();
+      this.discard();
       return 'ok';
     }
-    this.#add(this.#commands, parser, input);
+    this.#bufferCommand(this.#commands, parser, input);
     return 'queued';
   }
 
   /** Completes a `begin` that had to wait until the node had caught up and knew the cluster level. */
-  finishBegin(): Status {
-    this.#isSupported = this.#host.replica.status().level >= specOf(Command.begin).level.min;
+  finishBegin(): ConnectionReplyStatus {
+    this.#isSupported = this.#host.replica.status().level >= commandSpecOf(Command.begin).level.min;
     return this.#isSupported ? this.#begin() : 'transactionsUnavailable';
   }
 
@@ -93,42 +93,42 @@ export class ConnectionTransaction {
     parser.valueEnd = length;
     parser.argHigh = 0;
     parser.argLow = count;
-    slot.argument = this.#names;
-    this.end();
+    slot.argument = this.#commandKindCodes;
+    this.discard();
     return bytes;
   }
 
   /** Makes `commit` fail if new grants no longer allow one of the buffered commands. */
   reauthorize(user: User, grants: Grants): void {
-    if (this.#commands === null || this.#error !== null) return;
-    const missing = checkTransaction(this.#commands.bytes.subarray(0, this.length), this.#names, grants);
+    if (this.#commands === null || this.#commitError !== null) return;
+    const missing = checkTransaction(this.#commands.bytes.subarray(0, this.length), this.#commandKindCodes, grants);
     const cause = missing && this.#host.denials.record(user, this.#client.remoteAddress, missing);
-    if (cause !== null) this.#error = { kind: 'notCommitted', position: cause.position ?? 1, cause };
+    if (cause !== null) this.#commitError = { kind: 'notCommitted', position: cause.position ?? 1, cause };
   }
 
   /** Discards the open transaction, if any. */
-  end(): void {
+  discard(): void {
     if (this.#commands === null) return;
     this.#host.memory.add(-this.heldBytes);
     this.#commands = null;
-    this.#names = '';
-    this.#error = null;
+    this.#commandKindCodes = '';
+    this.#commitError = null;
   }
 
-  #begin(): Status {
+  #begin(): ConnectionReplyStatus {
     this.#commands = new CommandList(0, CAPACITY_BYTES_INITIAL);
     this.#host.memory.add(this.heldBytes);
     return 'ok';
   }
 
-  #add(commands: CommandList, parser: Request, input: Buffer): void {
-    if (this.#error !== null) return;
-    this.#names += String.fromCharCode(parser.command);
-    const cause = validate(parser) ?? this.#append(commands, parser, input);
-    if (cause !== null) this.#error = { kind: 'notCommitted', position: this.#names.length, cause };
+  #bufferCommand(commands: CommandList, parser: Request, input: Buffer): void {
+    if (this.#commitError !== null) return;
+    this.#commandKindCodes += String.fromCharCode(parser.command);
+    const cause = transactionRejectionOf(parser) ?? this.#admitAndEncode(commands, parser, input);
+    if (cause !== null) this.#commitError = { kind: 'notCommitted', position: this.#commandKindCodes.length, cause };
   }
 
-  #append(commands: CommandList, parser: Request, input: Buffer): Status | null {
+  #admitAndEncode(commands: CommandList, parser: Request, input: Buffer): ConnectionReplyStatus | null {
     const { limits, memory, prefixes } = this.#host;
     const verdict = admit(parser, input, this.#client, this.#host);
     if (typeof verdict === 'object')
@@ -136,7 +136,7 @@ export class ConnectionTransaction {
     // Admission may have replaced the command with its fallback.
     const op = transactionOpOf(parser.command);
     if (verdict !== 'admitted' || op === null) return 'notInTransaction';
-    const write = writeOf(op, parser, input);
+    const write = buildWriteCommand(op, parser, input);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return 'transactionTooLarge';
     const heldBytes = this.heldBytes;
     commands.add(write);
@@ -147,7 +147,7 @@ export class ConnectionTransaction {
 }
 
 /** Returns why a request cannot be part of a transaction, or null. */
-function validate({ command, reply, noreply, number }: Request): Status | null {
+function transactionRejectionOf({ command, reply, noreply, number }: Request): ConnectionReplyStatus | null {
   if (command === Command.setTooLarge) return 'tooLarge';
   if (command === Command.reply) return { kind: 'handledByParser', reply };
   return noreply || number > 0 || transactionOpOf(command) === null ? 'notInTransaction' : null;
@@ -155,6 +155,6 @@ function validate({ command, reply, noreply, number }: Request): Status | null {
 
 /** Returns null if the command is not allowed in a transaction. */
 function transactionOpOf(command: Command): Op | null {
-  const { op, isMeta } = specOf(command);
+  const { op, isMeta } = commandSpecOf(command);
   return op !== null && !isMeta && opTraits(op).isAllowedInTransaction ? op : null;
 }

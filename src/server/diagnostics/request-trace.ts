@@ -1,5 +1,5 @@
 import { CommandReader } from '../../kv/operations/command-reader.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 
 /** Enough to recognize a key. Each pooled request has a buffer of this size, which V8 keeps on its heap. */
@@ -25,7 +25,7 @@ export class RequestTrace {
     this.command = parser.command;
     this.receivedAtMs = receivedAtMs;
     this.submittedAtMs = submittedAtMs;
-    const { keys } = specOf(parser.command);
+    const { keys } = commandSpecOf(parser.command);
     if (keys === 'one' || keys === 'many') this.#copyKey(parser.decodedKey ?? input, parser.keyStart, parser.keyEnd);
     else if (keys === 'prefix' && parser.listing) this.#copyKey(parser.listing.key, 0, parser.listing.key.length);
     else this.#keyLength = 0;

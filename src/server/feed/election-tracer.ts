@@ -89,7 +89,7 @@ const PARTICIPATION_EVENTS: readonly ElectionEvent[] = [
   'rejected',
 ];
 
-interface Trace {
+interface ElectionTrace {
   readonly startMs: number;
   readonly atMs: number;
   readonly termBefore: number;
@@ -107,11 +107,11 @@ export class ElectionTracer {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   readonly #core: CoreView;
   readonly #tickMs: number;
-  #current: Trace | null = null;
-  readonly #completed: TracedElection[] = [];
+  #currentTrace: ElectionTrace | null = null;
+  readonly #completedElections: TracedElection[] = [];
   /** The core's leader, term and election timer start before the current step. */
-  #leaderBefore = NO_NODE;
-  #termBefore = 0;
+  #leaderBeforeStep = NO_NODE;
+  #termBeforeStep = 0;
   #timerStartedAtBefore = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>, core: CoreView, tickMs: number) {
@@ -122,101 +122,110 @@ export class ElectionTracer {
 
   /** The recorded elections, oldest first. The last one may still be in progress. */
   get elections(): TracedElection[] {
-    const current = this.#current;
-    if (current === null || !hasParticipated(current)) return [...this.#completed];
-    return [...this.#completed, { ...this.#toTracedElection(current), leader: null, steps: [...current.steps] }];
+    const current = this.#currentTrace;
+    if (current === null || !hasParticipated(current)) return [...this.#completedElections];
+    return [
+      ...this.#completedElections,
+      { ...this.#toTracedElection(current), leader: null, steps: [...current.steps] },
+    ];
   }
 
-  #toTracedElection({ atMs, steps }: Trace): TracedElection {
+  #toTracedElection({ atMs, steps }: ElectionTrace): TracedElection {
     const { term, leader, configurations } = this.#core;
     return { atMs, term, leader, voters: configurations.current.voters.length, steps };
   }
 
-  stepping(): void {
-    this.#leaderBefore = this.#core.leader;
-    this.#termBefore = this.#core.term;
+  beforeStep(): void {
+    this.#leaderBeforeStep = this.#core.leader;
+    this.#termBeforeStep = this.#core.term;
     this.#timerStartedAtBefore = this.#core.timerStartedAt;
   }
 
-  stepped(input: Input, effects: Effects): void {
-    if (this.#core.leader !== NO_NODE && this.#current === null) return;
-    this.#recordStep(this.#current ?? this.#startTrace(input), input, effects);
+  afterStep(input: Input, effects: Effects): void {
+    if (this.#core.leader !== NO_NODE && this.#currentTrace === null) return;
+    this.#recordStep(this.#currentTrace ?? this.#startTrace(input), input, effects);
   }
 
-  #startTrace(input: Input): Trace {
-    const cause = this.#leaderBefore === NO_NODE ? null : this.#leaderLossCause(input);
+  #startTrace(input: Input): ElectionTrace {
+    const cause = this.#leaderBeforeStep === NO_NODE ? null : this.#leaderLossCause(input);
     const silentMs = cause === 'lastHeard' ? (this.#core.now - this.#timerStartedAtBefore) * this.#tickMs : 0;
     const startMs = this.#clock.monotonicMs() - silentMs;
     const atMs = this.#clock.wallMs() - silentMs;
-    this.#current = { startMs, atMs, termBefore: this.#termBefore, steps: [], firstIndex: 0 };
+    this.#currentTrace = { startMs, atMs, termBefore: this.#termBeforeStep, steps: [], firstIndex: 0 };
     if (cause !== null)
-      this.#current.steps.push({ what: cause, node: this.#leaderBefore, term: this.#termBefore, afterMs: 0 });
-    return this.#current;
+      this.#currentTrace.steps.push({
+        what: cause,
+        node: this.#leaderBeforeStep,
+        term: this.#termBeforeStep,
+        afterMs: 0,
+      });
+    return this.#currentTrace;
   }
 
   /** Determines why this node lost its leader; null if there is no cause to show. */
   #leaderLossCause(input: Input): ElectionEvent | null {
     // If the term changed, this leader did not resign: a successor took over, possibly through a leadership transfer.
-    if (this.#leaderBefore === this.#core.id) return this.#core.term === this.#termBefore ? 'resigned' : null;
+    if (this.#leaderBeforeStep === this.#core.id) return this.#core.term === this.#termBeforeStep ? 'resigned' : null;
     if (input.kind === 'linkLost') return 'linkLost';
     if (input.kind === 'tick') return 'lastHeard';
     return input.kind === 'receive' && input.message.kind === 'timeoutNow' ? 'invited' : null;
   }
 
-  #recordStep(trace: Trace, input: Input, effects: Effects): void {
+  #recordStep(trace: ElectionTrace, input: Input, effects: Effects): void {
     const { id, role, term, leader, leading, log } = this.#core;
-    if (input.kind === 'receive') this.#addReceived(trace, input.message);
+    if (input.kind === 'receive') this.#addStepsForReceived(trace, input.message);
     const preVote = effects.sendNow.find(({ kind }) => kind === 'preVote');
-    if (preVote !== undefined) this.#add(trace, 'asked', id, preVote.term);
-    for (const message of effects.sendNow) this.#addSent(trace, message, input);
-    for (const message of effects.sendAfterPersist) this.#addSent(trace, message, input);
-    if (role === 'candidate' && !hasStep(trace, 'stood', term)) this.#add(trace, 'stood', id);
+    if (preVote !== undefined) this.#addStep(trace, 'asked', id, preVote.term);
+    for (const message of effects.sendNow) this.#addStepsForSent(trace, message, input);
+    for (const message of effects.sendAfterPersist) this.#addStepsForSent(trace, message, input);
+    if (role === 'candidate' && !hasStep(trace, 'stood', term)) this.#addStep(trace, 'stood', id);
     if (input.kind === 'persisted' && !hardStateIsPending(this.#core)) this.#addVotePersisted(trace);
     if (leading !== null && trace.firstIndex !== leading.firstIndex) {
       trace.firstIndex = leading.firstIndex;
-      this.#add(trace, 'led', id);
+      this.#addStep(trace, 'led', id);
     }
-    if (leading !== null && log.persistedIndex >= trace.firstIndex) this.#addOnce(trace, 'persisted', id);
-    if (leading !== null && log.commitIndex >= trace.firstIndex) this.#addOnce(trace, 'committed', id);
+    if (leading !== null && log.persistedIndex >= trace.firstIndex) this.#addStepOnce(trace, 'persisted', id);
+    if (leading !== null && log.commitIndex >= trace.firstIndex) this.#addStepOnce(trace, 'committed', id);
     const isComplete =
       leader === id ? hasStep(trace, 'committed', term) && hasStep(trace, 'persisted', term) : leader !== NO_NODE;
     if (isComplete) this.#finishTrace(trace);
   }
 
-  #addReceived(trace: Trace, message: Message): void {
+  #addStepsForReceived(trace: ElectionTrace, message: Message): void {
     const { kind, from } = message;
     // Use the term of the request: the response may have changed this node's term, and a rejection carries the sender's
     // term.
     if (kind === 'preVoteReply')
-      this.#add(trace, isGranted(message) ? 'agreed' : 'declined', from, termOfLastStep(trace, 'asked'));
+      this.#addStep(trace, isGranted(message) ? 'agreed' : 'declined', from, termOfLastStep(trace, 'asked'));
     else if (kind === 'voteReply')
-      this.#add(trace, isGranted(message) ? 'granted' : 'refused', from, termOfLastStep(trace, 'stood'));
+      this.#addStep(trace, isGranted(message) ? 'granted' : 'refused', from, termOfLastStep(trace, 'stood'));
     else if (kind === 'appendReply' && message.success && trace.firstIndex > 0 && message.index >= trace.firstIndex)
-      this.#addOnce(trace, 'acknowledged', from);
+      this.#addStepOnce(trace, 'acknowledged', from);
   }
 
-  #addSent(trace: Trace, message: Message, input: Input): void {
+  #addStepsForSent(trace: ElectionTrace, message: Message, input: Input): void {
     const { kind, to, term } = message;
     // A rejection carries this node's term, not the requested one, so take the term from the request.
     const requestedTerm = input.kind === 'receive' ? input.message.term : term;
-    if (kind === 'preVoteReply') this.#add(trace, isGranted(message) ? 'wouldVote' : 'wouldNotVote', to, requestedTerm);
-    else if (kind === 'voteReply') this.#add(trace, isGranted(message) ? 'chosen' : 'rejected', to, requestedTerm);
+    if (kind === 'preVoteReply')
+      this.#addStep(trace, isGranted(message) ? 'wouldVote' : 'wouldNotVote', to, requestedTerm);
+    else if (kind === 'voteReply') this.#addStep(trace, isGranted(message) ? 'chosen' : 'rejected', to, requestedTerm);
   }
 
   /**
    * Records that the vote is durable, which releases the vote requests or the vote response that were waiting for it.
    */
-  #addVotePersisted(trace: Trace): void {
+  #addVotePersisted(trace: ElectionTrace): void {
     const { id, vote, term } = this.#core;
-    if (vote === id && hasStep(trace, 'stood', term)) this.#addOnce(trace, 'requested', id);
-    else if (vote !== NO_NODE && hasStep(trace, 'chosen', term)) this.#addOnce(trace, 'voted', vote);
+    if (vote === id && hasStep(trace, 'stood', term)) this.#addStepOnce(trace, 'requested', id);
+    else if (vote !== NO_NODE && hasStep(trace, 'chosen', term)) this.#addStepOnce(trace, 'voted', vote);
   }
 
-  #addOnce(trace: Trace, what: ElectionEvent, node: NodeId): void {
-    if (!hasStep(trace, what, this.#core.term, node)) this.#add(trace, what, node);
+  #addStepOnce(trace: ElectionTrace, what: ElectionEvent, node: NodeId): void {
+    if (!hasStep(trace, what, this.#core.term, node)) this.#addStep(trace, what, node);
   }
 
-  #add({ steps, startMs }: Trace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
+  #addStep({ steps, startMs }: ElectionTrace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
     // Drop the second step, not the first, which records how the election started.
     if (steps.length >= ELECTION_STEPS_MAX) steps.splice(1, 1);
     const afterMs = Math.round((this.#clock.monotonicMs() - startMs) * 1000) / 1000;
@@ -226,11 +235,11 @@ export class ElectionTracer {
   /**
    * Ends the current trace. It is discarded if the term is unchanged (there was no election) or this node took no part.
    */
-  #finishTrace(trace: Trace): void {
-    this.#current = null;
+  #finishTrace(trace: ElectionTrace): void {
+    this.#currentTrace = null;
     if (this.#core.term === trace.termBefore || !hasParticipated(trace)) return;
-    this.#completed.push(this.#toTracedElection(trace));
-    if (this.#completed.length > ELECTIONS_TRACED_MAX - 1) this.#completed.shift();
+    this.#completedElections.push(this.#toTracedElection(trace));
+    if (this.#completedElections.length > ELECTIONS_TRACED_MAX - 1) this.#completedElections.shift();
   }
 }
 
@@ -242,10 +251,11 @@ const isGranted = ({
   readonly withoutRights: boolean;
 }): boolean => granted && !withoutRights;
 
-const termOfLastStep = ({ steps }: Trace, what: ElectionEvent): number | undefined =>
+const termOfLastStep = ({ steps }: ElectionTrace, what: ElectionEvent): number | undefined =>
   steps.findLast((step) => step.what === what)?.term;
 
-const hasStep = ({ steps }: Trace, what: ElectionEvent, term: number, node?: NodeId): boolean =>
+const hasStep = ({ steps }: ElectionTrace, what: ElectionEvent, term: number, node?: NodeId): boolean =>
   steps.some((step) => step.what === what && step.term === term && (node === undefined || step.node === node));
 
-const hasParticipated = ({ steps }: Trace): boolean => steps.some(({ what }) => PARTICIPATION_EVENTS.includes(what));
+const hasParticipated = ({ steps }: ElectionTrace): boolean =>
+  steps.some(({ what }) => PARTICIPATION_EVENTS.includes(what));

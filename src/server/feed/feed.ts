@@ -3,17 +3,17 @@ import { members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
-import { PastRecorder } from './past.ts';
-import type { Reading } from './reading.ts';
+import { MetricsHistoryRecorder } from './past.ts';
+import type { NodeMetricsReading } from './reading.ts';
 import { buildSample } from './sample.ts';
 import type { Tracers } from './tracers.ts';
 import {
   type ClusterView,
   ELECTIONS_REPORTED_MAX,
+  HISTORY_STEP_MS,
   type NodeSample,
   type NodeView,
   nodeSampleSchema,
-  PAST_STEP_MS,
 } from './types.ts';
 import { buildClusterView, type ListedNode, listNodeIds, type PeerState } from './view.ts';
 
@@ -47,7 +47,7 @@ export interface FeedOptions {
   readonly nodeId: NodeId;
   readonly listedNodes: readonly ListedNode[];
   readonly clock: Clock;
-  readonly read: () => Reading;
+  readonly read: () => NodeMetricsReading;
   readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'recent'>;
 }
 
@@ -68,46 +68,49 @@ export class ClusterFeed implements SampleHandler {
   readonly #peerSamples = new Map<NodeId, ReceivedSample>();
   /** Peers whose samples are still outstanding; null if no round of sample requests is in flight. */
   #pendingPeers: Set<NodeId> | null = null;
-  #requestedAtMs = Number.NEGATIVE_INFINITY;
+  #samplesRequestedAtMs = Number.NEGATIVE_INFINITY;
   /** Whether the cluster has changed since samples were last requested. */
   #hasChanged = false;
   #cancelTimer: () => void = () => {};
   #elections: NodeSample['elections'] = [];
   /** Nodes that have been voters at any time since this node started. */
   readonly #knownVoters = new Set<NodeId>();
-  readonly #past = new PastRecorder();
-  #cancelPastTimer: () => void = () => {};
+  readonly #historyRecorder = new MetricsHistoryRecorder();
+  #cancelHistoryTimer: () => void = () => {};
   #cancelFlushTimer: () => void = () => {};
   /**
    * Nodes whose `past` has been sent since the latest watcher connected. Once is enough, because watchers see later
    * activity live.
    */
-  readonly #nodesWithPastSent = new Set<NodeId>();
+  readonly #nodesWithHistorySent = new Set<NodeId>();
 
   constructor(options: FeedOptions) {
     this.#options = options;
   }
 
-  /** Connects the feed to the replica and starts recording this node's past. Call once the replica has started. */
+  /**
+   * Connects the feed to the replica, and starts recording the recent metrics history that the live page shows. Call
+   * this after the replica has started.
+   */
   connect(monitor: PeerMonitor, tracers: Tracers): void {
     this.#monitor = monitor;
     this.#tracers = tracers;
     monitor.handler = this;
-    monitor.leaderChanged();
-    this.#recordPastStep();
+    monitor.onLeaderChanged();
+    this.#recordHistoryStep();
     this.#pollFlushCount();
   }
 
-  /** Stops recording this node's past, the only work that runs without watchers. */
+  /** Stops recording the metrics history, which is the only work that runs while nobody is watching the feed. */
   stop(): void {
-    this.#cancelPastTimer();
+    this.#cancelHistoryTimer();
     this.#cancelFlushTimer();
   }
 
-  readonly #recordPastStep = (): void => {
+  readonly #recordHistoryStep = (): void => {
     const { clock, read } = this.#options;
-    this.#past.step(buildSample(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
-    this.#cancelPastTimer = clock.after(PAST_STEP_MS, this.#recordPastStep);
+    this.#historyRecorder.finishStep(buildSample(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
+    this.#cancelHistoryTimer = clock.after(HISTORY_STEP_MS, this.#recordHistoryStep);
   };
 
   readonly #pollFlushCount = (): void => {
@@ -135,7 +138,7 @@ export class ClusterFeed implements SampleHandler {
       this.#peerSamples.clear();
     }
     this.#watchers.add(watcher);
-    this.#nodesWithPastSent.clear();
+    this.#nodesWithHistorySent.clear();
     this.#scheduleEarlyView();
     return () => {
       this.#watchers.delete(watcher);
@@ -145,7 +148,7 @@ export class ClusterFeed implements SampleHandler {
     };
   }
 
-  describe(): Buffer {
+  encodeOwnSample(): Buffer {
     return Buffer.from(JSON.stringify(this.#buildOwnSample(this.#options.read())));
   }
 
@@ -155,7 +158,7 @@ export class ClusterFeed implements SampleHandler {
     if (this.#pendingPeers?.delete(peer) && this.#pendingPeers.size === 0) this.#schedule(0, this.#publishView);
   }
 
-  changed(leader: NodeId, term: number): void {
+  onClusterChange(leader: NodeId, term: number): void {
     // Record the voters now: a node that loses its data disconnects first and is demoted shortly afterward.
     for (const id of this.#monitor?.configuration.voters ?? []) this.#knownVoters.add(id);
     const last = this.#elections.at(-1);
@@ -165,7 +168,7 @@ export class ClusterFeed implements SampleHandler {
       this.#elections = [...this.#elections, election].slice(-ELECTIONS_REPORTED_MAX);
     }
     // Ignore connectivity until the first leader is known, because peers connect and reconnect during startup.
-    if (this.#elections.length > 0) this.#past.connectivityChanged(this.#peerConnectivity());
+    if (this.#elections.length > 0) this.#historyRecorder.onConnectivityChanged(this.#peerConnectivity());
     if (this.#watchers.size > 0) this.#scheduleEarlyView();
   }
 
@@ -176,7 +179,7 @@ export class ClusterFeed implements SampleHandler {
 
   #scheduleNext(): void {
     const intervalMs = this.#hasChanged ? VIEW_INTERVAL_MS_MIN : VIEW_INTERVAL_MS;
-    this.#schedule(this.#requestedAtMs + intervalMs - this.#options.clock.monotonicMs(), this.#requestSamples);
+    this.#schedule(this.#samplesRequestedAtMs + intervalMs - this.#options.clock.monotonicMs(), this.#requestSamples);
   }
 
   /** Schedules the next action, replacing any that is already scheduled. */
@@ -186,7 +189,7 @@ export class ClusterFeed implements SampleHandler {
   }
 
   readonly #requestSamples = (): void => {
-    this.#requestedAtMs = this.#options.clock.monotonicMs();
+    this.#samplesRequestedAtMs = this.#options.clock.monotonicMs();
     this.#hasChanged = false;
     const { nodeId, listedNodes } = this.#options;
     const nodes = listNodeIds({ nodeId, listedNodes, configuration: this.#monitor?.configuration ?? null });
@@ -201,14 +204,14 @@ export class ClusterFeed implements SampleHandler {
     for (const watcher of this.#watchers) watcher(view);
   };
 
-  #buildOwnSample(reading: Reading): NodeSample | null {
+  #buildOwnSample(reading: NodeMetricsReading): NodeSample | null {
     const lastWrite = this.#tracers?.writes.poll() ?? null;
     const electionSteps = this.#tracers?.elections.elections ?? [];
     const detector = this.#options.stalls;
     const stalls = detector && { count: detector.count, totalMs: detector.totalMs };
     const incidents = this.#tracers?.incidents.report(detector?.recent) ?? [];
     const sample = buildSample(reading, { elections: this.#elections, electionSteps, incidents, stalls, lastWrite });
-    return sample && { ...sample, past: this.#past.report(sample, this.#options.clock.monotonicMs()) };
+    return sample && { ...sample, past: this.#historyRecorder.report(sample, this.#options.clock.monotonicMs()) };
   }
 
   #buildView(): ClusterView {
@@ -223,13 +226,13 @@ export class ClusterFeed implements SampleHandler {
       hadVote: (id) => this.#knownVoters.has(id),
       peerOf: (id) => this.#peerState(id),
     });
-    return { ...view, nodes: view.nodes.map((node) => this.#withPastOnce(node)) };
+    return { ...view, nodes: view.nodes.map((node) => this.#omitHistoryIfAlreadySent(node)) };
   }
 
-  #withPastOnce(node: NodeView): NodeView {
+  #omitHistoryIfAlreadySent(node: NodeView): NodeView {
     if (node.sample === null) return node;
-    if (this.#nodesWithPastSent.has(node.id)) return { ...node, sample: { ...node.sample, past: undefined } };
-    this.#nodesWithPastSent.add(node.id);
+    if (this.#nodesWithHistorySent.has(node.id)) return { ...node, sample: { ...node.sample, past: undefined } };
+    this.#nodesWithHistorySent.add(node.id);
     return node;
   }
 

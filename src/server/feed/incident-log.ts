@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts';
-import { detailOf, isMember, isVoter, members } from '../../raft/state/configuration.ts';
+import { findMemberDetail, isMember, isVoter, members } from '../../raft/state/configuration.ts';
 import type { IndexedConfiguration } from '../../raft/state/configuration-tracker.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import type { Configuration, Effects, Input, NodeId, TransferReason } from '../../raft/state/types.ts';
@@ -38,14 +38,14 @@ export class IncidentLog {
   readonly #core: CoreView;
   readonly #records: { readonly incident: Incident; readonly atMs: number; readonly monotonicMs: number }[] = [];
   #flushCount = 0;
-  #committed: IndexedConfiguration;
+  #committedConfiguration: IndexedConfiguration;
   /** Entries up to here predate this process. A restarted node may commit them again, which is not a new change. */
   readonly #lastIndexAtStart: number;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>, core: CoreView) {
     this.#clock = clock;
     this.#core = core;
-    this.#committed = core.configurations.committed;
+    this.#committedConfiguration = core.configurations.committed;
     this.#lastIndexAtStart = core.log.lastIndex;
   }
 
@@ -71,14 +71,14 @@ export class IncidentLog {
     ];
   }
 
-  stepped(_input: Input, { transferStarted, install }: Effects): void {
+  afterStep(_input: Input, { transferStarted, install }: Effects): void {
     const { configurations, term } = this.#core;
     if (transferStarted !== null)
       this.#add({ kind: 'transfer', node: transferStarted.to, term, reason: transferStarted.reason });
-    if (configurations.committed === this.#committed) return;
+    if (configurations.committed === this.#committedConfiguration) return;
     // A snapshot does not say when its configuration changed.
     if (install === null) this.#addMembershipChanges();
-    this.#committed = configurations.committed;
+    this.#committedConfiguration = configurations.committed;
   }
 
   /** Records any flushes since the previous call. `total` is the node's cumulative flush count. */
@@ -90,9 +90,9 @@ export class IncidentLog {
 
   #addMembershipChanges(): void {
     const { id, configurations, eligibility } = this.#core;
-    let before = this.#committed.configuration;
+    let before = this.#committedConfiguration.configuration;
     for (const { index, configuration } of configurations.entries) {
-      if (index <= this.#committed.index || index > configurations.committed.index) continue;
+      if (index <= this.#committedConfiguration.index || index > configurations.committed.index) continue;
       // A new or wiped node replays the cluster's earlier changes while it catches up.
       const isNew = index > this.#lastIndexAtStart && eligibility.lifecycle === 'normal' && isMember(before, id);
       for (const node of isNew ? new Set([...members(before), ...members(configuration)]) : []) {
@@ -116,7 +116,7 @@ function memberEventOf(id: NodeId, before: Configuration, after: Configuration):
   if (!isMember(before, id)) return 'added';
   if (!isMember(after, id)) return 'removed';
   if (isVoter(before, id) !== isVoter(after, id)) return isVoter(after, id) ? 'promoted' : 'demoted';
-  const [from, to] = [before, after].map((configuration) => detailOf(configuration, id)?.address);
+  const [from, to] = [before, after].map((configuration) => findMemberDetail(configuration, id)?.address);
   const hasMoved = (['host', 'clientPort', 'peerPort', 'adminPort'] as const).some((key) => from?.[key] !== to?.[key]);
   return hasMoved ? 'moved' : null;
 }

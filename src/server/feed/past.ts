@@ -1,6 +1,6 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import { counterDelta, counterDeltas } from './counts.ts';
-import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
+import { HISTORY_POINTS_MAX, HISTORY_STEP_MS, type NodeSample } from './types.ts';
 
 /**
  * Keeps a summary of this node's last ten minutes, so that a live page opened after an incident can still show it.
@@ -8,8 +8,8 @@ import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
  * when it was unreachable.
  */
 
-type PastReport = NonNullable<NodeSample['past']>;
-type Point = NonNullable<PastReport['points'][number]>;
+type MetricsHistoryReport = NonNullable<NodeSample['past']>;
+type Point = NonNullable<MetricsHistoryReport['points'][number]>;
 
 /** The fields of a sample from which points are computed. */
 type SampleCounters = Pick<
@@ -17,8 +17,8 @@ type SampleCounters = Pick<
   'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing' | 'items' | 'storeBytes'
 >;
 
-export class PastRecorder {
-  readonly #points: PastReport['points'] = [];
+export class MetricsHistoryRecorder {
+  readonly #points: MetricsHistoryReport['points'] = [];
   /** The sample taken at the start of the current step. */
   #stepStartSample: SampleCounters | null = null;
   #stepStartMs = 0;
@@ -28,7 +28,7 @@ export class PastRecorder {
   /**
    * Call when peer connectivity may have changed. `connectivity` says for every other member whether it is connected.
    */
-  connectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>): void {
+  onConnectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>): void {
     for (const [id, isUp] of connectivity) {
       if (isUp) this.#connectedPeers.add(id);
       // A peer that has never been connected is still starting up, so it does not count as disconnected.
@@ -37,15 +37,15 @@ export class PastRecorder {
   }
 
   /**
-   * Ends the current step and starts the next. Call every `PAST_STEP_MS`. A late call means that the process was
+   * Ends the current step and starts the next. Call every `HISTORY_STEP_MS`. A late call means that the process was
    * paused, and the missed steps are recorded as null.
    */
-  step(sample: SampleCounters | null, nowMs: number): void {
+  finishStep(sample: SampleCounters | null, nowMs: number): void {
     if (this.#stepStartSample !== null) {
-      const missed = Math.round((nowMs - this.#stepStartMs) / PAST_STEP_MS) - 1;
-      for (let i = 0; i < Math.min(missed, PAST_POINTS_MAX); i++) this.#points.push(null);
-      this.#points.push(sample && this.#pointOf(this.#stepStartSample, sample));
-      this.#points.splice(0, this.#points.length - PAST_POINTS_MAX);
+      const missed = Math.round((nowMs - this.#stepStartMs) / HISTORY_STEP_MS) - 1;
+      for (let i = 0; i < Math.min(missed, HISTORY_POINTS_MAX); i++) this.#points.push(null);
+      this.#points.push(sample && this.#buildPoint(this.#stepStartSample, sample));
+      this.#points.splice(0, this.#points.length - HISTORY_POINTS_MAX);
     }
     this.#disconnectedInStep.clear();
     // Skip this on the first step, because a node that has just started has no peer connections yet.
@@ -56,13 +56,17 @@ export class PastRecorder {
   }
 
   /** Returns the recorded points, plus a partial point for the current step that ends at `sample`. */
-  report(sample: SampleCounters, nowMs: number): PastReport {
-    if (this.#stepStartSample === null) return { stepMs: PAST_STEP_MS, newestMs: 0, points: [] };
-    const newestMs = Math.min(PAST_STEP_MS, Math.round(nowMs - this.#stepStartMs));
-    return { stepMs: PAST_STEP_MS, newestMs, points: [...this.#points, this.#pointOf(this.#stepStartSample, sample)] };
+  report(sample: SampleCounters, nowMs: number): MetricsHistoryReport {
+    if (this.#stepStartSample === null) return { stepMs: HISTORY_STEP_MS, newestMs: 0, points: [] };
+    const newestMs = Math.min(HISTORY_STEP_MS, Math.round(nowMs - this.#stepStartMs));
+    return {
+      stepMs: HISTORY_STEP_MS,
+      newestMs,
+      points: [...this.#points, this.#buildPoint(this.#stepStartSample, sample)],
+    };
   }
 
-  #pointOf(first: SampleCounters, last: SampleCounters): Point {
+  #buildPoint(first: SampleCounters, last: SampleCounters): Point {
     const { get: reads, ...writes } = last.operations;
     const { get: readsBefore, ...writesBefore } = first.operations;
     const sum = (counts: Readonly<Record<string, number>>) =>
@@ -74,7 +78,7 @@ export class PastRecorder {
       writes: counterDelta(sum(writes), sum(writesBefore)),
       readDurations: durations('reads'),
       writeDurations: durations('writes'),
-      lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(reachableLag)) : null,
+      lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(lagEntriesIfReachable)) : null,
       away: [...new Set([...this.#disconnectedInStep, ...(last.peersMissing ?? []).map(({ id }) => id)])].sort(
         (a, b) => a - b,
       ),
@@ -88,7 +92,7 @@ export class PastRecorder {
  * A follower's lag in entries. An unreachable follower counts as 0, because it is reported as unreachable instead of
  * slow.
  */
-const reachableLag = ({ lagEntries, roundTripMs }: NodeSample['followers'][number]): number =>
+const lagEntriesIfReachable = ({ lagEntries, roundTripMs }: NodeSample['followers'][number]): number =>
   roundTripMs === null ? 0 : lagEntries;
 
 const trimTrailingZeros = (counts: readonly number[]): number[] =>

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts';
-import { expiryMsOf, type TlsIdentity } from '../../base/tls.ts';
+import { certificateExpiryMs, type TlsIdentity } from '../../base/tls.ts';
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { TcpTransport } from '../../transport/transport.ts';
@@ -9,7 +9,7 @@ import type { ClientPort } from '../clients/client-port.ts';
  * A point-in-time view of a node's status and statistics, from which the Prometheus metrics and the feed's samples are
  * built. The node's components maintain their own statistics whether or not anyone reads them.
  */
-export interface Reading {
+export interface NodeMetricsReading {
   readonly version: string;
   /** The output of `raftkv --version`. */
   readonly build: string;
@@ -47,13 +47,16 @@ export interface MeasuredComponents {
 }
 
 /** The inputs to a reading that do not come from the node's components. */
-export interface ReadingSources extends Pick<Reading, 'version' | 'build' | 'storeBytesMax'> {
+export interface ReadingSources extends Pick<NodeMetricsReading, 'version' | 'build' | 'storeBytesMax'> {
   readonly clock: Clock;
-  readonly readiness: () => Pick<Reading, 'ready' | 'reason'>;
+  readonly readiness: () => Pick<NodeMetricsReading, 'ready' | 'reason'>;
   readonly diskSpace: () => Promise<DiskSpace>;
 }
 
-export function createReader(parts: Readonly<MeasuredComponents>, sources: ReadingSources): () => Reading {
+export function createMetricsReader(
+  parts: Readonly<MeasuredComponents>,
+  sources: ReadingSources,
+): () => NodeMetricsReading {
   const { clock, readiness, diskSpace, ...constants } = sources;
   const startedAtMs = clock.monotonicMs();
   let disk: DiskSpace | null = null;
@@ -81,7 +84,7 @@ export function createReader(parts: Readonly<MeasuredComponents>, sources: Readi
       members: status?.role === 'leader' ? (parts.replica?.replica.members() ?? null) : null,
       transport: transport?.stats() ?? null,
       clients,
-      certificateExpiryMs: identity && expiryMsOf(identity),
+      certificateExpiryMs: identity && certificateExpiryMs(identity),
       // A getter, so that readings taken only for their counters do not query the file system.
       get disk() {
         void refreshDiskSpace();

@@ -1,16 +1,16 @@
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, ReplicaStatus } from '../../replica/replica.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
-import type { Reading } from './reading.ts';
+import type { NodeMetricsReading } from './reading.ts';
 import type { NodeSample } from './types.ts';
 
 /** Builds the `NodeSample` in which a node describes itself to the cluster feed. */
 
-/** The fields of a sample that come from the feed and its tracers instead of from a `Reading`. */
+/** The fields of a sample that come from the feed and its tracers instead of from a `NodeMetricsReading`. */
 type TracedFields = Pick<NodeSample, 'elections' | 'electionSteps' | 'incidents' | 'stalls' | 'lastWrite'>;
 
 /** Returns null while the node is recovering its log. */
-export function buildSample(reading: Reading, observed: TracedFields): NodeSample | null {
+export function buildSample(reading: NodeMetricsReading, observed: TracedFields): NodeSample | null {
   const { version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs, ...components } = reading;
   const { status, replica: metrics, members, clients, disk } = components;
   if (status === null || metrics === null) return null;

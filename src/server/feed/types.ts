@@ -13,10 +13,10 @@ import { ELECTION_EVENTS, ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from './ele
 /** Limit on the number of leader changes reported in a sample. */
 export const ELECTIONS_REPORTED_MAX = 20;
 /** Resolution of a node's recorded past. Sixty such steps cover ten minutes at negligible cost. */
-export const PAST_STEP_MS = 10_000;
-export const PAST_POINTS_MAX = 60;
+export const HISTORY_STEP_MS = 10_000;
+export const HISTORY_POINTS_MAX = 60;
 /** Far more than the number of buckets in a `DurationHistogram`. */
-const BUCKETS_MAX = 64;
+const HISTOGRAM_BUCKETS_MAX = 64;
 /** Longer than any health problem message, which may list every member. */
 const TEXT_LENGTH_MAX = 4096;
 /** More warnings than a node ever reports. */
@@ -26,30 +26,30 @@ const INCIDENTS_MAX = 128;
 /** A traced write has one step per member (reaching that member's disk) and at most four others. */
 const WRITE_STEPS_MAX = MEMBERS_MAX + 4;
 
-const number = z.number().check(z.minimum(0));
-const node = z.int().check(z.minimum(1));
-const text = z.string().check(z.maxLength(TEXT_LENGTH_MAX));
-const counts = z.array(number).check(z.maxLength(BUCKETS_MAX));
-const nodes = z.array(node).check(z.maxLength(2 * MEMBERS_MAX));
+const nonNegativeSchema = z.number().check(z.minimum(0));
+const nodeIdSchema = z.int().check(z.minimum(1));
+const textSchema = z.string().check(z.maxLength(TEXT_LENGTH_MAX));
+const bucketCountsSchema = z.array(nonNegativeSchema).check(z.maxLength(HISTOGRAM_BUCKETS_MAX));
+const nodes = z.array(nodeIdSchema).check(z.maxLength(2 * MEMBERS_MAX));
 /** A schema for an array of at most `lengthMax` objects with the given shape. */
 const boundedObjectArray = <Shape extends z.core.$ZodShape>(lengthMax: number, shape: Shape) =>
   z.array(z.object(shape)).check(z.maxLength(lengthMax));
 
 /** A summary of one time step in a node's recorded past. */
-const pastPoint = z.object({
+const historyPointSchema = z.object({
   /** The number of keys read, and of writes made, by this node's clients during the step. */
-  reads: number,
-  writes: number,
+  reads: nonNegativeSchema,
+  writes: nonNegativeSchema,
   /** Histogram counts as in `requestDurations`, with trailing zeros removed. */
-  readDurations: counts,
-  writeDurations: counts,
+  readDurations: bucketCountsSchema,
+  writeDurations: bucketCountsSchema,
   /** The lag of the slowest reachable follower; null if this node was not the leader. */
-  lagEntries: z.nullable(number),
+  lagEntries: z.nullable(nonNegativeSchema),
   /** Members that were disconnected from this node at some point during the step. */
   away: nodes,
   /** The size of the store at the end of the step. Added in version 0.3.0. */
-  items: z.optional(number),
-  storeBytes: z.optional(number),
+  items: z.optional(nonNegativeSchema),
+  storeBytes: z.optional(nonNegativeSchema),
 });
 
 /**
@@ -57,99 +57,114 @@ const pastPoint = z.object({
  * makes the whole sample invalid.
  */
 export const nodeSampleSchema = z.object({
-  version: text,
+  version: textSchema,
   /** The output of `raftkv --version`. Version 0.1.0 omits this and all other optional fields. */
-  build: z.optional(text),
+  build: z.optional(textSchema),
   /**
    * The cluster level (feature version) as of the last applied entry; see docs/internals/formats.md. `nextLevel` is the
    * pending upgrade, reported only by the leader.
    */
-  level: z.optional(number),
-  nextLevel: z.optional(z.nullable(z.object({ level: number, dueInMs: number, obstacle: text }))),
-  uptimeSeconds: number,
+  level: z.optional(nonNegativeSchema),
+  nextLevel: z.optional(
+    z.nullable(z.object({ level: nonNegativeSchema, dueInMs: nonNegativeSchema, obstacle: textSchema })),
+  ),
+  uptimeSeconds: nonNegativeSchema,
   /** Whether the node can serve requests, as reported by `/readyz`. */
   ready: z.boolean(),
   /** Why the node is not ready; empty if it is ready. */
-  reason: text,
+  reason: textSchema,
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
-  healthProblem: text,
+  healthProblem: textSchema,
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
-  warnings: z.array(text).check(z.maxLength(WARNINGS_MAX)),
+  warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
   /**
    * The Raft role as in `/status`, except for non-voting nodes, which report `learner`, `recovering` or
    * `uninitialized`.
    */
   role: z.enum(['leader', 'follower', 'preCandidate', 'candidate', 'learner', 'recovering', 'uninitialized']),
-  term: number,
+  term: nonNegativeSchema,
   /** The id of the leader; null if no leader is known. */
-  leader: z.nullable(node),
+  leader: z.nullable(nodeIdSchema),
   /** The indexes of the first and last entries in the log. */
-  firstLogIndex: number,
-  lastLogIndex: number,
+  firstLogIndex: nonNegativeSchema,
+  lastLogIndex: nonNegativeSchema,
   /** The indexes of the last entry known to be committed and of the last applied entry. */
-  commitIndex: number,
-  appliedIndex: number,
+  commitIndex: nonNegativeSchema,
+  appliedIndex: nonNegativeSchema,
   /** Disk space used by the log, including preallocated space. */
-  logBytes: number,
+  logBytes: nonNegativeSchema,
   /** The index of the last entry in the latest snapshot; 0 if there is no snapshot. */
-  snapshotIndex: number,
-  snapshotBytes: number,
+  snapshotIndex: nonNegativeSchema,
+  snapshotBytes: nonNegativeSchema,
   /** Whether a snapshot is being written. */
   snapshotting: z.boolean(),
   /** Members that this node is connected to. */
   peersConnected: nodes,
   /** Members that this node is not connected to, with the reason. */
-  peersMissing: z.optional(boundedObjectArray(2 * MEMBERS_MAX, { id: node, refused: z.boolean(), problem: text })),
+  peersMissing: z.optional(
+    boundedObjectArray(2 * MEMBERS_MAX, { id: nodeIdSchema, refused: z.boolean(), problem: textSchema }),
+  ),
   /** When the node's certificate expires; null without TLS. */
-  certificateExpiryMs: z.nullable(number),
+  certificateExpiryMs: z.nullable(nonNegativeSchema),
   /** Space on the data directory's file system; null if not known yet. */
-  diskFreeBytes: z.nullable(number),
-  diskSizeBytes: z.nullable(number),
-  items: number,
+  diskFreeBytes: z.nullable(nonNegativeSchema),
+  diskSizeBytes: z.nullable(nonNegativeSchema),
+  items: nonNegativeSchema,
   /** The total size of all items, and the limit above which writes are rejected. */
-  storeBytes: number,
-  storeBytesMax: number,
+  storeBytes: nonNegativeSchema,
+  storeBytesMax: nonNegativeSchema,
   /** The number of open client connections, and the limit. */
-  connections: number,
-  connectionsMax: number,
+  connections: nonNegativeSchema,
+  connectionsMax: nonNegativeSchema,
   /** The number of clients subscribed to item changes, and the memory used for them. */
-  following: z.optional(z.object({ clients: number, lagBytes: number, changesBytes: number, orderBytes: number })),
+  following: z.optional(
+    z.object({
+      clients: nonNegativeSchema,
+      lagBytes: nonNegativeSchema,
+      changesBytes: nonNegativeSchema,
+      orderBytes: nonNegativeSchema,
+    }),
+  ),
   /** Requests from this node's clients that are waiting for the cluster. */
-  pendingWrites: number,
-  pendingReads: number,
+  pendingWrites: nonNegativeSchema,
+  pendingReads: nonNegativeSchema,
   /** Resident memory of the process. */
-  memoryBytes: number,
+  memoryBytes: nonNegativeSchema,
   /** The cumulative number and duration of this node's stalls. Added in version 0.3.0. */
-  stalls: z.optional(z.object({ count: number, totalMs: number })),
+  stalls: z.optional(z.object({ count: nonNegativeSchema, totalMs: nonNegativeSchema })),
   /**
    * Cumulative counts of client requests to this node, by kind; `get` counts keys. Compute rates from the difference
    * between samples. `stats reset` resets the counts to 0.
    */
   operations: z.object({
-    get: number,
+    get: nonNegativeSchema,
     /** All commands that store a value: `set add replace append prepend cas`, and `ms`. */
-    set: number,
-    delete: number,
+    set: nonNegativeSchema,
+    delete: nonNegativeSchema,
     /** `incr`, `decr` and `ma`. */
-    arithmetic: number,
-    touch: number,
-    flush: number,
+    arithmetic: nonNegativeSchema,
+    touch: nonNegativeSchema,
+    flush: nonNegativeSchema,
   }),
   /**
    * The cumulative latency histogram of client requests to this node, as in `raftkv_request_duration_seconds`.
    * `reads[i]` counts durations above `boundsMs[i - 1]` and up to `boundsMs[i]`. The last bucket has no upper bound.
    */
-  requestDurations: z.object({ boundsMs: counts, reads: counts, writes: counts }),
+  requestDurations: z.object({ boundsMs: bucketCountsSchema, reads: bucketCountsSchema, writes: bucketCountsSchema }),
   /** The other members, as the leader sees them; empty if this node is not the leader. */
   followers: boundedObjectArray(2 * MEMBERS_MAX, {
-    id: node,
+    id: nodeIdSchema,
     /** The number of the leader's entries that are not yet known to be on the follower's disk. */
-    lagEntries: number,
+    lagEntries: nonNegativeSchema,
     /** The round-trip time of the last heartbeat; null if the follower is unreachable or has not responded yet. */
-    roundTripMs: z.nullable(number),
+    roundTripMs: z.nullable(nonNegativeSchema),
   }),
   /** The latest leader changes seen by this node, oldest first. A null `leader` means that the node lost its leader. */
-  elections: boundedObjectArray(ELECTIONS_REPORTED_MAX, { atMs: number, term: number, leader: z.nullable(node) }),
+  elections: boundedObjectArray(ELECTIONS_REPORTED_MAX, {
+    atMs: nonNegativeSchema,
+    term: nonNegativeSchema,
+    leader: z.nullable(nodeIdSchema),
+  }),
   /**
    * This node's last ten minutes, oldest first: one point per `stepMs`, except that the last point covers `newestMs`. A
    * point is null if the process was paused. Each watcher receives this once per node.
@@ -157,8 +172,8 @@ export const nodeSampleSchema = z.object({
   past: z.optional(
     z.object({
       stepMs: z.number().check(z.minimum(1)),
-      newestMs: number,
-      points: z.array(z.nullable(pastPoint)).check(z.maxLength(PAST_POINTS_MAX + 1)),
+      newestMs: nonNegativeSchema,
+      points: z.array(z.nullable(historyPointSchema)).check(z.maxLength(HISTORY_POINTS_MAX + 1)),
     }),
   ),
   /**
@@ -167,15 +182,15 @@ export const nodeSampleSchema = z.object({
    */
   electionSteps: z.optional(
     boundedObjectArray(ELECTIONS_TRACED_MAX, {
-      atMs: number,
-      term: number,
-      leader: z.nullable(node),
-      voters: number,
+      atMs: nonNegativeSchema,
+      term: nonNegativeSchema,
+      leader: z.nullable(nodeIdSchema),
+      voters: nonNegativeSchema,
       steps: boundedObjectArray(ELECTION_STEPS_MAX, {
         what: z.enum(ELECTION_EVENTS),
-        node,
-        term: number,
-        afterMs: number,
+        node: nodeIdSchema,
+        term: nonNegativeSchema,
+        afterMs: nonNegativeSchema,
       }),
     }),
   ),
@@ -185,17 +200,17 @@ export const nodeSampleSchema = z.object({
    */
   incidents: z.optional(
     boundedObjectArray(INCIDENTS_MAX, {
-      kind: text,
-      atMs: number,
-      ageMs: number,
-      node: z.optional(node),
-      term: z.optional(number),
-      reason: z.optional(text),
-      index: z.optional(number),
-      change: z.optional(text),
-      count: z.optional(number),
-      durationMs: z.optional(number),
-      cpuMs: z.optional(number),
+      kind: textSchema,
+      atMs: nonNegativeSchema,
+      ageMs: nonNegativeSchema,
+      node: z.optional(nodeIdSchema),
+      term: z.optional(nonNegativeSchema),
+      reason: z.optional(textSchema),
+      index: z.optional(nonNegativeSchema),
+      change: z.optional(textSchema),
+      count: z.optional(nonNegativeSchema),
+      durationMs: z.optional(nonNegativeSchema),
+      cpuMs: z.optional(nonNegativeSchema),
     }),
   ),
   /**
@@ -205,12 +220,12 @@ export const nodeSampleSchema = z.object({
   lastWrite: z.nullable(
     z.object({
       /** The index of the log entry, which holds a batch of writes that one node received together. */
-      index: number,
+      index: nonNegativeSchema,
       /** When the leader appended the entry. */
-      atMs: number,
+      atMs: nonNegativeSchema,
       /** The node whose clients sent the writes, and the number of writes in the batch. */
-      proposer: node,
-      writes: number,
+      proposer: nodeIdSchema,
+      writes: nonNegativeSchema,
       /**
        * The followers to which the leader sent the entry immediately. The others were unreachable or had too much in
        * flight.
@@ -223,8 +238,8 @@ export const nodeSampleSchema = z.object({
          * For all other steps, `node` is the leader.
          */
         what: z.enum(['appended', 'persisted', 'acknowledged', 'committed', 'applied']),
-        node,
-        afterMs: number,
+        node: nodeIdSchema,
+        afterMs: nonNegativeSchema,
       }),
     }),
   ),

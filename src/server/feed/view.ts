@@ -1,5 +1,5 @@
 import { hostAndPort } from '../../base/addresses.ts';
-import { detailOf, members } from '../../raft/state/configuration.ts';
+import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import type { Configuration, NodeAddress, NodeId } from '../../raft/state/types.ts';
 import { describePendingMemberChange } from '../../replica/health/health.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from './problems.ts';
@@ -9,7 +9,7 @@ import { describeUpgrade } from './upgrade.ts';
 /** Combines the samples from all nodes into a `ClusterView`, including the cluster's health problems. */
 
 /** A connected node that has not responded for this long has missed two sample requests and counts as unreachable. */
-const SILENT_MS_MAX = 2500;
+const UNREACHABLE_AFTER_MS = 2500;
 
 /**
  * A node reconnects to its peers when it joins a cluster. A wiped node that is disconnected for less than this still
@@ -77,8 +77,8 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     upgrade: describeUpgrade(
       nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
     ),
-    healthProblems: distinct(collectHealthProblems(healthChecked, inputs)),
-    warnings: distinct(nodes.flatMap(({ sample }) => sample?.warnings ?? [])),
+    healthProblems: distinctNonEmpty(collectHealthProblems(healthChecked, inputs)),
+    warnings: distinctNonEmpty(nodes.flatMap(({ sample }) => sample?.warnings ?? [])),
     nodes,
   };
 }
@@ -126,11 +126,11 @@ function describeMemberChange(configuration: Configuration, healing: readonly No
 }
 
 function describeNode(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: ViewInputs): NodeView {
-  const logged = configuration === null ? null : detailOf(configuration, id)?.address;
+  const logged = configuration === null ? null : findMemberDetail(configuration, id)?.address;
   const addresses = addressesOf(listedNodes.find((node) => node.id === id) ?? logged ?? null);
   if (id === nodeId) return { id, addresses, reachable: true, silentMs: 0, sample: own };
   const { isLinked, silentMs, sample } = peerOf(id);
-  return { id, addresses, reachable: isLinked && silentMs <= SILENT_MS_MAX, silentMs, sample };
+  return { id, addresses, reachable: isLinked && silentMs <= UNREACHABLE_AFTER_MS, silentMs, sample };
 }
 
 function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
@@ -177,6 +177,6 @@ function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: n
   return findNodeProblems(report, commitIndex, atMs);
 }
 
-function distinct(texts: readonly string[]): string[] {
+function distinctNonEmpty(texts: readonly string[]): string[] {
   return [...new Set(texts)].filter((text) => text !== '');
 }

@@ -33,13 +33,13 @@ interface WriteStep {
   readonly afterMs: number;
 }
 
-interface Trace extends TracedWrite {
+interface WriteTrace extends TracedWrite {
   readonly term: number;
   readonly startMs: number;
 }
 
 /** Tracing stops if `poll` has not been called for this long. */
-const WATCHED_MS_MAX = 2000;
+const STOP_TRACING_AFTER_MS = 2000;
 /** Minimum interval between traces, so that several watchers, each polling once per second, see the same write. */
 const TRACE_INTERVAL_MS_MIN = 500;
 
@@ -48,9 +48,9 @@ export class WriteTracer {
   readonly #core: CoreView;
   #isWatched = false;
   /** The latest traced write. It keeps collecting late acknowledgments until the next trace starts. */
-  #current: Trace | null = null;
+  #currentTrace: WriteTrace | null = null;
   /** The trace before the current one, returned until the current write has been applied. */
-  #previous: Trace | null = null;
+  #previousTrace: WriteTrace | null = null;
   #polledAtMs = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>, core: CoreView) {
@@ -66,39 +66,39 @@ export class WriteTracer {
     if (this.#core.leading === null) return null;
     this.#polledAtMs = this.#clock.monotonicMs();
     this.#isWatched = true;
-    const trace = isApplied(this.#current) ? this.#current : this.#previous;
+    const trace = isApplied(this.#currentTrace) ? this.#currentTrace : this.#previousTrace;
     if (trace === null || trace.term !== this.#core.term) return null;
     const { index, atMs, proposer, writes, sentTo, steps } = trace;
     return { index, atMs, proposer, writes, sentTo, steps: [...steps] };
   }
 
-  stepped(input: Input, effects: Effects): void {
+  afterStep(input: Input, effects: Effects): void {
     if (!this.#isWatched) return;
     const { id, term, log } = this.#core;
     if (input.kind === 'tick') this.#stopIfUnwatched();
     if (input.kind === 'propose') this.#startTrace(effects);
-    const trace = this.#current;
+    const trace = this.#currentTrace;
     if (trace === null || trace.term !== term) return;
-    if (input.kind === 'persisted' && input.index >= trace.index) this.#add(trace, 'persisted', id);
+    if (input.kind === 'persisted' && input.index >= trace.index) this.#addStep(trace, 'persisted', id);
     if (input.kind === 'receive' && input.message.kind === 'appendReply') {
       const { from, success, index } = input.message;
-      if (success && index >= trace.index) this.#add(trace, 'acknowledged', from);
+      if (success && index >= trace.index) this.#addStep(trace, 'acknowledged', from);
     }
-    if (log.commitIndex >= trace.index) this.#add(trace, 'committed', id);
-    if (input.kind === 'applied' && input.index >= trace.index) this.#add(trace, 'applied', id);
+    if (log.commitIndex >= trace.index) this.#addStep(trace, 'committed', id);
+    if (input.kind === 'applied' && input.index >= trace.index) this.#addStep(trace, 'applied', id);
   }
 
   #stopIfUnwatched(): void {
-    if (this.#clock.monotonicMs() - this.#polledAtMs < WATCHED_MS_MAX) return;
+    if (this.#clock.monotonicMs() - this.#polledAtMs < STOP_TRACING_AFTER_MS) return;
     this.#isWatched = false;
-    this.#current = null;
-    this.#previous = null;
+    this.#currentTrace = null;
+    this.#previousTrace = null;
   }
 
   #startTrace({ append, sendNow }: Effects): void {
     const startMs = this.#clock.monotonicMs();
     const { id, term } = this.#core;
-    const current = this.#current;
+    const current = this.#currentTrace;
     const isWaiting = current?.term === term && !isApplied(current);
     if (isWaiting || (current !== null && startMs - current.startMs < TRACE_INTERVAL_MS_MIN)) return;
     for (const { kind, index, bytes } of append) {
@@ -106,23 +106,32 @@ export class WriteTracer {
       const { proposer, count } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
       // A batch without writes only advances cluster time or starts a session.
       if (count === 0) continue;
-      this.#previous = current;
+      this.#previousTrace = current;
       const sentTo = sendNow.flatMap((message) =>
         message.kind === 'append' && message.entries.some((entry) => entry.index === index) ? [message.to] : [],
       );
-      this.#current = { index, term, startMs, atMs: this.#clock.wallMs(), proposer, writes: count, sentTo, steps: [] };
-      this.#add(this.#current, 'appended', id);
+      this.#currentTrace = {
+        index,
+        term,
+        startMs,
+        atMs: this.#clock.wallMs(),
+        proposer,
+        writes: count,
+        sentTo,
+        steps: [],
+      };
+      this.#addStep(this.#currentTrace, 'appended', id);
       return;
     }
   }
 
-  #add({ steps, startMs }: Trace, what: WriteStep['what'], node: NodeId): void {
+  #addStep({ steps, startMs }: WriteTrace, what: WriteStep['what'], node: NodeId): void {
     if (steps.some((step) => step.what === what && step.node === node)) return;
     const afterMs = this.#clock.monotonicMs() - startMs;
     steps.push({ what, node, afterMs: Math.round(afterMs * 1000) / 1000 });
   }
 }
 
-function isApplied(trace: Trace | null): boolean {
+function isApplied(trace: WriteTrace | null): boolean {
   return trace?.steps.some(({ what }) => what === 'applied') ?? false;
 }

@@ -1,39 +1,39 @@
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import {
   AUTHENTICATION_ERROR,
-  DONE,
   ITEM_NOT_STORED,
   KEY_EXISTS,
-  NO_KEY,
+  KEY_NOT_FOUND,
   NO_MEMORY,
-  NO_NUMBER,
+  NON_NUMERIC_VALUE,
+  OK_RESPONSE,
   Opcode,
   opcodeTraits,
   type PacketId,
   permissionDenied,
   TOO_LARGE,
   temporaryFailure,
+  writeCounterResponse,
   writeItem,
-  writeMissOf,
-  writeNumber,
+  writeMissWithKey,
+  writeMutationSuccess,
   writeResponse,
   writeStatPackets,
-  writeWritten,
 } from '../../memcached/binary-packets.ts';
 import { BinaryParser } from '../../memcached/binary-parser.ts';
 import { SaslParser } from '../../memcached/login.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, RESET, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import { countWrite } from '../requests/counters.ts';
 import {
+  type ConnectionReplyStatus,
   countGet,
   type FailureReplies,
-  foundBy,
+  itemReadBySlot,
   type Protocol,
   type ReplyContext,
   recordFetch,
-  type Status,
   unreachableStatus,
 } from '../requests/protocol.ts';
 import type { ProtocolData, Slot } from '../requests/slots.ts';
@@ -51,12 +51,15 @@ class RequestHeader implements PacketId, ProtocolData {
 }
 
 /** Failures have the same messages as in the text protocol. */
-function asPackets(lines: FailureReplies): FailureReplies {
+function toBinaryFailureReplies(lines: FailureReplies): FailureReplies {
   const packets = Object.entries(lines).map(([failure, line]) => [failure, temporaryFailure(line)]);
   return Object.fromEntries(packets) as FailureReplies;
 }
 
-const FAILURES = { reads: asPackets(TEXT_FAILURES.reads), writes: asPackets(TEXT_FAILURES.writes) };
+const FAILURE_REPLIES = {
+  reads: toBinaryFailureReplies(TEXT_FAILURES.reads),
+  writes: toBinaryFailureReplies(TEXT_FAILURES.writes),
+};
 
 export function createBinaryProtocol({ limits, users, stats }: MemcachedOptions): Protocol {
   const parser = new BinaryParser(limits);
@@ -74,14 +77,14 @@ export function createBinaryProtocol({ limits, users, stats }: MemcachedOptions)
     subscriptionFormat: () => null,
     writeReply: (slot, context) => writeReply(slot, context, stats),
     encodeStatus,
-    failures: FAILURES,
+    failures: FAILURE_REPLIES,
     tooManyConnections: TOO_MANY_CONNECTIONS,
     requestsPerTimeCheck: THRESHOLDS.memcachedRequestsPerTimeCheck,
   };
 }
 
-function encodeStatus(status: Status): Buffer {
-  if (status === 'stopping') return FAILURES.reads.stopping;
+function encodeStatus(status: ConnectionReplyStatus): Buffer {
+  if (status === 'stopping') return FAILURE_REPLIES.reads.stopping;
   if (typeof status === 'object' && status.kind === 'denied') return permissionDenied(status.message);
   return status === 'flushDisabled' ? AUTHENTICATION_ERROR : unreachableStatus(status);
 }
@@ -89,10 +92,10 @@ function encodeStatus(status: Status): Buffer {
 function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['stats']): boolean {
   const header = slot.protocolData;
   if (!(header instanceof RequestHeader)) throw new Error('the slot does not hold a binary request');
-  const shape = specOf(slot.command).reply;
+  const shape = commandSpecOf(slot.command).reply;
   switch (shape) {
     case 'values':
-      return writeRead(slot, header, context);
+      return writeReadReply(slot, header, context);
     case 'stats':
       writeStatsReply(context.output, header, stats(slot.subject));
       return true;
@@ -112,9 +115,9 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
   }
 }
 
-function writeRead(slot: Slot, header: RequestHeader, context: ReplyContext): boolean {
+function writeReadReply(slot: Slot, header: RequestHeader, context: ReplyContext): boolean {
   const { output, counters } = context;
-  const item = foundBy(slot, context.replica);
+  const item = itemReadBySlot(slot, context.replica);
   const returnsValue = header.opcode !== Opcode.touch;
   if (returnsValue && item !== null && !context.mayWriteValue(item.valueLength)) return false;
   countWrite(slot.command, item === null ? 'notFound' : 'value', counters);
@@ -131,42 +134,42 @@ function writeRead(slot: Slot, header: RequestHeader, context: ReplyContext): bo
 function writeMiss(output: Output, header: RequestHeader, key: string): void {
   const { isQuiet, showsKey } = opcodeTraits(header.opcode);
   if (isQuiet) return;
-  if (showsKey) writeMissOf(output, header, key);
-  else writeResponse(output, header, NO_KEY);
+  if (showsKey) writeMissWithKey(output, header, key);
+  else writeResponse(output, header, KEY_NOT_FOUND);
 }
 
 /** `stats reset` and the like send only the final packet. As in memcached, `detail dump` is a single statistic. */
 function writeStatsReply(output: Output, header: RequestHeader, reply: StatsReply): void {
   if (!Buffer.isBuffer(reply)) writeStatPackets(output, header, reply);
-  else if (reply === ERROR || reply === BAD_STATS_DETAIL) writeResponse(output, header, NO_KEY);
-  else if (reply === OK || reply === RESET) writeResponse(output, header, DONE);
+  else if (reply === ERROR || reply === BAD_STATS_DETAIL) writeResponse(output, header, KEY_NOT_FOUND);
+  else if (reply === OK || reply === RESET) writeResponse(output, header, OK_RESPONSE);
   else writeStatPackets(output, header, [['detailed', reply.toString('latin1')]]);
 }
 
 function writeResult(slot: Slot, header: RequestHeader, { output, counters }: ReplyContext): void {
   const { command, code, cas } = slot;
-  const { isMeta, reply } = specOf(command);
+  const { isMeta, reply } = commandSpecOf(command);
   const traits = opcodeTraits(header.opcode);
   // A request that was translated to a meta command counts as the command that the client sent.
   countWrite(isMeta ? traits.command : command, code, counters);
-  const refusal = reply === 'tooLarge' ? TOO_LARGE : refusalOf(code, traits.command);
+  const refusal = reply === 'tooLarge' ? TOO_LARGE : rejectionReplyOf(code, traits.command);
   if (refusal !== null) writeResponse(output, header, refusal);
   else if (traits.isQuiet) return;
-  else if (code === 'number') writeNumber(output, header, slot.text, cas);
-  else writeWritten(output, header, cas);
+  else if (code === 'number') writeCounterResponse(output, header, slot.text, cas);
+  else writeMutationSuccess(output, header, cas);
 }
 
-const REFUSALS: Readonly<Partial<Record<ResultCode, Buffer>>> = {
+const REJECTIONS_BY_RESULT: Readonly<Partial<Record<ResultCode, Buffer>>> = {
   exists: KEY_EXISTS,
-  notFound: NO_KEY,
-  nonNumeric: NO_NUMBER,
+  notFound: KEY_NOT_FOUND,
+  nonNumeric: NON_NUMERIC_VALUE,
   tooLarge: TOO_LARGE,
   outOfMemory: NO_MEMORY,
 };
 
 /** Returns null for a success. */
-function refusalOf(code: ResultCode, command: Command): Buffer | null {
-  if (code !== 'notStored') return REFUSALS[code] ?? null;
+function rejectionReplyOf(code: ResultCode, command: Command): Buffer | null {
+  if (code !== 'notStored') return REJECTIONS_BY_RESULT[code] ?? null;
   if (command === Command.add) return KEY_EXISTS;
-  return command === Command.replace ? NO_KEY : ITEM_NOT_STORED;
+  return command === Command.replace ? KEY_NOT_FOUND : ITEM_NOT_STORED;
 }

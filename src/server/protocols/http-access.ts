@@ -1,7 +1,7 @@
 import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
-import type { Head } from '../../http/head.ts';
+import type { RequestHead } from '../../http/head.ts';
 import type { AccessGuard } from '../../http/parser.ts';
-import { problem } from '../../http/replies.ts';
+import { errorReply } from '../../http/replies.ts';
 import { authenticateHeader, type Credentials, type User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
@@ -12,18 +12,18 @@ export interface HttpAccess {
   readonly origins: readonly string[];
 }
 
-const PAGE_REFUSED = problem({
+const ORIGIN_NOT_ALLOWED = errorReply({
   status: 403,
   error: 'cross-origin requests from this origin are not allowed',
   remedy: 'Add the origin of the page to httpOrigins in cluster.json.',
 });
-const HOST_REFUSED = problem({
+const HOST_NOT_ALLOWED = errorReply({
   status: 403,
   error: 'the Host header names another server',
   remedy:
     'Use an IP address, localhost or the configured host of the node, or add an origin with this name to httpOrigins in cluster.json. A proxy must forward the Host header unchanged.',
 });
-const NO_PASSWORD = problem({
+const LOGIN_REQUIRED = errorReply({
   status: 401,
   error: 'this port requires a username and password',
   remedy: 'Send a username and password from the authFile, using HTTP Basic authentication.',
@@ -43,20 +43,20 @@ export function createAccessGuard(
   const { ownHost, origins } = access;
   // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
   const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];
-  const originOf = ({ fields }: Head) => origins.find((known) => known === fields.get('origin')) ?? '';
-  const check = (head: Head): User | null | Buffer => {
+  const originOf = ({ fields }: RequestHead) => origins.find((known) => known === fields.get('origin')) ?? '';
+  const check = (head: RequestHead): User | null | Buffer => {
     const { method, fields } = head;
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
-    if (isOfPage && originOf(head) === '') return PAGE_REFUSED;
+    if (isOfPage && originOf(head) === '') return ORIGIN_NOT_ALLOWED;
     const host = fields.get('host');
-    if (!names.some((name) => isOwnHostHeader(host, name))) return HOST_REFUSED;
+    if (!names.some((name) => isOwnHostHeader(host, name))) return HOST_NOT_ALLOWED;
     // Browsers send no credentials with a CORS preflight.
     if (credentials === null || method === 'OPTIONS') return null;
     const header = fields.get('authorization');
     const user = authenticateHeader(header, credentials);
     if (header !== undefined || user === null) counters.auth_cmds++;
     if (user === null) counters.auth_errors++;
-    return user ?? NO_PASSWORD;
+    return user ?? LOGIN_REQUIRED;
   };
   return { originOf, check };
 }

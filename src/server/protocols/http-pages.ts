@@ -1,38 +1,45 @@
 import { isUtf8 } from 'node:buffer';
 import { CHUNK_END, chunkHeader, LAST_CHUNK } from '../../http/chunks.ts';
-import { itemsTarget } from '../../http/uri.ts';
+import { itemsPageUrl } from '../../http/uri.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ListingRequest } from '../../requests/request.ts';
-import { Page, type PageFormat, type Part, partBytes } from '../requests/page.ts';
+import { Page, type PageChunk, type PageFormat, totalChunkBytes } from '../requests/page.ts';
 
 /** JSON takes several times as long to encode as the lines of `list`, so its pages are smaller. */
 const JSON_BYTES_MAX = 256 * 1024;
 /** Values are encoded in pieces, so that the buffer need not grow. A multiple of 3, so base64 has no padding. */
-const PIECE_BYTES = 24 * 1024;
+const VALUE_CHUNK_BYTES = 24 * 1024;
 
 /** For each byte that JSON escapes, the character after the backslash; otherwise 0. */
-const ESCAPES = new Uint8Array(256);
-for (const sign of '"\\\t\n\r') ESCAPES[sign.charCodeAt(0)] = JSON.stringify(sign).charCodeAt(2);
-const ESCAPED = 1;
-const BEYOND_ASCII = 2;
-const CONTROL = 4;
+const JSON_ESCAPES_BY_BYTE = new Uint8Array(256);
+for (const sign of '"\\\t\n\r') JSON_ESCAPES_BY_BYTE[sign.charCodeAt(0)] = JSON.stringify(sign).charCodeAt(2);
+const BYTE_CLASS_ESCAPED = 1;
+const BYTE_CLASS_NON_ASCII = 2;
+const BYTE_CLASS_CONTROL = 4;
 /** The class of each byte, as one bit; 0 for printable ASCII that needs no escape. */
-const KINDS = ESCAPES.map((letter, byte) => {
-  if (letter !== 0) return ESCAPED;
-  if (byte >= 0x80) return BEYOND_ASCII;
-  return byte < 0x20 || byte === 0x7f ? CONTROL : 0;
+const BYTE_CLASSES = JSON_ESCAPES_BY_BYTE.map((letter, byte) => {
+  if (letter !== 0) return BYTE_CLASS_ESCAPED;
+  if (byte >= 0x80) return BYTE_CLASS_NON_ASCII;
+  return byte < 0x20 || byte === 0x7f ? BYTE_CLASS_CONTROL : 0;
 });
-/** In UTF-8, a C1 control character is this byte followed by one below `LATIN_TEXT`. */
-const LATIN = 0xc2;
-const LATIN_TEXT = 0xa0;
+/** In UTF-8, a C1 control character is this byte followed by one below `UTF8_C1_SECOND_BYTE_LIMIT`. */
+const UTF8_C1_LEAD_BYTE = 0xc2;
+const UTF8_C1_SECOND_BYTE_LIMIT = 0xa0;
 /** In UTF-8, U+2028 is E2 80 A8 and U+2029 is E2 80 A9. */
-const SEPARATOR_BYTES = 3;
-const LINE_SEPARATOR_END = 0xa8;
+const UNICODE_SEPARATOR_BYTES = 3;
+const LINE_SEPARATOR_LAST_BYTE = 0xa8;
 
 /** Encodes items as JSON directly from their bytes. A string per key and value would dominate the cost. */
 abstract class JsonItems extends Page {
   /** The CAS value is a string, because it may exceed the precision of a JavaScript number. */
-  protected writeJson({ segment, keyAt, valueAt, valueLength, largeValue, cas }: StoredItem): void {
+  protected writeJson({
+    segment,
+    keyOffset: keyAt,
+    valueOffset: valueAt,
+    valueLength,
+    largeValue,
+    cas,
+  }: StoredItem): void {
     this.write('{');
     this.writeField('key', segment.bytes, keyAt, valueAt);
     this.write(`,"cas":"${cas}",`);
@@ -43,28 +50,32 @@ abstract class JsonItems extends Page {
 
   /** Binary data is written as base64, with `Base64` appended to the field name. */
   protected writeField(name: string, bytes: Buffer, start: number, end: number): void {
-    const kinds = kindsOf(bytes, start, end);
-    const asText = kinds <= ESCAPED || isText(kinds, bytes.subarray(start, end));
+    const kinds = byteClassesIn(bytes, start, end);
+    const asText = kinds <= BYTE_CLASS_ESCAPED || isText(kinds, bytes.subarray(start, end));
     this.write(asText ? `"${name}":"` : `"${name}Base64":"`);
     let at = start;
-    if (asText && (kinds & BEYOND_ASCII) !== 0) {
-      for (let found = findSeparator(bytes, at, end); found !== -1; found = findSeparator(bytes, at, end)) {
-        this.#writePieces(bytes, at, found, 'escaped');
-        this.write(bytes[found + 2] === LINE_SEPARATOR_END ? '\\u2028' : '\\u2029');
-        at = found + SEPARATOR_BYTES;
+    if (asText && (kinds & BYTE_CLASS_NON_ASCII) !== 0) {
+      for (
+        let found = findUnicodeLineSeparator(bytes, at, end);
+        found !== -1;
+        found = findUnicodeLineSeparator(bytes, at, end)
+      ) {
+        this.#writeInChunks(bytes, at, found, 'escaped');
+        this.write(bytes[found + 2] === LINE_SEPARATOR_LAST_BYTE ? '\\u2028' : '\\u2029');
+        at = found + UNICODE_SEPARATOR_BYTES;
       }
     }
-    const textEncoding = (kinds & ESCAPED) === 0 ? 'plain' : 'escaped';
-    this.#writePieces(bytes, at, end, asText ? textEncoding : 'base64');
+    const textEncoding = (kinds & BYTE_CLASS_ESCAPED) === 0 ? 'plain' : 'escaped';
+    this.#writeInChunks(bytes, at, end, asText ? textEncoding : 'base64');
     this.write('"');
   }
 
-  #writePieces(bytes: Buffer, start: number, end: number, encoding: 'plain' | 'escaped' | 'base64'): void {
-    for (let at = start; at < end; at += PIECE_BYTES) {
-      const pieceEnd = Math.min(end, at + PIECE_BYTES);
+  #writeInChunks(bytes: Buffer, start: number, end: number, encoding: 'plain' | 'escaped' | 'base64'): void {
+    for (let at = start; at < end; at += VALUE_CHUNK_BYTES) {
+      const pieceEnd = Math.min(end, at + VALUE_CHUNK_BYTES);
       if (encoding === 'base64') this.write(bytes.toString('base64', at, pieceEnd));
-      else if (encoding === 'plain') this.count(this.output.part(bytes, at, pieceEnd));
-      else this.count(this.output.escaped(bytes, at, pieceEnd, ESCAPES));
+      else if (encoding === 'plain') this.countBytes(this.output.writeRange(bytes, at, pieceEnd));
+      else this.countBytes(this.output.writeEscaped(bytes, at, pieceEnd, JSON_ESCAPES_BY_BYTE));
       this.endFullPart();
     }
   }
@@ -73,7 +84,7 @@ abstract class JsonItems extends Page {
 /** A page of a listing, as one JSON document. */
 export class JsonPage extends JsonItems {
   readonly #prefix: Buffer;
-  #isBegun = false;
+  #hasWrittenOpening = false;
 
   constructor({ key }: ListingRequest) {
     super(JSON_BYTES_MAX);
@@ -81,14 +92,14 @@ export class JsonPage extends JsonItems {
   }
 
   end(next: Buffer | null): void {
-    const target = next === null ? null : itemsTarget(this.#prefix, next);
-    this.write(`${this.#isBegun ? '\n' : '{"items":['}],"next":${JSON.stringify(target)}}\n`);
+    const target = next === null ? null : itemsPageUrl(this.#prefix, next);
+    this.write(`${this.#hasWrittenOpening ? '\n' : '{"items":['}],"next":${JSON.stringify(target)}}\n`);
   }
 
   protected writeItem(item: StoredItem): void {
-    this.write(this.#isBegun ? ',\n' : '{"items":[\n');
+    this.write(this.#hasWrittenOpening ? ',\n' : '{"items":[\n');
     this.writeJson(item);
-    this.#isBegun = true;
+    this.#hasWrittenOpening = true;
   }
 
   // A listing is a snapshot, so it has no changes or positions.
@@ -97,7 +108,7 @@ export class JsonPage extends JsonItems {
   protected writeRestart(): void {}
 }
 
-export function eventFormat(isChunked: boolean): PageFormat {
+export function serverSentEventsFormat(isChunked: boolean): PageFormat {
   return {
     id: isChunked ? 'chunked events' : 'events',
     // The reset event replaces a browser's last event id, so that it cannot resume from an incomplete mirror.
@@ -121,10 +132,10 @@ class EventPage extends JsonItems {
   }
 
   /** Wraps the page in a chunk, unless it is empty, because an empty chunk would end the stream. */
-  override take(): Part[] {
+  override take(): PageChunk[] {
     const parts = super.take();
     if (!this.#isChunked || parts.length === 0) return parts;
-    return [{ key: '', bytes: chunkHeader(partBytes(parts)) }, ...parts, { key: '', bytes: CHUNK_END }];
+    return [{ key: '', bytes: chunkHeader(totalChunkBytes(parts)) }, ...parts, { key: '', bytes: CHUNK_END }];
   }
 
   position(position: string): void {
@@ -154,25 +165,26 @@ class EventPage extends JsonItems {
  * Returns the offset of the next U+2028 or U+2029, or -1. They are escaped because Python splits lines at them, which
  * would cut the JSON of an event in two.
  */
-function findSeparator(bytes: Buffer, start: number, end: number): number {
-  for (let at = start; at + SEPARATOR_BYTES <= end; at++) {
-    if (bytes[at] === 0xe2 && bytes[at + 1] === 0x80 && ((bytes[at + 2] ?? 0) & ~1) === LINE_SEPARATOR_END) return at;
+function findUnicodeLineSeparator(bytes: Buffer, start: number, end: number): number {
+  for (let at = start; at + UNICODE_SEPARATOR_BYTES <= end; at++) {
+    if (bytes[at] === 0xe2 && bytes[at + 1] === 0x80 && ((bytes[at + 2] ?? 0) & ~1) === LINE_SEPARATOR_LAST_BYTE)
+      return at;
   }
   return -1;
 }
 
 /** Returns the union of the classes of these bytes. */
-function kindsOf(bytes: Buffer, start: number, end: number): number {
+function byteClassesIn(bytes: Buffer, start: number, end: number): number {
   let kinds = 0;
-  for (let at = start; at < end; at++) kinds |= KINDS[bytes[at] as number] as number;
+  for (let at = start; at < end; at++) kinds |= BYTE_CLASSES[bytes[at] as number] as number;
   return kinds;
 }
 
 /** Whether the bytes are valid UTF-8 without control characters other than tab and line breaks. */
 function isText(kinds: number, bytes: Buffer): boolean {
-  if ((kinds & CONTROL) !== 0 || !isUtf8(bytes)) return false;
-  for (let at = bytes.indexOf(LATIN); at !== -1; at = bytes.indexOf(LATIN, at + 1)) {
-    if ((bytes[at + 1] ?? 0) < LATIN_TEXT) return false;
+  if ((kinds & BYTE_CLASS_CONTROL) !== 0 || !isUtf8(bytes)) return false;
+  for (let at = bytes.indexOf(UTF8_C1_LEAD_BYTE); at !== -1; at = bytes.indexOf(UTF8_C1_LEAD_BYTE, at + 1)) {
+    if ((bytes[at + 1] ?? 0) < UTF8_C1_SECOND_BYTE_LIMIT) return false;
   }
   return true;
 }

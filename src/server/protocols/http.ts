@@ -1,56 +1,56 @@
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
-import { type AccessGuard, type HttpForm, HttpParser } from '../../http/parser.ts';
+import { type AccessGuard, HttpParser, type ResponseOptions } from '../../http/parser.ts';
 import {
-  CONTINUE,
+  CONTINUE_RESPONSE,
   conditionFailed,
-  JSON_FIELDS,
+  errorReply,
+  ITEM_NOT_FOUND,
+  JSON_HEADERS,
   jsonReply,
-  NO_ITEM,
-  notDone,
-  outcomeUnknown,
-  problem,
-  STOPPING,
+  NODE_STOPPING_REPLY,
+  notDoneReply,
+  outcomeUnknownReply,
   TOO_MANY_CLIENTS,
 } from '../../http/replies.ts';
-import { isMatch } from '../../http/values.ts';
+import { matchesEtagCondition } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
-import { specOf } from '../../requests/commands.ts';
+import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { DENIAL_REMEDY } from '../access/denials.ts';
 import { countCommit, countWrite } from '../requests/counters.ts';
-import { gatherPage, hasPage, sendPage } from '../requests/listing.ts';
-import { partBytes } from '../requests/page.ts';
+import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
+import { totalChunkBytes } from '../requests/page.ts';
 import {
+  type ConnectionReplyStatus,
   countGet,
-  foundBy,
+  itemReadBySlot,
   type Protocol,
   type ReplyContext,
   recordFetch,
-  type Status,
   unreachableStatus,
 } from '../requests/protocol.ts';
 import type { FoundItem, Slot } from '../requests/slots.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
-import { eventFormat, JsonPage } from './http-pages.ts';
+import { JsonPage, serverSentEventsFormat } from './http-pages.ts';
 
 /** The HTTP API (docs/reference/http-api.md). */
 
-const DISK_FULL = notDone('the disks are full');
+const DISK_FULL = notDoneReply('the disks are full');
 
-const FAILURES: Protocol['failures'] = {
+const FAILURE_REPLIES: Protocol['failures'] = {
   reads: {
-    timeout: notDone('a majority of the nodes did not respond in time'),
-    stopping: STOPPING,
-    overtaken: notDone('the node was behind'),
-    outOfService: notDone('the node is out of service'),
+    timeout: notDoneReply('a majority of the nodes did not respond in time'),
+    stopping: NODE_STOPPING_REPLY,
+    overtaken: notDoneReply('the node was behind'),
+    outOfService: notDoneReply('the node is out of service'),
     diskFull: DISK_FULL,
   },
   writes: {
-    timeout: outcomeUnknown('a majority of the nodes did not respond in time'),
-    stopping: outcomeUnknown('the node is stopping'),
-    overtaken: outcomeUnknown('the node was behind'),
-    outOfService: outcomeUnknown('the node is out of service'),
+    timeout: outcomeUnknownReply('a majority of the nodes did not respond in time'),
+    stopping: outcomeUnknownReply('the node is stopping'),
+    overtaken: outcomeUnknownReply('the node was behind'),
+    outOfService: outcomeUnknownReply('the node is out of service'),
     diskFull: DISK_FULL,
   },
 };
@@ -66,20 +66,20 @@ export function createHttpProtocol(
     login: null,
     requestLogin: parser,
     negotiate: () => null,
-    capture: () => parser.form,
-    subscriptionFormat: () => eventFormat(parser.form.isChunked),
+    capture: () => parser.responseOptions,
+    subscriptionFormat: () => serverSentEventsFormat(parser.responseOptions.isChunked),
     writeReply,
     encodeStatus,
-    failures: FAILURES,
+    failures: FAILURE_REPLIES,
     tooManyConnections: TOO_MANY_CLIENTS,
     requestsPerTimeCheck: THRESHOLDS.httpRequestsPerTimeCheck,
   };
 }
 
-function encodeStatus(status: Status): Buffer {
-  if (status === 'stopping') return STOPPING;
+function encodeStatus(status: ConnectionReplyStatus): Buffer {
+  if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
-  return problem({
+  return errorReply({
     status: 403,
     error: status.message,
     remedy: DENIAL_REMEDY,
@@ -87,20 +87,23 @@ function encodeStatus(status: Status): Buffer {
   });
 }
 
-/** Every slot of an HTTP connection has its form from `capture`. */
-function formOf(slot: Slot): HttpForm {
-  return slot.protocolData as HttpForm;
+/**
+ * Returns the request properties that determine how the response is written, such as whether the method was HEAD. The
+ * cast is safe because the HTTP protocol stores an `HttpForm` in every request slot (see `Protocol.capture`).
+ */
+function slotResponseOptions(slot: Slot): ResponseOptions {
+  return slot.protocolData as ResponseOptions;
 }
 
 function writeReply(slot: Slot, context: ReplyContext): boolean {
-  const shape = specOf(slot.command).reply;
+  const shape = commandSpecOf(slot.command).reply;
   switch (shape) {
     case 'fixed':
-      if (slot.reply !== CONTINUE) writeEncoded(slot, slot.reply, context);
+      if (slot.reply !== CONTINUE_RESPONSE) writeEncodedResponse(slot, slot.reply, context);
       else context.output.bytes(slot.reply);
       return true;
     case 'valuesWithCas':
-      return writeRead(slot, context);
+      return writeReadReply(slot, context);
     case 'page':
       return writeListing(slot, context);
     case 'subscription':
@@ -119,56 +122,58 @@ function writeReply(slot: Slot, context: ReplyContext): boolean {
 }
 
 /** Without the charset, Python's requests decodes the stream as ISO-8859-1. */
-const EVENT_FIELDS =
+const EVENT_STREAM_HEADERS =
   'content-type: text/event-stream; charset=utf-8\r\ncache-control: no-store\r\nx-accel-buffering: no\r\n';
 /** Browsers never reconnect after an error response, but they do after a stream ends, with this delay. */
-const RETRY = 'retry: 1000\n\n';
-const UNAVAILABLE = `: this node is temporarily unavailable\n${RETRY}`;
+const SSE_RETRY_FIELD = 'retry: 1000\n\n';
+const SSE_UNAVAILABLE_MESSAGE = `: this node is temporarily unavailable\n${SSE_RETRY_FIELD}`;
 
 /**
  * Writes a response that is already encoded. A temporary error for a stream request becomes an empty stream instead, so
  * that browsers reconnect.
  */
-function writeEncoded(slot: Slot, made: Buffer, context: ReplyContext): void {
+function writeEncodedResponse(slot: Slot, made: Buffer, context: ReplyContext): void {
   const { output } = context;
   const isTemporary = made.toString('latin1', 0, 3) === '503';
-  if (formOf(slot).isStream && isTemporary) {
+  if (slotResponseOptions(slot).isStream && isTemporary) {
     writeHead(slot, '200 OK\r\n', context);
-    output.latin1(`${EVENT_FIELDS}content-length: ${UNAVAILABLE.length}\r\n\r\n${UNAVAILABLE}`);
+    output.latin1(
+      `${EVENT_STREAM_HEADERS}content-length: ${SSE_UNAVAILABLE_MESSAGE.length}\r\n\r\n${SSE_UNAVAILABLE_MESSAGE}`,
+    );
     return;
   }
   const statusEnd = made.indexOf('\r\n') + 2;
   writeHead(slot, made.toString('latin1', 0, statusEnd), context);
-  const end = formOf(slot).isHead ? made.indexOf('\r\n\r\n') + 4 : made.length;
+  const end = slotResponseOptions(slot).isHead ? made.indexOf('\r\n\r\n') + 4 : made.length;
   output.bytes(made.subarray(statusEnd, end));
 }
 
 /** Writes the status line and the headers that depend on the request. The caller adds the rest of the head. */
 function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext): void {
-  output.latin1(`HTTP/1.1 ${status}date: ${dateAt(nowMs)}\r\n`);
-  const { closes, origin } = formOf(slot);
+  output.latin1(`HTTP/1.1 ${status}date: ${formatHttpDate(nowMs)}\r\n`);
+  const { closesConnection: closes, origin } = slotResponseOptions(slot);
   if (closes) output.latin1('connection: close\r\n');
   if (origin === '') return;
   output.latin1(`access-control-allow-origin: ${origin}\r\naccess-control-allow-credentials: true\r\n`);
   output.latin1('access-control-expose-headers: etag\r\nvary: origin\r\n');
 }
 
-let date = '';
-let dateSeconds = 0;
+let cachedHttpDate = '';
+let cachedHttpDateSeconds = 0;
 
-function dateAt(nowMs: number): string {
+function formatHttpDate(nowMs: number): string {
   const seconds = Math.trunc(nowMs / 1000);
-  if (seconds !== dateSeconds) date = new Date(seconds * 1000).toUTCString();
-  dateSeconds = seconds;
-  return date;
+  if (seconds !== cachedHttpDateSeconds) cachedHttpDate = new Date(seconds * 1000).toUTCString();
+  cachedHttpDateSeconds = seconds;
+  return cachedHttpDate;
 }
 
-function writeRead(slot: Slot, context: ReplyContext): boolean {
-  const item = foundBy(slot, context.replica);
+function writeReadReply(slot: Slot, context: ReplyContext): boolean {
+  const item = itemReadBySlot(slot, context.replica);
   if (item !== null && !context.mayWriteValue(item.valueLength)) return false;
   countGet(slot.key, item, context);
   if (item === null) {
-    writeEncoded(slot, missingItem(slot), context);
+    writeEncodedResponse(slot, missingItemReply(slot), context);
   } else {
     writeItem(slot, item, context);
     recordFetch(slot.key, item, context);
@@ -176,58 +181,58 @@ function writeRead(slot: Slot, context: ReplyContext): boolean {
   return true;
 }
 
-function missingItem(slot: Slot): Buffer {
-  const { ifMatch } = formOf(slot);
-  return ifMatch === '' ? NO_ITEM : conditionFailed(ifMatch);
+function missingItemReply(slot: Slot): Buffer {
+  const { ifMatch } = slotResponseOptions(slot);
+  return ifMatch === '' ? ITEM_NOT_FOUND : conditionFailed(ifMatch);
 }
 
-const VALUE_FIELDS =
+const VALUE_HEADERS =
   'content-type: application/octet-stream\r\ncache-control: no-cache\r\nx-content-type-options: nosniff\r\ncontent-length: ';
 
 function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
-  const { isHead, ifMatch, ifNoneMatch } = formOf(slot);
-  if (ifMatch !== '' && !isMatch(ifMatch, item.cas)) {
-    writeEncoded(slot, conditionFailed(ifMatch), context);
+  const { isHead, ifMatch, ifNoneMatch } = slotResponseOptions(slot);
+  if (ifMatch !== '' && !matchesEtagCondition(ifMatch, item.cas)) {
+    writeEncodedResponse(slot, conditionFailed(ifMatch), context);
     return;
   }
   const { output } = context;
-  const isKnown = ifNoneMatch !== '' && isMatch(ifNoneMatch.replaceAll('W/', ''), item.cas);
+  const isKnown = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
   writeHead(slot, isKnown ? '304 Not Modified\r\n' : '200 OK\r\n', context);
   output.latin1(`etag: "${item.cas}"\r\n`);
-  output.latin1(isKnown ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_FIELDS}${item.valueLength}\r\n\r\n`);
+  output.latin1(isKnown ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
   if (!isKnown && !isHead) output.value(slot.key, item);
 }
 
 function writeListing(slot: Slot, context: ReplyContext): boolean {
   if (!hasPage(slot)) {
-    const parts = gatherPage(slot, context, (listing) => new JsonPage(listing));
+    const parts = buildListingPage(slot, context, (listing) => new JsonPage(listing));
     if (parts === null) return false;
     writeHead(slot, '200 OK\r\n', context);
-    context.output.latin1(`${JSON_FIELDS}content-length: ${partBytes(parts)}\r\n\r\n`);
-    if (formOf(slot).isHead) return true;
+    context.output.latin1(`${JSON_HEADERS}content-length: ${totalChunkBytes(parts)}\r\n\r\n`);
+    if (slotResponseOptions(slot).isHead) return true;
   }
   return sendPage(slot, context);
 }
 
 function writeStreamHead(slot: Slot, context: ReplyContext): void {
   writeHead(slot, '200 OK\r\n', context);
-  const rest = formOf(slot).isChunked
-    ? `transfer-encoding: chunked\r\n\r\n${chunkHeader(RETRY.length)}${RETRY}${CHUNK_END}`
-    : `\r\n${RETRY}`;
-  context.output.latin1(`${EVENT_FIELDS}${rest}`);
+  const rest = slotResponseOptions(slot).isChunked
+    ? `transfer-encoding: chunked\r\n\r\n${chunkHeader(SSE_RETRY_FIELD.length)}${SSE_RETRY_FIELD}${CHUNK_END}`
+    : `\r\n${SSE_RETRY_FIELD}`;
+  context.output.latin1(`${EVENT_STREAM_HEADERS}${rest}`);
 }
 
-const MAKE_ROOM = 'Delete items, or raise limits.storeBytesMax on every node.';
-const SEND_LESS = 'Send less data, or raise limits.itemBytesMax on every node.';
-const NO_ROOM = problem({ status: 507, error: 'the store is full', remedy: MAKE_ROOM });
-const TOO_LARGE = problem({ status: 413, error: 'the item is too large', remedy: SEND_LESS });
+const STORE_FULL_REMEDY = 'Delete items, or raise limits.storeBytesMax on every node.';
+const TOO_LARGE_REMEDY = 'Send less data, or raise limits.itemBytesMax on every node.';
+const STORE_FULL = errorReply({ status: 507, error: 'the store is full', remedy: STORE_FULL_REMEDY });
+const TOO_LARGE = errorReply({ status: 413, error: 'the item is too large', remedy: TOO_LARGE_REMEDY });
 
 function writeResult(slot: Slot, context: ReplyContext): void {
   const { command, code, cas } = slot;
   countWrite(command, code, context.counters);
-  const refusal = refusalOf(slot, code);
+  const refusal = rejectionReplyOf(slot, code);
   if (refusal !== null) {
-    writeEncoded(slot, refusal, context);
+    writeEncodedResponse(slot, refusal, context);
     return;
   }
   writeHead(slot, '204 No Content\r\n', context);
@@ -235,7 +240,7 @@ function writeResult(slot: Slot, context: ReplyContext): void {
 }
 
 /** Returns null for a success. */
-function refusalOf(slot: Slot, code: ResultCode): Buffer | null {
+function rejectionReplyOf(slot: Slot, code: ResultCode): Buffer | null {
   switch (code) {
     case 'stored':
     case 'deleted':
@@ -243,42 +248,45 @@ function refusalOf(slot: Slot, code: ResultCode): Buffer | null {
     case 'tooLarge':
       return TOO_LARGE;
     case 'outOfMemory':
-      return NO_ROOM;
+      return STORE_FULL;
     case 'notFound':
-      return missingItem(slot);
+      return missingItemReply(slot);
     case 'exists':
     case 'notStored':
-      return conditionFailed(formOf(slot).ifMatch);
+      return conditionFailed(slotResponseOptions(slot).ifMatch);
     default:
       throw new Error(`no HTTP write has the result ${code}`);
   }
 }
 
-const NO_TRANSACTIONS = notDone('this node has just started, the disks are full, or an upgrade is not finished');
+const TRANSACTIONS_UNAVAILABLE = notDoneReply(
+  'this node has just started, the disks are full, or an upgrade is not finished',
+);
 
 function writeTransaction(slot: Slot, context: ReplyContext): void {
   const { detail } = slot;
   countCommit(detail, slot.subject, context.counters);
   if (detail?.kind === 'commit') {
     const results = detail.results.map(({ code, text }) => (code === 'number' ? text : code));
-    writeEncoded(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
-  } else if (detail?.kind === 'refusal') writeEncoded(slot, notCommitted(detail.position, detail.reason), context);
-  else writeEncoded(slot, NO_TRANSACTIONS, context);
+    writeEncodedResponse(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
+  } else if (detail?.kind === 'refusal')
+    writeEncodedResponse(slot, notCommittedReply(detail.position, detail.reason), context);
+  else writeEncodedResponse(slot, TRANSACTIONS_UNAVAILABLE, context);
 }
 
 /** Remedies for some of the reasons why an operation of a transaction can fail. */
-const REMEDIES: Readonly<Record<string, string>> = {
+const TRANSACTION_REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
   nonNumeric: 'Use incr and decr only on items whose value is a number.',
-  tooLarge: SEND_LESS,
-  outOfMemory: MAKE_ROOM,
+  tooLarge: TOO_LARGE_REMEDY,
+  outOfMemory: STORE_FULL_REMEDY,
 };
 
-function notCommitted(operation: number, reason: string): Buffer {
-  return problem({
+function notCommittedReply(operation: number, reason: string): Buffer {
+  return errorReply({
     status: 409,
     error: `nothing was changed: operation ${operation} failed (${reason})`,
-    remedy: REMEDIES[reason] ?? 'Read the items again.',
+    remedy: TRANSACTION_REMEDIES[reason] ?? 'Read the items again.',
     details: { operation, reason },
   });
 }

@@ -45,13 +45,13 @@ export interface StatsSources {
 }
 
 /** The bytes of a slab page in memcached. A larger item has a page of its own. */
-const PAGE_BYTES = 1024 * 1024;
+const SLAB_PAGE_BYTES = 1024 * 1024;
 
 /**
  * Counters that monitoring tools expect, but that are always 0 here: nothing is evicted or moved between pages and
  * LRUs, expired and flushed items are removed eagerly, and the port never stops listening.
  */
-const ALWAYS_ZERO = [
+const ALWAYS_ZERO_STATS = [
   'get_expired',
   'get_flushed',
   'evictions',
@@ -152,8 +152,8 @@ function generalStats({
     ['version', PROTOCOL_VERSION],
     ['raftkv_version', version],
     ['pointer_size', 64],
-    ['rusage_user', seconds(cpu.user)],
-    ['rusage_system', seconds(cpu.system)],
+    ['rusage_user', formatMicrosAsSeconds(cpu.user)],
+    ['rusage_system', formatMicrosAsSeconds(cpu.system)],
     ['max_connections', limits.connectionsMax],
     ['curr_connections', connections.size],
     ['total_connections', total_connections],
@@ -171,18 +171,18 @@ function generalStats({
     ['bytes', status.storeBytes],
     ['curr_items', status.items],
     ['total_items', status.totalItems],
-    ...ALWAYS_ZERO.map((name): Stat => [name, 0]),
-    ...raftNumbers(replica),
+    ...ALWAYS_ZERO_STATS.map((name): Stat => [name, 0]),
+    ...numericRaftStats(replica),
   ];
 }
 
 /** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
 function raftStats({ version, cluster, replica }: StatsSources): Stat[] {
   const name: Stat[] = cluster === undefined ? [] : [['cluster', cluster]];
-  return [['raftkv_version', version], ['role', replica.status().role], ...raftNumbers(replica), ...name];
+  return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...name];
 }
 
-function raftNumbers(replica: Replica): Stat[] {
+function numericRaftStats(replica: Replica): Stat[] {
   const { nodeId, term, leader, commitIndex, appliedIndex, lastLogIndex } = replica.status();
   return [
     ['node_id', nodeId],
@@ -194,7 +194,7 @@ function raftNumbers(replica: Replica): Stat[] {
   ];
 }
 
-function seconds(microseconds: number): string {
+function formatMicrosAsSeconds(microseconds: number): string {
   return (microseconds / 1_000_000).toFixed(6);
 }
 
@@ -268,7 +268,7 @@ function slabsStats({ replica, counters }: StatsSources): Stat[] {
     ];
   // As in memcached, a chunk is larger than its item.
   const chunkBytes = Math.floor(storeBytes / items) + 1;
-  const chunksPerPage = Math.max(1, Math.floor(PAGE_BYTES / chunkBytes));
+  const chunksPerPage = Math.max(1, Math.floor(SLAB_PAGE_BYTES / chunkBytes));
   const pages = Math.ceil(items / chunksPerPage);
   const chunks = pages * chunksPerPage;
   const { get_hits, cmd_set, delete_hits, incr_hits, decr_hits, cas_hits, cas_badval, touch_hits } = counters;
@@ -292,7 +292,7 @@ function slabsStats({ replica, counters }: StatsSources): Stat[] {
   return [
     ...Object.entries(stats).map(([name, value]): Stat => [`1:${name}`, value]),
     ['active_slabs', 1],
-    ['total_malloced', pages * Math.max(PAGE_BYTES, chunkBytes)],
+    ['total_malloced', pages * Math.max(SLAB_PAGE_BYTES, chunkBytes)],
   ];
 }
 

@@ -24,7 +24,7 @@ export function createProtocols(
   const { clock, counters, credentials, limits } = sources;
   const memcached = {
     limits,
-    users: credentials && countingLogins(credentials, counters),
+    users: credentials && withLoginCounters(credentials, counters),
     stats: (subject: string) => statsReply(subject, sources),
   };
   return {
@@ -33,7 +33,7 @@ export function createProtocols(
   };
 }
 
-function countingLogins(credentials: Credentials, counters: Counters): UserDirectory<User> {
+function withLoginCounters(credentials: Credentials, counters: Counters): UserDirectory<User> {
   return {
     get anonymous() {
       return credentials.anonymous;

@@ -1,20 +1,20 @@
-import { casOf, STALE, WON } from '../../kv/operations/meta.ts';
+import { casFromHalves, RECACHE_WON_FLAG, STALE_FLAG } from '../../kv/operations/meta.ts';
 import type { Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import {
   encodedKey,
   type MetaResult,
-  secondsLeft,
+  ttlSecondsLeft,
   writeDebugLine,
   writeMetaHit,
   writeMetaStatus,
 } from '../../memcached/items.ts';
 import { OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
-import { Command, type ReplyShape, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf, type ReplyShape } from '../../requests/commands.ts';
 import { countRefusal, countTouch, countWrite } from '../requests/counters.ts';
 import { proposeMetaRead } from '../requests/meta-proposals.ts';
 import { countGet, type ReplyContext, recordFetch } from '../requests/protocol.ts';
 import type { FoundItem, ProtocolData, Slot } from '../requests/slots.ts';
-import { REPLIES, SESSION_REFUSALS } from './text-replies.ts';
+import { REPLIES_BY_RESULT, SESSION_REFUSALS } from './text-replies.ts';
 
 /** The replies to the meta commands of the text protocol. */
 
@@ -40,7 +40,7 @@ export class ReplyOptions implements ProtocolData {
 
 const NO_OPTIONS = new ReplyOptions('', false, 0);
 
-export function optionsOf({ protocolData }: Slot): ReplyOptions {
+export function replyOptionsOf({ protocolData }: Slot): ReplyOptions {
   return protocolData instanceof ReplyOptions ? protocolData : NO_OPTIONS;
 }
 
@@ -48,41 +48,41 @@ type MetaShape = Extract<ReplyShape, `meta${string}`>;
 
 /** Writes the reply to a meta command. Returns false if it has to wait for a write of its own, or for a time slice. */
 export function writeMetaReply(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
-  const isWritten = write(slot, shape, context);
+  const isWritten = writeReplyForShape(slot, shape, context);
   if (isWritten) context.counters.cmd_meta++;
   return isWritten;
 }
 
-function write(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
+function writeReplyForShape(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   switch (shape) {
     case 'metaItem':
-      return slot.found === null ? writeRead(slot, context) : writeFetched(slot, context);
+      return slot.found === null ? writeReadReply(slot, context) : writeLoggedMetaGetReply(slot, context);
     case 'metaDebug':
       return writeDebug(slot, context);
     case 'metaStored':
-      writeStored(slot, context);
+      writeMetaSetReply(slot, context);
       return true;
     case 'metaNumber':
-      writeCounted(slot, context);
+      writeMetaArithmeticReply(slot, context);
       return true;
     case 'metaTooLarge':
-      if (writeRefusal(slot.code, context)) return true;
+      if (writeRejection(slot.code, context)) return true;
       context.counters.store_too_large++;
       context.output.bytes(OBJECT_TOO_LARGE);
       return true;
     case 'metaDeleted':
-      writeDeleted(slot, context);
+      writeMetaDeleteReply(slot, context);
       return true;
   }
 }
 
 /** An `mg` goes through the log if it can win the recache token or creates the item. Otherwise it is a plain read. */
-function writeRead(slot: Slot, context: ReplyContext): boolean {
+function writeReadReply(slot: Slot, context: ReplyContext): boolean {
   const { replica } = context;
   const item = replica.get(slot.key);
-  if (item === undefined ? slot.meta.has('N') : mayWin(slot, item, context)) {
+  if (item === undefined ? slot.meta.has('N') : mayWinRecache(slot, item, context)) {
     // Any failure from here on belongs to the write, and must not spread to the reads after it.
-    slot.ownsConfirmation = false;
+    slot.ownsReadConfirmation = false;
     proposeMetaRead(slot, replica);
     return false;
   }
@@ -93,95 +93,102 @@ function writeRead(slot: Slot, context: ReplyContext): boolean {
   if (!context.mayWriteValue(item.valueLength)) return false;
   countGet(slot.key, item, context);
   const { key } = slot;
-  const result = resultOf(item, null, isKnown(slot, item));
+  const result = buildMetaResult(item, null, isKnown(slot, item));
   const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
-  writeMetaHit(context.output, optionsOf(slot).flags, key, item, result, nowMs);
+  writeMetaHit(context.output, replyOptionsOf(slot).flags, key, item, result, nowMs);
   if (!slot.meta.has('u')) item.accessedAtSeconds = Math.trunc(context.nowMs / 1000);
   return true;
 }
 
-function mayWin(slot: Slot, item: Item, context: ReplyContext): boolean {
-  if ((item.tokens & WON) !== 0 || slot.command === Command.metaPeek) return false;
-  if ((item.tokens & STALE) !== 0) return true;
+function mayWinRecache(slot: Slot, item: Item, context: ReplyContext): boolean {
+  if ((item.tokens & RECACHE_WON_FLAG) !== 0 || slot.command === Command.metaPeek) return false;
+  if ((item.tokens & STALE_FLAG) !== 0) return true;
   if (item.expiresAtMs === Number.POSITIVE_INFINITY || !slot.meta.has('R')) return false;
   const { recacheSeconds } = slot.meta;
-  return recacheSeconds > 0 && secondsLeft(item.expiresAtMs, freshNowMs(context)) <= recacheSeconds;
+  return recacheSeconds > 0 && ttlSecondsLeft(item.expiresAtMs, freshNowMs(context)) <= recacheSeconds;
 }
 
 /** Writes what an `mg` found when it was applied from the log. */
-function writeFetched(slot: Slot, context: ReplyContext): boolean {
+function writeLoggedMetaGetReply(slot: Slot, context: ReplyContext): boolean {
   const found = slot.found?.[0] ?? null;
   if (found === null) {
     countRefusal(slot.code, context.counters);
-    if (!writeRefusal(slot.code, context)) writeMiss(slot, context);
+    if (!writeRejection(slot.code, context)) writeMiss(slot, context);
     return true;
   }
   if (!context.mayWriteValue(found.valueLength)) return false;
   countFetch(slot, found, context);
-  const result = resultOf(found, slot.detail, isKnown(slot, found));
-  writeMetaHit(context.output, optionsOf(slot).flags, slot.key, found, result, freshNowMs(context));
-  if (slot.fetches) recordFetch(slot.key, found, context);
+  const result = buildMetaResult(found, slot.detail, isKnown(slot, found));
+  writeMetaHit(context.output, replyOptionsOf(slot).flags, slot.key, found, result, freshNowMs(context));
+  if (slot.updatesAccessTime) recordFetch(slot.key, found, context);
   return true;
 }
 
 /** As in memcached, an mg with T counts as a touch, not as a get. */
 function countFetch(slot: Slot, item: FoundItem | null, context: ReplyContext): void {
-  if (specOf(slot.command).counters !== 'touch') {
+  if (commandSpecOf(slot.command).counters !== 'touch') {
     countGet(slot.key, item, context);
     return;
   }
   countTouch(item !== null, context.counters);
-  context.fetched(slot.key, item);
+  context.onKeyFetched(slot.key, item);
 }
 
 function writeMiss(slot: Slot, context: ReplyContext): void {
   countFetch(slot, null, context);
-  if (!optionsOf(slot).isQuiet) writeMetaStatus(context.output, 'EN', optionsOf(slot).flags, slot.key);
+  if (!replyOptionsOf(slot).isQuiet) writeMetaStatus(context.output, 'EN', replyOptionsOf(slot).flags, slot.key);
 }
 
 function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boolean {
   const item = replica.get(slot.key);
-  const encoded = optionsOf(slot).flags === 'b';
+  const encoded = replyOptionsOf(slot).flags === 'b';
   if (item === undefined) output.latin1('EN\r\n');
   else writeDebugLine(output, slot.key, encoded ? `${encodedKey(slot.key)} b` : slot.key, item, nowMs);
   return true;
 }
 
-function writeStored(slot: Slot, context: ReplyContext): void {
+function writeMetaSetReply(slot: Slot, context: ReplyContext): void {
   const { code, key } = slot;
   countWrite(slot.meta.has('C') ? Command.cas : Command.set, code, context.counters);
-  if (writeRefusal(code, context) || (code === 'stored' && optionsOf(slot).isQuiet)) return;
+  if (writeRejection(code, context) || (code === 'stored' && replyOptionsOf(slot).isQuiet)) return;
   const item = slot.found?.[0] ?? null;
-  const valueBytes = item === null ? optionsOf(slot).valueBytes : item.valueLength;
-  writeMetaStatus(context.output, statusOf(code), optionsOf(slot).flags, key, item === null ? 0 : item.cas, valueBytes);
+  const valueBytes = item === null ? replyOptionsOf(slot).valueBytes : item.valueLength;
+  writeMetaStatus(
+    context.output,
+    metaStatusCodeOf(code),
+    replyOptionsOf(slot).flags,
+    key,
+    item === null ? 0 : item.cas,
+    valueBytes,
+  );
 }
 
-function writeDeleted(slot: Slot, context: ReplyContext): void {
+function writeMetaDeleteReply(slot: Slot, context: ReplyContext): void {
   const { counters, output } = context;
   const { code, key } = slot;
-  if (writeRefusal(code, context)) return;
+  if (writeRejection(code, context)) return;
   if (code === 'deleted') counters.delete_hits++;
   else counters.delete_misses++;
-  if (code === 'deleted' && optionsOf(slot).isQuiet) return;
-  writeMetaStatus(output, statusOf(code), optionsOf(slot).flags, key);
+  if (code === 'deleted' && replyOptionsOf(slot).isQuiet) return;
+  writeMetaStatus(output, metaStatusCodeOf(code), replyOptionsOf(slot).flags, key);
 }
 
-function writeCounted(slot: Slot, context: ReplyContext): void {
+function writeMetaArithmeticReply(slot: Slot, context: ReplyContext): void {
   const { counters, output } = context;
   const { code, key } = slot;
   const isDown = slot.meta.has('M') && 'D-'.includes(slot.meta.mode);
   countWrite(isDown ? Command.decr : Command.incr, code, counters);
-  if (writeRefusal(code, context)) return;
+  if (writeRejection(code, context)) return;
   if (code !== 'number') {
-    writeMetaStatus(output, statusOf(code), optionsOf(slot).flags, key);
+    writeMetaStatus(output, metaStatusCodeOf(code), replyOptionsOf(slot).flags, key);
     return;
   }
-  if (optionsOf(slot).isQuiet) return;
+  if (replyOptionsOf(slot).isQuiet) return;
   const number = slot.text;
   const found = slot.found?.[0] ?? NO_ITEM;
   const item: FoundItem = { ...found, stableValue: number, valueLength: number.length, tokens: 0 };
-  const result = { ...resultOf(item, slot.detail, false), won: false };
-  writeMetaHit(output, withoutReadFlags(optionsOf(slot).flags), key, item, result, freshNowMs(context));
+  const result = { ...buildMetaResult(item, slot.detail, false), won: false };
+  writeMetaHit(output, stripMetaGetOnlyFlags(replyOptionsOf(slot).flags), key, item, result, freshNowMs(context));
 }
 
 /** A placeholder for replies that contain only the number. */
@@ -196,20 +203,20 @@ const NO_ITEM: FoundItem = {
 };
 
 /** `ma` accepts these flags of `mg`, but does not return them. */
-function withoutReadFlags(flags: string): string {
+function stripMetaGetOnlyFlags(flags: string): string {
   const kept = flags.split(' ').filter((flag) => !'sfhl'.includes(flag[0] ?? 's'));
   return kept.join(' ');
 }
 
 /** Writes the error line that a classic command would get, if the result has one. Returns whether it did. */
-function writeRefusal(code: ResultCode, { output }: ReplyContext): boolean {
+function writeRejection(code: ResultCode, { output }: ReplyContext): boolean {
   const isOfItem = code === 'tooLarge' || code === 'outOfMemory' || code === 'nonNumeric';
   if (!isOfItem && !(code in SESSION_REFUSALS)) return false;
-  output.bytes(REPLIES[code]);
+  output.bytes(REPLIES_BY_RESULT[code]);
   return true;
 }
 
-function statusOf(code: ResultCode): string {
+function metaStatusCodeOf(code: ResultCode): string {
   if (code === 'notStored') return 'NS';
   if (code === 'exists') return 'EX';
   return code === 'notFound' ? 'NF' : 'HD';
@@ -219,18 +226,22 @@ function statusOf(code: ResultCode): string {
 function isKnown(slot: Slot, { cas }: FoundItem): boolean {
   if (!slot.meta.has('C')) return false;
   const { high, low } = slot.meta.cas;
-  return casOf(high, low) === cas;
+  return casFromHalves(high, low) === cas;
 }
 
 /** @param detail null unless a meta operation went through the log */
-function resultOf({ expiresAtMs, tokens }: FoundItem, detail: ResultDetail | null, isKnown: boolean): MetaResult {
+function buildMetaResult(
+  { expiresAtMs, tokens }: FoundItem,
+  detail: ResultDetail | null,
+  isKnown: boolean,
+): MetaResult {
   const meta = detail?.kind === 'meta' ? detail : null;
   const won = meta?.won ?? false;
   return {
-    expiredAtMs: meta?.beforeMs ?? expiresAtMs,
-    expiredBetweenMs: meta?.betweenMs ?? expiresAtMs,
-    isStale: (tokens & STALE) !== 0,
-    isWon: (tokens & WON) !== 0 && !won,
+    expiredAtMs: meta?.previousExpiryMs ?? expiresAtMs,
+    expiredBetweenMs: meta?.intermediateExpiryMs ?? expiresAtMs,
+    isStale: (tokens & STALE_FLAG) !== 0,
+    isWon: (tokens & RECACHE_WON_FLAG) !== 0 && !won,
     won,
     isKnown,
   };

@@ -1,7 +1,7 @@
 import type { ResultCode, SessionRejection } from '../../kv/operations/operations.ts';
 import * as replies from '../../memcached/replies.ts';
-import { NOTHING } from '../../requests/request.ts';
-import type { FailureReplies, Status } from '../requests/protocol.ts';
+import { EMPTY_REPLY } from '../../requests/request.ts';
+import type { ConnectionReplyStatus, FailureReplies } from '../requests/protocol.ts';
 
 /** The text protocol's lines for results, statuses and failures. */
 
@@ -14,7 +14,7 @@ export const SESSION_REFUSALS: Readonly<Record<SessionRejection, Buffer>> = {
 };
 
 /** The reply to a write with this result. It is empty where the reply has to include data. */
-export const REPLIES: Readonly<Record<ResultCode, Buffer>> = {
+export const REPLIES_BY_RESULT: Readonly<Record<ResultCode, Buffer>> = {
   stored: replies.STORED,
   notStored: replies.NOT_STORED,
   exists: replies.EXISTS,
@@ -26,17 +26,17 @@ export const REPLIES: Readonly<Record<ResultCode, Buffer>> = {
   value: replies.END,
   tooLarge: replies.OBJECT_TOO_LARGE,
   outOfMemory: replies.OUT_OF_MEMORY,
-  number: NOTHING,
-  committed: NOTHING,
-  notCommitted: NOTHING,
-  writtenTwice: replies.WRITTEN_TWICE,
+  number: EMPTY_REPLY,
+  committed: EMPTY_REPLY,
+  notCommitted: EMPTY_REPLY,
+  writtenTwice: replies.KEY_WRITTEN_TWICE,
   ...SESSION_REFUSALS,
 };
 
 const READ_FAILURES: FailureReplies = {
   outOfService: replies.READ_OUT_OF_SERVICE,
   timeout: replies.READ_TIMED_OUT,
-  stopping: replies.READ_STOPPED,
+  stopping: replies.READ_NODE_STOPPING,
   // Only a read that went through the log fails in these two ways. It gets the same reply as a write, because released
   // client libraries retry a read after this reply, but not after one that they do not know.
   overtaken: replies.WRITE_OVERTAKEN,
@@ -46,16 +46,16 @@ const READ_FAILURES: FailureReplies = {
 const WRITE_FAILURES: FailureReplies = {
   outOfService: replies.WRITE_OUT_OF_SERVICE,
   timeout: replies.WRITE_TIMED_OUT,
-  stopping: replies.WRITE_STOPPED,
+  stopping: replies.WRITE_NODE_STOPPING,
   overtaken: replies.WRITE_OVERTAKEN,
   diskFull: replies.WRITE_REFUSED_DISK_FULL,
 };
 
 export const TEXT_FAILURES = { reads: READ_FAILURES, writes: WRITE_FAILURES };
 
-const STATUS_LINES: Readonly<Record<Extract<Status, string>, Buffer>> = {
-  ...REPLIES,
-  stopping: replies.READ_STOPPED,
+const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buffer>> = {
+  ...REPLIES_BY_RESULT,
+  stopping: replies.READ_NODE_STOPPING,
   flushDisabled: replies.FLUSH_NOT_ALLOWED,
   malformed: replies.BAD_LINE,
   // Released client libraries retry after this line.
@@ -66,12 +66,12 @@ const STATUS_LINES: Readonly<Record<Extract<Status, string>, Buffer>> = {
   transactionsUnavailable: replies.TRANSACTIONS_NOT_READY,
   notInTransaction: replies.NOT_IN_TRANSACTION,
   transactionTooLarge: replies.TRANSACTION_TOO_LARGE,
-  subscribed: replies.FOLLOWS,
+  subscribed: replies.NOT_ALLOWED_WHILE_SUBSCRIBED,
   tooManyWatchers: replies.TOO_MANY_WATCHERS,
-  stopped: replies.HAS_STOPPED,
+  stopped: replies.NODE_HAS_STOPPED,
 };
 
-export function encodeStatus(status: Status): Buffer {
+export function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (typeof status === 'string') return STATUS_LINES[status];
   switch (status.kind) {
     case 'noticePromised':
@@ -82,7 +82,7 @@ export function encodeStatus(status: Status): Buffer {
     case 'denied':
       return Buffer.from(`CLIENT_ERROR ${status.message}\r\n`);
     case 'needsUpgrade':
-      return replies.needsUpgrade(status.action);
+      return replies.upgradeRequiredReply(status.action);
     case 'notCommitted':
       return Buffer.concat([Buffer.from(`NOT_COMMITTED ${status.position} `), encodeStatus(status.cause)]);
     case 'handledByParser':

@@ -1,9 +1,9 @@
 import type { Change } from '../../kv/changes.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
-import { encodeKey, secondsLeft } from '../../memcached/items.ts';
+import { encodeKey, ttlSecondsLeft } from '../../memcached/items.ts';
 import { writeDeletedItem, writeListedItem } from '../../memcached/listings.ts';
-import { WHOLE_VALUE_BYTES_MAX } from '../../requests/output.ts';
+import { COPIED_VALUE_BYTES_MAX } from '../../requests/output.ts';
 import { Page, type PageFormat } from '../requests/page.ts';
 import type { WatchFormat } from '../streams/watchers.ts';
 
@@ -28,11 +28,11 @@ export class LinePage extends Page {
   }
 
   position(position: string): void {
-    this.#line(`EN ${position}`);
+    this.#writeLine(`EN ${position}`);
   }
 
   end(next: Buffer | null): void {
-    this.#line(next === null ? 'EN' : 'EN m');
+    this.#writeLine(next === null ? 'EN' : 'EN m');
   }
 
   protected writeItem(item: StoredItem): void {
@@ -46,20 +46,20 @@ export class LinePage extends Page {
   }
 
   protected writeRestart(): void {
-    this.#line('RS');
+    this.#writeLine('RS');
   }
 
-  #line(line: string): void {
+  #writeLine(line: string): void {
     this.output.latin1(line);
     this.output.bytes(LINE_END);
   }
 
   /** A large value is not copied. */
   #writeValue(item: StoredItem): void {
-    this.count(item.valueLength);
-    const lasting = item.valueLength > WHOLE_VALUE_BYTES_MAX ? item.stableValue : '';
+    this.countBytes(item.valueLength);
+    const lasting = item.valueLength > COPIED_VALUE_BYTES_MAX ? item.stableValue : '';
     if (typeof lasting === 'string') this.output.value('', item);
-    else this.insert(item.key, lasting);
+    else this.appendValueByReference(item.key, lasting);
     this.output.bytes(LINE_END);
   }
 }
@@ -92,13 +92,13 @@ function changeLine({ timeMs, key, verb, code, expiresAtMs, valueBytes, author }
   const name = encodeKey(key);
   if (verb === 'delete')
     return `${head} type=deleted key=${name} cmd=delete clsid=1 size=${valueBytes}${lineEnd(author)}`;
-  const ttl = expiresAtMs === Number.POSITIVE_INFINITY ? 0 : secondsLeft(expiresAtMs, timeMs);
-  const store = `status=${STATUSES[code] ?? 'stored'} cmd=${verb} ttl=${ttl} clsid=1 cfd=0 size=${valueBytes}`;
+  const ttl = expiresAtMs === Number.POSITIVE_INFINITY ? 0 : ttlSecondsLeft(expiresAtMs, timeMs);
+  const store = `status=${WATCH_STATUS_NAMES[code] ?? 'stored'} cmd=${verb} ttl=${ttl} clsid=1 cfd=0 size=${valueBytes}`;
   return `${head} type=item_store key=${name} ${store}${lineEnd(author)}`;
 }
 
 /** memcached's names for the results other than success. */
-const STATUSES: Readonly<Partial<Record<ResultCode, string>>> = {
+const WATCH_STATUS_NAMES: Readonly<Partial<Record<ResultCode, string>>> = {
   notStored: 'not_stored',
   exists: 'exists',
   notFound: 'not_found',

@@ -1,25 +1,25 @@
-import { beginsBinary } from '../../memcached/binary-parser.ts';
+import { isBinaryMagicByte } from '../../memcached/binary-parser.ts';
 import {
-  KEY_LISTING,
-  type Listing,
-  META_GET_LISTING,
-  SIZE_LISTING,
+  type DumpFormat,
+  KEY_DUMP_FORMAT,
+  META_GET_DUMP_FORMAT,
+  SIZE_DUMP_FORMAT,
   writeStats,
   writeValue,
 } from '../../memcached/items.ts';
 import { TextLoginParser } from '../../memcached/login.ts';
 import { RequestParser } from '../../memcached/parser.ts';
 import { END, META_NOOP, OBJECT_TOO_LARGE, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import { countCommit, countWrite } from '../requests/counters.ts';
-import { gatherPage, hasPage, sendPage } from '../requests/listing.ts';
+import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
 import { countGet, type Protocol, type ReplyContext, recordFetch } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { MemcachedOptions } from './memcached-stats.ts';
-import { optionsOf, ReplyOptions, writeMetaReply } from './text-meta.ts';
-import { encodeStatus, REPLIES, SESSION_REFUSALS, TEXT_FAILURES } from './text-replies.ts';
+import { ReplyOptions, replyOptionsOf, writeMetaReply } from './text-meta.ts';
+import { encodeStatus, REPLIES_BY_RESULT, SESSION_REFUSALS, TEXT_FAILURES } from './text-replies.ts';
 import { LinePage, lineFormat } from './text-streams.ts';
 
 /**
@@ -37,7 +37,7 @@ export function createTextProtocol({ limits, users, stats }: MemcachedOptions, b
     parser,
     login: users && new TextLoginParser(parser, users),
     requestLogin: null,
-    negotiate: (firstByte) => (beginsBinary(firstByte) ? binary : null),
+    negotiate: (firstByte) => (isBinaryMagicByte(firstByte) ? binary : null),
     capture: (command, input) => captureOptions(parser, command, input),
     subscriptionFormat: () => lineFormat(parser.listingFlags),
     writeReply: (slot, context) => writeReply(slot, context, stats),
@@ -54,17 +54,17 @@ function captureOptions(parser: RequestParser, command: Command, input: Buffer):
   // A retry of a numbered `commit` must get the same reply, and the results of its commands are not remembered.
   if (command === Command.commit) return new ReplyOptions('', parser.number > 0, 0);
   if (command === Command.metaDebug) return new ReplyOptions(parser.decodedKey === null ? '' : 'b', false, 0);
-  if (!specOf(command).isMeta) return null;
+  if (!commandSpecOf(command).isMeta) return null;
   return new ReplyOptions(parser.meta.text(input), parser.meta.has('q'), parser.valueEnd - parser.valueStart);
 }
 
 function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['stats']): boolean {
-  const shape = specOf(slot.command).reply;
+  const shape = commandSpecOf(slot.command).reply;
   switch (shape) {
     case 'values':
     case 'valuesWithCas':
       return slot.found === null
-        ? writeRead(slot, shape === 'valuesWithCas', context)
+        ? writeReadReply(slot, shape === 'valuesWithCas', context)
         : writeFoundItems(slot, shape === 'valuesWithCas', context);
     case 'status':
     case 'tooLarge':
@@ -92,11 +92,11 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
       writeCommit(slot, context);
       return true;
     case 'keyDump':
-      return writeDump(slot, KEY_LISTING, context);
+      return writeDump(slot, KEY_DUMP_FORMAT, context);
     case 'mgDump':
-      return writeDump(slot, META_GET_LISTING, context);
+      return writeDump(slot, META_GET_DUMP_FORMAT, context);
     case 'sizeDump':
-      return writeDump(slot, SIZE_LISTING, context);
+      return writeDump(slot, SIZE_DUMP_FORMAT, context);
     case 'page':
       return writePage(slot, context);
     case 'sync':
@@ -112,7 +112,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
  * Reads the keys from the store as it writes them. A small multi-get is never interrupted, so it sees a single moment
  * and no partial transaction.
  */
-function writeRead(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
+function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
   const { output, replica } = context;
   const { keys, progress } = slot;
   let { keyCount, valueBytes } = progress?.kind === 'values' ? progress : NO_PROGRESS;
@@ -125,8 +125,8 @@ function writeRead(slot: Slot, withCas: boolean, context: ReplyContext): boolean
     const itemBytes = item === null ? 0 : item.valueLength;
     const maySuspend = keyCount === 0 ? !hasManyKeys : valueBytes + itemBytes > THRESHOLDS.atomicReadBytesMax;
     if (!context.mayWriteValue(itemBytes) && maySuspend) {
-      keys?.back();
-      return suspend(slot, keyCount, valueBytes);
+      keys?.undoNext();
+      return saveProgressAndYield(slot, keyCount, valueBytes);
     }
     keyCount++;
     valueBytes += itemBytes;
@@ -138,7 +138,7 @@ function writeRead(slot: Slot, withCas: boolean, context: ReplyContext): boolean
     if (keys === null || keys.isAtEnd) break;
     // A large value, after which nothing may be written until it is sent, always exceeds the byte threshold.
     const isLargeRead = keyCount >= THRESHOLDS.atomicReadKeysMax || valueBytes > THRESHOLDS.atomicReadBytesMax;
-    if (!context.mayWriteMore() && isLargeRead) return suspend(slot, keyCount, valueBytes);
+    if (!context.mayWriteMore() && isLargeRead) return saveProgressAndYield(slot, keyCount, valueBytes);
   }
   output.bytes(END);
   return true;
@@ -152,7 +152,7 @@ function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): b
   let keyCount = progress?.kind === 'values' ? progress.keyCount : 0;
   while (keyCount < total) {
     const item = found?.[keyCount] ?? null;
-    if (item !== null && !context.mayWriteValue(item.valueLength)) return suspend(slot, keyCount, 0);
+    if (item !== null && !context.mayWriteValue(item.valueLength)) return saveProgressAndYield(slot, keyCount, 0);
     const key = keys === null ? slot.key : keys.next();
     keyCount++;
     countGet(key, item, context);
@@ -161,19 +161,19 @@ function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): b
       writeValue(output, key, item, withCas);
       recordFetch(key, item, context);
     }
-    if (keyCount < total && !context.mayWriteMore()) return suspend(slot, keyCount, 0);
+    if (keyCount < total && !context.mayWriteMore()) return saveProgressAndYield(slot, keyCount, 0);
   }
   output.bytes(END);
   return true;
 }
 
-function suspend(slot: Slot, keyCount: number, valueBytes: number): false {
+function saveProgressAndYield(slot: Slot, keyCount: number, valueBytes: number): false {
   slot.progress = { kind: 'values', keyCount, valueBytes };
   return false;
 }
 
 /** The iterator stays valid while the store changes. It skips items that are deleted in the meantime. */
-function writeDump(slot: Slot, listing: Listing, context: ReplyContext): boolean {
+function writeDump(slot: Slot, listing: DumpFormat, context: ReplyContext): boolean {
   if (slot.progress?.kind !== 'dump') {
     context.output.bytes(listing.begin);
     slot.progress = { kind: 'dump', entries: context.replica.view.entries(), itemCount: 0 };
@@ -195,8 +195,9 @@ function writeDump(slot: Slot, listing: Listing, context: ReplyContext): boolean
 }
 
 function writePage(slot: Slot, context: ReplyContext): boolean {
-  const { flags } = optionsOf(slot);
-  if (!hasPage(slot) && gatherPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs)) === null) return false;
+  const { flags } = replyOptionsOf(slot);
+  if (!hasPage(slot) && buildListingPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs)) === null)
+    return false;
   return sendPage(slot, context);
 }
 
@@ -207,7 +208,7 @@ function writeResult(slot: Slot, isTooLarge: boolean, output: Output): void {
     output.latin1(slot.text);
     output.bytes(LINE_END);
   } else {
-    output.bytes(REPLIES[slot.code]);
+    output.bytes(REPLIES_BY_RESULT[slot.code]);
   }
 }
 
@@ -215,12 +216,12 @@ function writeCommit(slot: Slot, { output, counters }: ReplyContext): void {
   const { detail } = slot;
   countCommit(detail, slot.subject, counters);
   if (detail?.kind === 'commit') {
-    for (const { code, text } of optionsOf(slot).isQuiet ? [] : detail.results) {
+    for (const { code, text } of replyOptionsOf(slot).isQuiet ? [] : detail.results) {
       if (code === 'number') output.latin1(`${text}\r\n`);
-      else output.bytes(REPLIES[code]);
+      else output.bytes(REPLIES_BY_RESULT[code]);
     }
     output.latin1(`COMMITTED ${detail.cas}\r\n`);
   } else if (detail?.kind === 'refusal') {
     output.bytes(encodeStatus({ kind: 'notCommitted', position: detail.position, cause: detail.reason }));
-  } else output.bytes(REPLIES[slot.code]);
+  } else output.bytes(REPLIES_BY_RESULT[slot.code]);
 }

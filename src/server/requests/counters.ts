@@ -1,8 +1,8 @@
 import type { ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
-import { Command, specOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 
-function noFailures(): Record<Failure, number> {
+function zeroFailureCounts(): Record<Failure, number> {
   return { timeout: 0, stopping: 0, overtaken: 0, outOfService: 0, diskFull: 0 };
 }
 
@@ -43,8 +43,8 @@ export function newCounters() {
     sessions_refused: 0,
     bytes_read: 0,
     bytes_written: 0,
-    failed_reads: noFailures(),
-    failed_writes: noFailures(),
+    failed_reads: zeroFailureCounts(),
+    failed_writes: zeroFailureCounts(),
   };
 }
 
@@ -54,7 +54,7 @@ export type Counters = ReturnType<typeof newCounters>;
 export function countWrite(command: Command, code: ResultCode, counters: Counters): void {
   const hit = code !== 'notFound';
   countRefusal(code, counters);
-  const group = specOf(command).counters;
+  const group = commandSpecOf(command).counters;
   switch (group) {
     case 'set':
       counters.cmd_set++;

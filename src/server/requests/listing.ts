@@ -1,6 +1,6 @@
-import { ensureKeyOrder, findResumeKey, writeItems } from '../../kv/items/mirror-cursor.ts';
+import { ensureKeyOrder, findResumeKey, writeSelectedItems } from '../../kv/items/mirror-cursor.ts';
 import type { ListingRequest } from '../../requests/request.ts';
-import { type Page, type Part, partBytes } from './page.ts';
+import { type Page, type PageChunk, totalChunkBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
 import type { Slot } from './slots.ts';
 
@@ -10,11 +10,11 @@ import type { Slot } from './slots.ts';
  * Encodes the page and keeps it in `slot.progress`. Returns its parts, or null if the time slice has ended while the
  * keys are still being sorted.
  */
-export function gatherPage(
+export function buildListingPage(
   slot: Slot,
   context: ReplyContext,
   createPage: (listing: ListingRequest, nowMs: number) => Page,
-): readonly Part[] | null {
+): readonly PageChunk[] | null {
   const { listing, progress } = slot;
   if (listing === null) throw new Error(`command ${slot.command} has no listing`);
   const { store, timeMs } = context.replica.view;
@@ -26,16 +26,16 @@ export function gatherPage(
   const page = createPage(listing, Math.max(timeMs, context.nowMs));
   const from =
     progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
-  const next = writeItems(store, listing, from, timeMs, page);
+  const next = writeSelectedItems(store, listing, from, timeMs, page);
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
   if (next !== null && page.isEmpty) {
-    slot.progress = { kind: 'scan', passed: { next, at: store.changes.end } };
-    return gatherPage(slot, context, createPage);
+    slot.progress = { kind: 'scan', passed: { nextKey: next, changeOffset: store.changes.end } };
+    return buildListingPage(slot, context, createPage);
   }
   page.end(next);
   const parts = page.take();
   slot.progress = { kind: 'page', parts, partCount: 0 };
-  slot.hold(partBytes(parts));
+  slot.chargeMemory(totalChunkBytes(parts));
   return parts;
 }
 
@@ -49,7 +49,7 @@ export function sendPage({ progress }: Slot, context: ReplyContext): boolean {
   for (const { bytes } of progress.parts.slice(progress.partCount)) {
     // A large part is sent in pieces, and nothing may be written until it is complete.
     if (progress.partCount > 0 && !context.mayWriteMore()) return false;
-    context.output.lasting('', bytes);
+    context.output.writeImmutableValue('', bytes);
     progress.partCount++;
   }
   return true;

@@ -10,13 +10,13 @@ import type { Slot } from './slots.ts';
 const SCRATCH_BYTES_INITIAL = 4096;
 /** A scratch buffer that has grown beyond this size is released after use. */
 const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;
-let scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
-const block = new MetaBlock();
+let scratchBuffer = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
+const scratchMetaBlock = new MetaBlock();
 const NO_BYTES = Buffer.alloc(0);
 /** Reused for every request. */
-const write = new WriteCommand();
+const scratchCommand = new WriteCommand();
 
-const MODES: Readonly<Record<string, MetaMode>> = {
+const META_MODES_BY_LETTER: Readonly<Record<string, MetaMode>> = {
   S: MetaMode.set,
   E: MetaMode.add,
   R: MetaMode.replace,
@@ -26,7 +26,7 @@ const MODES: Readonly<Record<string, MetaMode>> = {
 const CLASSIC_OPS: Readonly<Record<MetaMode, Op>> = [Op.set, Op.add, Op.replace, Op.append, Op.prepend];
 
 /** Copies the key and flags of a meta command into its slot, because the input buffer will be reused. */
-export function keepMeta(slot: Slot, parser: Request, input: Buffer): void {
+export function copyMetaArgumentsToSlot(slot: Slot, parser: Request, input: Buffer): void {
   slot.key = parser.key(input);
   slot.argument = parser.meta.copy();
 }
@@ -39,22 +39,22 @@ export function proposeMeta(
   input: Buffer,
   replica: Pick<Replica, 'propose'>,
 ): void {
-  keepMeta(slot, parser, input);
-  slot.awaited = 1;
+  copyMetaArgumentsToSlot(slot, parser, input);
+  slot.pendingResultCount = 1;
   const { meta, command } = parser;
   const keySource = parser.decodedKey ?? input;
   if (!isMetaOp(op)) {
-    replica.propose(write.begin(op, keySource, parser.keyStart, parser.keyEnd), slot);
+    replica.propose(scratchCommand.begin(op, keySource, parser.keyStart, parser.keyEnd), slot);
     return;
   }
-  if (isClassic(parser)) {
+  if (hasClassicEquivalent(parser)) {
     proposeClassic(slot, parser, input, replica);
     return;
   }
   slot.found = [];
-  slot.expect(slot.key);
-  slot.fetches = command === Command.metaTouch && !meta.has('u');
-  fillBlock(meta, command);
+  slot.reserveValueBytes(slot.key);
+  slot.updatesAccessTime = command === Command.metaTouch && !meta.has('u');
+  fillMetaBlock(meta, command);
   const key = keySource.subarray(parser.keyStart, parser.keyEnd);
   const value = command === Command.metaSet ? input.subarray(parser.valueStart, parser.valueEnd) : NO_BYTES;
   proposeWithBlock(slot, op, meta, key, value, replica);
@@ -63,16 +63,16 @@ export function proposeMeta(
 /** Proposes an `mg` that started as a read, but has to change its item or take effect in log order. */
 export function proposeMetaRead(slot: Slot, replica: Pick<Replica, 'propose'>): void {
   const { meta } = slot;
-  slot.awaited++;
+  slot.pendingResultCount++;
   slot.found = [];
-  slot.expect(slot.key);
-  slot.fetches = !meta.has('u');
-  fillBlock(meta, Command.metaGet);
+  slot.reserveValueBytes(slot.key);
+  slot.updatesAccessTime = !meta.has('u');
+  fillMetaBlock(meta, Command.metaGet);
   proposeWithBlock(slot, Op.metaGet, meta, Buffer.from(slot.key, 'latin1'), NO_BYTES, replica);
 }
 
 /** Whether a meta command uses no flag that needs a meta operation, so that a cheaper classic one will do. */
-function isClassic({ command, meta, decodedKey }: Request): boolean {
+function hasClassicEquivalent({ command, meta, decodedKey }: Request): boolean {
   if (meta.has('C') || meta.has('E') || meta.has('N')) return false;
   if (command === Command.metaDelete) return !meta.has('x') && !meta.has('I');
   if (command === Command.metaArithmetic) return !meta.has('c') && !meta.has('t') && !meta.has('T');
@@ -84,13 +84,18 @@ function proposeClassic(slot: Slot, parser: Request, input: Buffer, replica: Pic
   const { meta, command, decodedKey, keyStart, keyEnd } = parser;
   const isDelete = command === Command.metaDelete;
   if (command === Command.metaSet) {
-    write.begin(CLASSIC_OPS[modeOf(meta)], input, keyStart, keyEnd);
-    write.store(meta.clientFlags, meta.exptimeSeconds, parser.valueStart, parser.valueEnd);
+    scratchCommand.begin(CLASSIC_OPS[modeOf(meta)], input, keyStart, keyEnd);
+    scratchCommand.setStorageFields(meta.clientFlags, meta.exptimeSeconds, parser.valueStart, parser.valueEnd);
   } else {
-    write.begin(isDelete ? Op.delete : isDecrement(meta) ? Op.decr : Op.incr, decodedKey ?? input, keyStart, keyEnd);
-    if (!isDelete) write.arg(meta.delta.high, meta.delta.low);
+    scratchCommand.begin(
+      isDelete ? Op.delete : isDecrement(meta) ? Op.decr : Op.incr,
+      decodedKey ?? input,
+      keyStart,
+      keyEnd,
+    );
+    if (!isDelete) scratchCommand.setArg(meta.delta.high, meta.delta.low);
   }
-  replica.propose(write, slot);
+  replica.propose(scratchCommand, slot);
 }
 
 function proposeWithBlock(
@@ -103,20 +108,20 @@ function proposeWithBlock(
 ): void {
   const valueBytes = META_BLOCK_BYTES + value.length;
   const end = valueBytes + key.length;
-  if (scratch.length < end) scratch = Buffer.allocUnsafeSlow(end);
-  block.write(scratch, 0);
-  value.copy(scratch, META_BLOCK_BYTES);
-  key.copy(scratch, valueBytes);
+  if (scratchBuffer.length < end) scratchBuffer = Buffer.allocUnsafeSlow(end);
+  scratchMetaBlock.write(scratchBuffer, 0);
+  value.copy(scratchBuffer, META_BLOCK_BYTES);
+  key.copy(scratchBuffer, valueBytes);
   const { clientFlags, exptimeSeconds, cas } = meta;
-  write.begin(op, scratch, valueBytes, end).store(clientFlags, exptimeSeconds, 0, valueBytes);
-  if (meta.has('C')) write.arg(cas.high, cas.low);
-  replica.propose(write, slot);
+  scratchCommand.begin(op, scratchBuffer, valueBytes, end).setStorageFields(clientFlags, exptimeSeconds, 0, valueBytes);
+  if (meta.has('C')) scratchCommand.setArg(cas.high, cas.low);
+  replica.propose(scratchCommand, slot);
   // The replica has copied the bytes.
-  if (scratch.length > SCRATCH_BYTES_KEPT_MAX) scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
+  if (scratchBuffer.length > SCRATCH_BYTES_KEPT_MAX) scratchBuffer = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
 }
 
-function fillBlock(meta: MetaFlags, command: Command): void {
-  block.flagBits =
+function fillMetaBlock(meta: MetaFlags, command: Command): void {
+  scratchMetaBlock.flagBits =
     (meta.has('T') ? MetaFlag.exptime : 0) |
     (meta.has('N') ? MetaFlag.vivify : 0) |
     (meta.has('R') ? MetaFlag.recache : 0) |
@@ -125,21 +130,21 @@ function fillBlock(meta: MetaFlags, command: Command): void {
     (meta.has('I') ? MetaFlag.invalidate : 0) |
     (meta.has('x') ? MetaFlag.removeValue : 0) |
     (isDecrement(meta) ? MetaFlag.decrement : 0) |
-    (meta.recacheFirst ? MetaFlag.recacheFirst : 0) |
+    (meta.isRecacheBeforeTtl ? MetaFlag.recacheFirst : 0) |
     (meta.vivifyLast ? MetaFlag.vivifyLast : 0);
-  block.mode = command === Command.metaSet ? modeOf(meta) : MetaMode.set;
-  block.vivifySeconds = meta.vivifySeconds;
-  block.recacheSeconds = meta.recacheSeconds;
-  block.newCasHigh = meta.has('E') ? meta.newCas.high : 0;
-  block.newCasLow = meta.has('E') ? meta.newCas.low : 0;
-  block.initialHigh = meta.initial.high;
-  block.initialLow = meta.initial.low;
-  block.deltaHigh = meta.delta.high;
-  block.deltaLow = meta.delta.low;
+  scratchMetaBlock.mode = command === Command.metaSet ? modeOf(meta) : MetaMode.set;
+  scratchMetaBlock.vivifySeconds = meta.vivifySeconds;
+  scratchMetaBlock.recacheSeconds = meta.recacheSeconds;
+  scratchMetaBlock.newCasHigh = meta.has('E') ? meta.newCas.high : 0;
+  scratchMetaBlock.newCasLow = meta.has('E') ? meta.newCas.low : 0;
+  scratchMetaBlock.initialHigh = meta.initialValue.high;
+  scratchMetaBlock.initialLow = meta.initialValue.low;
+  scratchMetaBlock.deltaHigh = meta.delta.high;
+  scratchMetaBlock.deltaLow = meta.delta.low;
 }
 
 function modeOf(meta: MetaFlags): MetaMode {
-  return MODES[meta.mode] ?? MetaMode.set;
+  return META_MODES_BY_LETTER[meta.mode] ?? MetaMode.set;
 }
 
 function isDecrement({ mode }: MetaFlags): boolean {

@@ -8,22 +8,22 @@ export const PAGE_BYTES_MAX = 1024 * 1024;
 /** This many small items take less time to encode than a page of the maximum size. */
 const PAGE_ITEMS_MAX = 1000;
 /** The minimum cost of an item, so that skipping many expired items also ends a page. */
-const ITEM_COST_BYTES = 64;
+const PER_ITEM_OVERHEAD_BYTES = 64;
 
 /** A piece of a page. */
-export interface Part {
+export interface PageChunk {
   readonly bytes: Buffer;
   /** If the bytes are an item's value, which the store references until it is overwritten: its key. Otherwise empty. */
   readonly key: string;
 }
 
-export function partBytes(parts: readonly Part[]): number {
+export function totalChunkBytes(parts: readonly PageChunk[]): number {
   return parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
 }
 
 /** Returns how many of these bytes the store also references. */
-export function sharedBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>): number {
-  return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.stableValue === bytes));
+export function bytesSharedWithStore(parts: readonly PageChunk[], replica: Pick<Replica, 'get'>): number {
+  return totalChunkBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.stableValue === bytes));
 }
 
 /** How a protocol encodes the items of a subscription. */
@@ -38,17 +38,17 @@ export interface PageFormat {
 }
 
 /** Reused for every page. */
-const text = new Output();
+const scratchOutput = new Output();
 
 /** A batch of items or changes, encoded at a single moment. Each protocol's subclass provides the encoding. */
 export abstract class Page implements ItemWriter {
   /** Whether no item has been listed. */
   isEmpty = true;
   bytesMax = PAGE_BYTES_MAX;
-  protected readonly output = text;
-  #parts: Part[] = [];
-  #bytes = 0;
-  /** The part of `#bytes` that reports changes. */
+  protected readonly output = scratchOutput;
+  #parts: PageChunk[] = [];
+  #countedBytes = 0;
+  /** The part of `#countedBytes` that reports changes. */
   #changeBytes = 0;
   #itemsLeft = PAGE_ITEMS_MAX;
   readonly #listedBytesMax: number;
@@ -59,41 +59,41 @@ export abstract class Page implements ItemWriter {
    */
   constructor(listedBytesMax: number = PAGE_BYTES_MAX) {
     this.#listedBytesMax = listedBytesMax;
-    text.clear();
+    scratchOutput.clear();
   }
 
   get isFull(): boolean {
-    const listedBytes = this.#bytes - this.#changeBytes;
-    return this.#bytes >= this.bytesMax || listedBytes >= this.#listedBytesMax || this.#itemsLeft === 0;
+    const listedBytes = this.#countedBytes - this.#changeBytes;
+    return this.#countedBytes >= this.bytesMax || listedBytes >= this.#listedBytesMax || this.#itemsLeft === 0;
   }
 
   /** Lowers the size limit when memory is scarce. */
-  limit(bytes: number): void {
+  lowerBytesMax(bytes: number): void {
     this.bytesMax = Math.min(this.bytesMax, bytes);
   }
 
-  skipped(): void {
-    this.#bytes += ITEM_COST_BYTES;
+  onExpiredItemSkipped(): void {
+    this.#countedBytes += PER_ITEM_OVERHEAD_BYTES;
   }
 
   item(item: StoredItem): void {
     this.isEmpty = false;
     this.#itemsLeft--;
-    this.#bytes += ITEM_COST_BYTES;
+    this.#countedBytes += PER_ITEM_OVERHEAD_BYTES;
     this.writeItem(item);
     this.endFullPart();
   }
 
   changed(key: string, item: StoredItem | null): void {
-    this.#bytes += ITEM_COST_BYTES;
+    this.#countedBytes += PER_ITEM_OVERHEAD_BYTES;
     if (item === null) this.writeDeleted(key);
     else this.writeItem(item);
-    this.#changeBytes = this.#bytes;
+    this.#changeBytes = this.#countedBytes;
     this.endFullPart();
   }
 
   restart(): void {
-    text.clear();
+    scratchOutput.clear();
     this.#parts = [];
     this.writeRestart();
   }
@@ -107,34 +107,34 @@ export abstract class Page implements ItemWriter {
   protected abstract writeRestart(): void;
 
   /** Returns the encoded page, which must not be used afterward. */
-  take(): Part[] {
-    if (text.length > 0) this.#endPart();
+  take(): PageChunk[] {
+    if (scratchOutput.length > 0) this.#endPart();
     return this.#parts;
   }
 
   /** Writes latin1 text, and counts it against the size limit. */
   protected write(written: string): void {
-    this.count(written.length);
-    text.latin1(written);
+    this.countBytes(written.length);
+    scratchOutput.latin1(written);
   }
 
   /** Counts bytes against the size limit. */
-  protected count(bytes: number): void {
-    this.#bytes += bytes;
+  protected countBytes(bytes: number): void {
+    this.#countedBytes += bytes;
   }
 
   /** Appends an item's value without copying it. */
-  protected insert(key: string, bytes: Buffer): void {
+  protected appendValueByReference(key: string, bytes: Buffer): void {
     this.#endPart();
     this.#parts.push({ key, bytes });
   }
 
   protected endFullPart(): void {
-    if (text.isFull) this.#endPart();
+    if (scratchOutput.isFull) this.#endPart();
   }
 
   #endPart(): void {
-    this.#parts.push({ key: '', bytes: Buffer.from(text.gathered()) });
-    text.clear();
+    this.#parts.push({ key: '', bytes: Buffer.from(scratchOutput.bufferedBytes()) });
+    scratchOutput.clear();
   }
 }

@@ -1,11 +1,11 @@
-import { specOf } from '../../requests/commands.ts';
+import { commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 
 /** A key's prefix ends at the first delimiter, as in memcached. */
 export const PREFIX_DELIMITER = ':';
 
 /** Keys of the binary protocol may contain characters that would break the dump's lines. */
-const SEPARATOR = /[ \r\n]/;
+const WHITESPACE_PATTERN = /[ \r\n]/;
 
 /** The dump is written without interruption, and a longer one would be of no use. */
 const PREFIXES_MAX = 10_000;
@@ -22,11 +22,11 @@ interface PrefixCount {
 /** Counts the requests of this node's clients by the prefix of their keys, while `stats detail` is on. */
 export class PrefixCounts {
   isCounting = false;
-  readonly #counts = new Map<string, PrefixCount>();
-  #characters = 0;
+  readonly #countsByPrefix = new Map<string, PrefixCount>();
+  #totalPrefixCharacters = 0;
 
   countGet(key: string, isHit: boolean): void {
-    const count = this.#countOf(key);
+    const count = this.#countersForKey(key);
     if (count === null) return;
     count.gets++;
     if (isHit) count.hits++;
@@ -34,33 +34,34 @@ export class PrefixCounts {
 
   /** Counts a store or a delete, whatever its result. */
   countWrite(request: Request, input: Buffer): void {
-    const { keys, prefixCounter } = specOf(request.command);
+    const { keys, prefixCounter } = commandSpecOf(request.command);
     if (keys !== 'one' || prefixCounter === null) return;
-    const count = this.#countOf(request.key(input));
+    const count = this.#countersForKey(request.key(input));
     if (count !== null) count[prefixCounter]++;
   }
 
   clear(): void {
-    this.#counts.clear();
-    this.#characters = 0;
+    this.#countsByPrefix.clear();
+    this.#totalPrefixCharacters = 0;
   }
 
   entries(): Iterable<[prefix: string, count: Readonly<PrefixCount>]> {
-    return this.#counts;
+    return this.#countsByPrefix;
   }
 
   /** Null for a key without a prefix, or with one that is not counted. */
-  #countOf(key: string): PrefixCount | null {
+  #countersForKey(key: string): PrefixCount | null {
     const end = key.indexOf(PREFIX_DELIMITER);
     if (end === -1) return null;
     const prefix = key.slice(0, end);
-    const known = this.#counts.get(prefix);
+    const known = this.#countsByPrefix.get(prefix);
     if (known !== undefined) return known;
-    const isFull = this.#counts.size >= PREFIXES_MAX || this.#characters + prefix.length > PREFIX_CHARACTERS_MAX;
-    if (isFull || SEPARATOR.test(prefix)) return null;
+    const isFull =
+      this.#countsByPrefix.size >= PREFIXES_MAX || this.#totalPrefixCharacters + prefix.length > PREFIX_CHARACTERS_MAX;
+    if (isFull || WHITESPACE_PATTERN.test(prefix)) return null;
     const count = { gets: 0, hits: 0, sets: 0, deletes: 0 };
-    this.#counts.set(prefix, count);
-    this.#characters += prefix.length;
+    this.#countsByPrefix.set(prefix, count);
+    this.#totalPrefixCharacters += prefix.length;
     return count;
   }
 }

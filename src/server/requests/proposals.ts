@@ -1,20 +1,20 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { specOf } from '../../requests/commands.ts';
+import { commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
-import { keepMeta, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
+import { copyMetaArgumentsToSlot, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
 import type { Slot } from './slots.ts';
 
 type Proposer = Pick<Replica, 'propose'>;
 
 /** Reused, so that a request allocates no object. */
-const command = new WriteCommand();
+const scratchCommand = new WriteCommand();
 
 /** Proposes the admitted write that the parser holds. Its ranges refer to `input`. */
 export function propose(slot: Slot, parser: Request, input: Buffer, replica: Proposer): void {
-  const { op, isMeta, reply } = specOf(parser.command);
+  const { op, isMeta, reply } = commandSpecOf(parser.command);
   if (op === null) throw new Error(`command ${parser.command} has no operation to propose`);
   if (isMeta) {
     proposeMeta(slot, op, parser, input, replica);
@@ -22,39 +22,40 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
     copyArguments(slot, parser, input);
     proposeFetches(slot, op, opTraits(op).hasExptime ? parser.exptimeSeconds : 0, replica);
   } else {
-    slot.awaited = 1;
-    replica.propose(writeOf(op, parser, input), slot);
+    slot.pendingResultCount = 1;
+    replica.propose(buildWriteCommand(op, parser, input), slot);
   }
 }
 
 /** Returns the classic write that the parser holds. The object is valid until the next call. */
-export function writeOf(op: Op, parser: Request, input: Buffer): WriteCommand {
+export function buildWriteCommand(op: Op, parser: Request, input: Buffer): WriteCommand {
   const { hasKey, storesValue, hasExptime } = opTraits(op);
-  command.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
-  if (storesValue) command.store(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
+  scratchCommand.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
+  if (storesValue)
+    scratchCommand.setStorageFields(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
   // A transaction's value is its commands. The parser's other fields are left over from an earlier request, and must
   // not reach the log.
-  else if (op === Op.transaction) command.store(0, 0, parser.valueStart, parser.valueEnd);
-  else if (hasExptime) command.exptimeSeconds = parser.exptimeSeconds;
-  return command.arg(parser.argHigh, parser.argLow);
+  else if (op === Op.transaction) scratchCommand.setStorageFields(0, 0, parser.valueStart, parser.valueEnd);
+  else if (hasExptime) scratchCommand.exptimeSeconds = parser.exptimeSeconds;
+  return scratchCommand.setArg(parser.argHigh, parser.argLow);
 }
 
-const keyBytes = Buffer.alloc(KEY_BYTES_MAX);
+const keyScratchBuffer = Buffer.alloc(KEY_BYTES_MAX);
 
 /** Proposes one operation per key of the slot, which collects the items that they find. */
 function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Proposer): void {
-  const keys = slot.keys?.again() ?? null;
+  const keys = slot.keys?.newIterator() ?? null;
   slot.found = [];
-  slot.fetches = true;
+  slot.updatesAccessTime = true;
   do {
     const key = keys === null ? slot.key : keys.next();
-    slot.expect(key);
-    slot.awaited++;
+    slot.reserveValueBytes(key);
+    slot.pendingResultCount++;
     // For a short string, a loop is faster than a call into native code.
-    for (let i = 0; i < key.length; i++) keyBytes[i] = key.charCodeAt(i);
-    command.begin(op, keyBytes, 0, key.length);
-    command.exptimeSeconds = exptimeSeconds;
-    replica.propose(command, slot);
+    for (let i = 0; i < key.length; i++) keyScratchBuffer[i] = key.charCodeAt(i);
+    scratchCommand.begin(op, keyScratchBuffer, 0, key.length);
+    scratchCommand.exptimeSeconds = exptimeSeconds;
+    replica.propose(scratchCommand, slot);
   } while (keys !== null && !keys.isAtEnd);
 }
 
@@ -63,7 +64,7 @@ function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Pro
  * the read has to be executed first.
  */
 export function proposeRead(slot: Slot, replica: Proposer): boolean {
-  const { op, isMeta } = specOf(slot.command);
+  const { op, isMeta } = commandSpecOf(slot.command);
   if (op === null) return false;
   if (isMeta) {
     if (slot.found === null) proposeMetaRead(slot, replica);
@@ -76,18 +77,18 @@ export function proposeRead(slot: Slot, replica: Proposer): boolean {
 
 /** Copies the arguments of a read into its slot, because the input buffer will be reused. */
 export function copyArguments(slot: Slot, parser: Request, input: Buffer): void {
-  const { keys, isMeta } = specOf(slot.command);
+  const { keys, isMeta } = commandSpecOf(slot.command);
   switch (keys) {
     case 'many':
       if (parser.hasMoreKeys) {
         const list = parser.keyList(input);
         slot.argument = list;
         // The keys may retain a buffer of up to twice their length.
-        slot.hold(2 * list.bytes.length);
+        slot.chargeMemory(2 * list.bytes.length);
       } else slot.key = parser.key(input);
       return;
     case 'one':
-      if (isMeta) keepMeta(slot, parser, input);
+      if (isMeta) copyMetaArgumentsToSlot(slot, parser, input);
       else slot.key = parser.key(input);
       return;
     case 'prefix':

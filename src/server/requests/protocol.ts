@@ -3,7 +3,7 @@ import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Command } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
-import type { AnonymousIntent, Request } from '../../requests/request.ts';
+import type { AnonymousRequestKind, Request } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import type { Denial } from '../access/denials.ts';
 import type { Counters } from './counters.ts';
@@ -21,7 +21,7 @@ export interface Protocol {
   /** The login at the start of a connection; null if there is none. */
   readonly login: Login | null;
   /** Null unless each request has credentials of its own. */
-  readonly requestLogin: RequestLogin | null;
+  readonly requestLogin: PerRequestLogin | null;
   /** Returns the protocol that a connection with this first byte uses instead, or null. */
   negotiate(firstByte: number | undefined): Protocol | null;
   /**
@@ -35,7 +35,7 @@ export interface Protocol {
   /** Writes and counts the reply to a completed request. Returns false if it must be called again to finish. */
   writeReply(slot: Slot, context: ReplyContext): boolean;
   /** Returns the reply for a slot of `Command.reply`. */
-  encodeStatus(status: Status): Buffer;
+  encodeStatus(status: ConnectionReplyStatus): Buffer;
   /** The replies to a request that the cluster has not completed, as far as this node knows. */
   readonly failures: Readonly<Record<'reads' | 'writes', FailureReplies>>;
   /** Sent to a client that exceeds the connection limit. */
@@ -58,17 +58,17 @@ export interface Login {
   /** The user of clients that have not logged in; null if they must. */
   readonly anonymous: User | null;
   /** Classifies the request of an anonymous client that the protocol's parser holds. */
-  intentOf(buffer: Buffer): AnonymousIntent;
+  intentOf(buffer: Buffer): AnonymousRequestKind;
 }
 
 /** Whether the last call to `Request.parse` has authenticated a request, and as whom. */
-interface RequestLogin {
+interface PerRequestLogin {
   readonly hasAuthenticated: boolean;
   readonly user: User | null;
 }
 
 /** A reply that the connection itself decides on. Adding one here makes the compiler ask each protocol to encode it. */
-export type Status =
+export type ConnectionReplyStatus =
   /** The node is shutting down, and has not executed the request. */
   'stopping' | 'flushDisabled' | Denial | ExtensionStatus;
 
@@ -93,7 +93,7 @@ export type ExtensionStatus =
   | { readonly kind: 'sessionOpened'; readonly clusterTag: string; readonly sessionId: number; readonly last: number }
   | { readonly kind: 'needsUpgrade'; readonly action: string }
   /** `position` counts the commands of the transaction from 1. */
-  | { readonly kind: 'notCommitted'; readonly position: number; readonly cause: Status }
+  | { readonly kind: 'notCommitted'; readonly position: number; readonly cause: ConnectionReplyStatus }
   /** A transaction contains a request that the parser replies to by itself, usually with a syntax error. */
   | { readonly kind: 'handledByParser'; readonly reply: Buffer };
 
@@ -132,7 +132,7 @@ export interface ReplyContext {
   /** This node's Unix time when it began to write replies. */
   readonly nowMs: number;
   /** Reports a key that the client has read; `item` is null for a miss. */
-  fetched(key: string, item: FoundItem | null): void;
+  onKeyFetched(key: string, item: FoundItem | null): void;
   /** Call before an expensive step. */
   mayContinue(): boolean;
   /** Call after each key of a read. */
@@ -142,7 +142,7 @@ export interface ReplyContext {
 }
 
 /** Returns the item of a single-key read, or null for a miss. */
-export function foundBy({ found, key }: Slot, replica: Replica): FoundItem | null {
+export function itemReadBySlot({ found, key }: Slot, replica: Replica): FoundItem | null {
   return (found === null ? replica.get(key) : found[0]) ?? null;
 }
 
@@ -161,5 +161,5 @@ export function countGet(key: string, item: FoundItem | null, context: ReplyCont
   counters.cmd_get++;
   if (item === null) counters.get_misses++;
   else counters.get_hits++;
-  context.fetched(key, item);
+  context.onKeyFetched(key, item);
 }

@@ -5,15 +5,15 @@ import type { ReadCompletion, Replica, WriteCompletion } from '../../replica/rep
 import { Command } from '../../requests/commands.ts';
 import { KeyList } from '../../requests/key-list.ts';
 import { MetaFlags } from '../../requests/meta-flags.ts';
-import { type ListingRequest, NOTHING } from '../../requests/request.ts';
+import { EMPTY_REPLY, type ListingRequest } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { RequestTrace } from '../diagnostics/request-trace.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
-import { type Part, sharedBytes } from './page.ts';
+import { bytesSharedWithStore, type PageChunk } from './page.ts';
 
 /** The estimated memory of a pending request: its slot, one key, and its entry in the replica's queue. */
-const SLOT_BYTES = 512;
+const SLOT_OVERHEAD_BYTES = 512;
 const NO_FLAGS = new MetaFlags();
 
 /** The pipeline that a slot belongs to. */
@@ -39,7 +39,7 @@ type ReplyProgress =
   | { readonly kind: 'dump'; readonly entries: Iterator<[string, Item]>; itemCount: number }
   /** A listing has found only expired items so far. */
   | { readonly kind: 'scan'; readonly passed: ScanProgress }
-  | { readonly kind: 'page'; readonly parts: readonly Part[]; partCount: number };
+  | { readonly kind: 'page'; readonly parts: readonly PageChunk[]; partCount: number };
 
 /**
  * A request in its connection's reply queue, from parsing to the last byte of its reply. Slots are pooled, and the
@@ -65,11 +65,11 @@ export class Slot implements WriteCompletion, ReadCompletion {
 
   // Its execution.
   /** The number of results that the replica still owes. */
-  awaited = 0;
+  pendingResultCount = 0;
   /** Whether this request asked the replica to confirm a read. Reads that follow it may share the confirmation. */
-  ownsConfirmation = false;
+  ownsReadConfirmation = false;
   /** Whether the operation updates the access time of its item. */
-  fetches = false;
+  updatesAccessTime = false;
 
   // Its outcome.
   failure: Failure | null = null;
@@ -88,7 +88,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** The size of a write that counts against the limit for large writes; otherwise 0. */
   largeWriteBytes = 0;
   /** The estimated size of the values that its pending operations will find. */
-  #expectedBytes = 0;
+  #reservedValueBytes = 0;
 
   readonly #pool: SlotPool;
 
@@ -121,13 +121,13 @@ export class Slot implements WriteCompletion, ReadCompletion {
 
   /** The encoded reply, for the reply shape `fixed`. */
   get reply(): Buffer {
-    return Buffer.isBuffer(this.argument) ? this.argument : NOTHING;
+    return Buffer.isBuffer(this.argument) ? this.argument : EMPTY_REPLY;
   }
 
   /** Replaces the command's normal reply with an encoded one. */
   replaceReply(reply: Buffer): void {
     this.command = Command.reply;
-    this.argument = this.noreply ? NOTHING : reply;
+    this.argument = this.noreply ? EMPTY_REPLY : reply;
   }
 
   /** Prepares the slot for the next request. `written` always overwrites `text` and `cas`. */
@@ -137,8 +137,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.noreply = false;
     this.key = '';
     this.argument = null;
-    this.ownsConfirmation = false;
-    this.fetches = false;
+    this.ownsReadConfirmation = false;
+    this.updatesAccessTime = false;
     this.failure = null;
     this.code = 'ok';
     this.detail = null;
@@ -148,7 +148,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   }
 
   /** Charges memory to the connection and the port until the slot is released. */
-  hold(bytes: number): void {
+  chargeMemory(bytes: number): void {
     this.heldBytes += bytes;
     this.owner?.addQueuedBytes(bytes);
     this.#pool.memory.add(bytes);
@@ -158,19 +158,19 @@ export class Slot implements WriteCompletion, ReadCompletion {
    * Reserves the current size of a key's value for an operation that will return it, so that a client that pipelines
    * many such operations gets their values a few at a time. Nothing is held yet, so the port is not charged.
    */
-  expect(key: string): void {
+  reserveValueBytes(key: string): void {
     const bytes = this.#pool.replica.get(key)?.valueLength ?? 0;
-    this.#expectedBytes += bytes;
+    this.#reservedValueBytes += bytes;
     this.owner?.addQueuedBytes(bytes);
   }
 
   /** The memory that only this request holds. It excludes large values that the store still references. */
-  ownBytes(): number {
+  exclusivelyHeldBytes(): number {
     const { replica } = this.#pool;
-    if (this.progress?.kind === 'page') return this.heldBytes - sharedBytes(this.progress.parts, replica);
+    if (this.progress?.kind === 'page') return this.heldBytes - bytesSharedWithStore(this.progress.parts, replica);
     if (this.found === null) return this.heldBytes;
-    const keys = this.keys?.again() ?? null;
-    let bytes = SLOT_BYTES;
+    const keys = this.keys?.newIterator() ?? null;
+    let bytes = SLOT_OVERHEAD_BYTES;
     for (const item of this.found) {
       const key = keys === null ? this.key : keys.next();
       if (item === null) continue;
@@ -185,51 +185,51 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.owner = null;
     this.found = null;
     this.argument = null;
-    this.hold(SLOT_BYTES - this.heldBytes);
+    this.chargeMemory(SLOT_OVERHEAD_BYTES - this.heldBytes);
   }
 
-  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
+  onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.code = code;
     this.text = text;
     this.detail = detail;
     this.cas = item === null ? 0 : item.cas;
     if (this.found !== null) {
-      this.found.push(item === null ? null : copyOf(item));
+      this.found.push(item === null ? null : copyFoundItem(item));
       if (item !== null) {
-        this.hold(item.valueLength);
+        this.chargeMemory(item.valueLength);
         this.#pool.memory.reclaim();
       }
     }
     // Marks the item as fetched right away, for the commands that follow; `recordFetch` sets the time later. This must
     // come after the copy, which records whether the item had been fetched before.
-    if (item !== null && this.fetches) item.accessedAtSeconds = Math.abs(item.accessedAtSeconds);
+    if (item !== null && this.updatesAccessTime) item.accessedAtSeconds = Math.abs(item.accessedAtSeconds);
     this.#handleResult();
   }
 
-  writeFailed(failure: Failure): void {
+  onWriteFailed(failure: Failure): void {
     this.failure = failure;
     this.#handleResult();
   }
 
-  readable(): void {
+  onReadReady(): void {
     this.#handleResult();
   }
 
-  readFailed(failure: Failure): void {
+  onReadFailed(failure: Failure): void {
     this.failure = failure;
     this.#handleResult();
   }
 
   #handleResult(): void {
-    this.awaited--;
-    if (this.awaited > 0) return;
+    this.pendingResultCount--;
+    if (this.pendingResultCount > 0) return;
     if (this.largeWriteBytes > 0) {
-      this.#pool.largeWrites.ended(this.largeWriteBytes, this.failure);
+      this.#pool.largeWrites.onWriteCompleted(this.largeWriteBytes, this.failure);
       this.largeWriteBytes = 0;
     }
-    if (this.#expectedBytes > 0) {
-      this.owner?.addQueuedBytes(-this.#expectedBytes);
-      this.#expectedBytes = 0;
+    if (this.#reservedValueBytes > 0) {
+      this.owner?.addQueuedBytes(-this.#reservedValueBytes);
+      this.#reservedValueBytes = 0;
     }
     if (this.owner === null) this.#pool.release(this);
     else this.owner.handleSlotReady(this);
@@ -237,7 +237,15 @@ export class Slot implements WriteCompletion, ReadCompletion {
 }
 
 /** Copies an item, because the next command may change it. */
-function copyOf({ stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds }: Item): FoundItem {
+function copyFoundItem({
+  stableValue,
+  valueLength,
+  flags,
+  expiresAtMs,
+  cas,
+  tokens,
+  accessedAtSeconds,
+}: Item): FoundItem {
   return { stableValue: stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds };
 }
 
@@ -246,13 +254,13 @@ export class SlotPool {
   static readonly POOLED_MAX = 4096;
   readonly replica: Pick<Replica, 'get'>;
   readonly memory: Pick<PortMemory, 'add' | 'reclaim'>;
-  readonly largeWrites: Pick<LargeWrites, 'ended'>;
-  readonly #free: Slot[] = [];
+  readonly largeWrites: Pick<LargeWrites, 'onWriteCompleted'>;
+  readonly #freeSlots: Slot[] = [];
 
   constructor(
     replica: Pick<Replica, 'get'>,
     memory: Pick<PortMemory, 'add' | 'reclaim'>,
-    largeWrites: Pick<LargeWrites, 'ended'>,
+    largeWrites: Pick<LargeWrites, 'onWriteCompleted'>,
   ) {
     this.replica = replica;
     this.memory = memory;
@@ -260,19 +268,19 @@ export class SlotPool {
   }
 
   acquire(owner: SlotOwner, command: Command): Slot {
-    const slot = this.#free.pop() ?? new Slot(this);
+    const slot = this.#freeSlots.pop() ?? new Slot(this);
     slot.owner = owner;
     slot.command = command;
-    slot.hold(SLOT_BYTES);
+    slot.chargeMemory(SLOT_OVERHEAD_BYTES);
     return slot;
   }
 
   /** The slot must have left its queue and received all its results. */
   release(slot: Slot): void {
     this.memory.add(-slot.heldBytes);
-    if (this.#free.length >= SlotPool.POOLED_MAX) return;
+    if (this.#freeSlots.length >= SlotPool.POOLED_MAX) return;
     slot.reset();
-    this.#free.push(slot);
+    this.#freeSlots.push(slot);
   }
 }
 
@@ -292,7 +300,7 @@ export class SlotQueue {
   /** The memory that closing the connection would free. */
   heldBytes(): number {
     let bytes = 0;
-    for (let slot = this.head; slot !== null; slot = slot.next) bytes += slot.ownBytes();
+    for (let slot = this.head; slot !== null; slot = slot.next) bytes += slot.exclusivelyHeldBytes();
     return bytes;
   }
 

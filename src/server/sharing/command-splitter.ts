@@ -7,7 +7,7 @@ import type { ClientLimits } from './limits.ts';
 /** Two parts keep the pipeline full: one is being replicated while the previous one is applied. */
 const PARTS_IN_FLIGHT_MAX = 2;
 
-const part = new WriteCommand();
+const scratchPartCommand = new WriteCommand();
 
 /**
  * Proposes the writes of a node's clients. A large command is split into parts, so that other clients' writes can be
@@ -18,10 +18,10 @@ export class CommandSplitter implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;
   readonly #limits: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
   /** The encoded command that is being split. The buffer is reused for the next one. */
-  readonly #encoded = new CommandList(0, 0);
+  readonly #encodedCommand = new CommandList(0, 0);
   /** Receives the result of the command that is being split; null if there is none. */
   #completion: WriteCompletion | null = null;
-  #sentBytes = 0;
+  #proposedBytes = 0;
   /** How many proposed parts have no result yet. Some may belong to a command that has already failed. */
   #partsInFlight = 0;
 
@@ -45,10 +45,10 @@ export class CommandSplitter implements WriteCompletion {
       this.#replica.propose(command, completion);
       return;
     }
-    this.#encoded.clear();
-    this.#encoded.add(command);
+    this.#encodedCommand.clear();
+    this.#encodedCommand.add(command);
     this.#completion = completion;
-    this.#sentBytes = 0;
+    this.#proposedBytes = 0;
     this.#proposeNextParts();
   }
 
@@ -58,37 +58,40 @@ export class CommandSplitter implements WriteCompletion {
   }
 
   readonly #proposeNextParts = (): void => {
-    const { bytes, length } = this.#encoded;
-    while (this.#completion !== null && this.#partsInFlight < PARTS_IN_FLIGHT_MAX && this.#sentBytes < length) {
-      const start = this.#sentBytes;
-      this.#sentBytes = Math.min(length, start + this.#limits.partBytesMax);
+    const { bytes, length } = this.#encodedCommand;
+    while (this.#completion !== null && this.#partsInFlight < PARTS_IN_FLIGHT_MAX && this.#proposedBytes < length) {
+      const start = this.#proposedBytes;
+      this.#proposedBytes = Math.min(length, start + this.#limits.partBytesMax);
       this.#partsInFlight++;
-      part.begin(Op.part, bytes, 0, 0).store(0, 0, start, this.#sentBytes).arg(length, start);
-      this.#replica.propose(part, this);
+      scratchPartCommand
+        .begin(Op.part, bytes, 0, 0)
+        .setStorageFields(0, 0, start, this.#proposedBytes)
+        .setArg(length, start);
+      this.#replica.propose(scratchPartCommand, this);
     }
   };
 
   /** Called when a part has been applied. */
-  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
+  onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.#partsInFlight--;
     const completion = this.#completion;
     if (completion === null) return;
-    if (this.#partsInFlight > 0 || this.#sentBytes < this.#encoded.length) {
+    if (this.#partsInFlight > 0 || this.#proposedBytes < this.#encodedCommand.length) {
       // `Replica.propose` must not be called from within a completion.
       queueMicrotask(this.#proposeNextParts);
       return;
     }
     this.#completion = null;
     // The last part returns the command's result, or a plain 'ok' if this node's proposer session was replaced midway.
-    if (code === 'ok') completion.writeFailed('overtaken');
-    else completion.written(code, item, text, detail);
+    if (code === 'ok') completion.onWriteFailed('overtaken');
+    else completion.onWriteResult(code, item, text, detail);
   }
 
   /** Abandons the remaining parts. The command can then take effect only if its last part was already proposed. */
-  writeFailed(failure: Failure): void {
+  onWriteFailed(failure: Failure): void {
     this.#partsInFlight--;
     const completion = this.#completion;
     this.#completion = null;
-    completion?.writeFailed(failure);
+    completion?.onWriteFailed(failure);
   }
 }

@@ -10,8 +10,8 @@ import type { Replica } from '../../replica/replica.ts';
  * can append, and the small writes of other clients overtake it.
  */
 export class LargeWrites {
-  readonly #replica: Pick<Replica, 'accepting' | 'onceAccepting'>;
-  readonly #bytesMax: number;
+  readonly #replica: Pick<Replica, 'canAcceptWrites' | 'whenAcceptingWrites'>;
+  readonly #inFlightBytesMax: number;
   readonly #isUnderPressure: () => boolean;
   readonly #queue = new JobQueue();
   #inFlightBytes = 0;
@@ -19,23 +19,27 @@ export class LargeWrites {
    * Whether the last large write timed out. Until one succeeds, large writes are admitted at once, so that they time
    * out in parallel instead of one after another.
    */
-  #hasTimedOut = false;
+  #didLastWriteTimeOut = false;
   /** Whether a callback is registered for when the replica accepts requests again. */
-  #awaitsReplica = false;
+  #isWaitingForReplica = false;
 
   /**
    * @param isUnderPressure whether the port is short of memory. Large writes are then limited only by the replica,
    * because writes that wait here could cause connections to be evicted.
    */
-  constructor(replica: Pick<Replica, 'accepting' | 'onceAccepting'>, bytesMax: number, isUnderPressure: () => boolean) {
+  constructor(
+    replica: Pick<Replica, 'canAcceptWrites' | 'whenAcceptingWrites'>,
+    bytesMax: number,
+    isUnderPressure: () => boolean,
+  ) {
     this.#replica = replica;
-    this.#bytesMax = bytesMax;
+    this.#inFlightBytesMax = bytesMax;
     this.#isUnderPressure = isUnderPressure;
   }
 
   /** Whether the connection may submit a request to the replica. If not, it is queued and served again later. */
   maySubmit(connection: Job, isLarge: boolean): boolean {
-    if (!isLarge && this.#replica.accepting()) return true;
+    if (!isLarge && this.#replica.canAcceptWrites()) return true;
     if (this.#queue.consumeAdmission(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
     this.#queue.enqueue(connection);
     if (this.#isUnderPressure()) this.#resumeSoon();
@@ -44,10 +48,10 @@ export class LargeWrites {
   }
 
   #waitForReplica(): void {
-    if (this.#awaitsReplica || this.#replica.accepting()) return;
-    this.#awaitsReplica = true;
-    this.#replica.onceAccepting(() => {
-      this.#awaitsReplica = false;
+    if (this.#isWaitingForReplica || this.#replica.canAcceptWrites()) return;
+    this.#isWaitingForReplica = true;
+    this.#replica.whenAcceptingWrites(() => {
+      this.#isWaitingForReplica = false;
       this.#resumeSoon();
     });
   }
@@ -64,19 +68,20 @@ export class LargeWrites {
     return this.#queue.isAdmitted(connection);
   }
 
-  /** Records a proposed large write. Call `ended` when its result arrives. */
-  began(bytes: number): void {
+  /** Records a proposed large write. Call `onWriteCompleted` when its result arrives. */
+  onWriteProposed(bytes: number): void {
     this.#inFlightBytes += bytes;
   }
 
-  ended(bytes: number, failure: Failure | null): void {
+  onWriteCompleted(bytes: number, failure: Failure | null): void {
     this.#inFlightBytes -= bytes;
-    this.#hasTimedOut = failure === 'timeout';
+    this.#didLastWriteTimeOut = failure === 'timeout';
     if (!this.#queue.isEmpty) this.#resumeSoon();
   }
 
   readonly #hasCapacity = (): boolean =>
-    this.#replica.accepting() && (this.#hasTimedOut || this.#inFlightBytes < this.#bytesMax || this.#isUnderPressure());
+    this.#replica.canAcceptWrites() &&
+    (this.#didLastWriteTimeOut || this.#inFlightBytes < this.#inFlightBytesMax || this.#isUnderPressure());
 
   /** Deferred, because the replica must not be called from within its own callback. */
   readonly #resumeSoon = coalesceInMicrotask(() => {

@@ -5,7 +5,7 @@ import { THRESHOLDS } from './limits.ts';
 export interface MemoryHolder {
   /** The memory that evicting it would free: input, queued requests and unsent replies. */
   heldBytes(): number;
-  /** The value of `PortMemory.chunks` when it last submitted a request or was served. */
+  /** The value of `PortMemory.receivedChunkCount` when it last submitted a request or was served. */
   readonly lastProgressAt: number;
   /** Closes the connection and frees its memory immediately. */
   evict(): void;
@@ -23,27 +23,27 @@ export class PortMemory {
    * Large values that are being sent. They cost nothing while the store also references them, which only a scan of the
    * connections can tell.
    */
-  #valueBytes = 0;
+  #largeValueBytesBeingSent = 0;
   /** The number of input chunks received: a logical clock for how long a connection has been stalled. */
-  chunks = 0;
+  receivedChunkCount = 0;
   readonly #bytesMax: number;
-  readonly #pressureBytes: number;
+  readonly #pressureThresholdBytes: number;
   readonly #clock: Clock;
   readonly #holders: Iterable<MemoryHolder>;
   /** Called with the number of evicted connections. */
   readonly #onClosed: (count: number) => void;
   /** The usage above which all connections are scanned. */
-  #scanAtBytes: number;
+  #nextScanThresholdBytes: number;
   readonly #reclaimAtEndOfCallback = coalesceInMicrotask(() => this.reclaim());
   #isRescanScheduled = false;
 
   constructor(bytesMax: number, clock: Clock, holders: Iterable<MemoryHolder>, onClosed: (count: number) => void) {
     this.#bytesMax = bytesMax;
-    this.#pressureBytes = bytesMax * THRESHOLDS.memoryPressureRatio;
+    this.#pressureThresholdBytes = bytesMax * THRESHOLDS.memoryPressureRatio;
     this.#clock = clock;
     this.#holders = holders;
     this.#onClosed = onClosed;
-    this.#scanAtBytes = bytesMax;
+    this.#nextScanThresholdBytes = bytesMax;
   }
 
   /**
@@ -55,45 +55,48 @@ export class PortMemory {
   }
 
   addValue(bytes: number): void {
-    this.#valueBytes += bytes;
+    this.#largeValueBytesBeingSent += bytes;
   }
 
-  #upperBound(): number {
-    return this.bytes + this.#valueBytes;
+  #usedBytesUpperBound(): number {
+    return this.bytes + this.#largeValueBytesBeingSent;
   }
 
   get isUnderPressure(): boolean {
-    return this.bytes > this.#pressureBytes;
+    return this.bytes > this.#pressureThresholdBytes;
   }
 
   /** Scales a per-connection limit: all of it without memory pressure, and then less and less, but at least 1. */
   share(limit: number): number {
     if (!this.isUnderPressure) return limit;
-    const left = (this.#bytesMax - this.bytes) / (this.#bytesMax - this.#pressureBytes);
+    const left = (this.#bytesMax - this.bytes) / (this.#bytesMax - this.#pressureThresholdBytes);
     return Math.max(1, Math.floor(limit * left));
   }
 
   /** Calls `reclaim` at the end of the current callback, if necessary. */
   reclaimSoon(): void {
-    if (this.#upperBound() > this.#scanAtBytes) this.#reclaimAtEndOfCallback();
+    if (this.#usedBytesUpperBound() > this.#nextScanThresholdBytes) this.#reclaimAtEndOfCallback();
   }
 
   /** Evicts connections if the limit is exceeded. A connection must not call this, because it could evict itself. */
   reclaim(): void {
-    if (this.#upperBound() <= this.#scanAtBytes) return;
-    this.#evictWorst();
-    this.#scanAtBytes = Math.max(this.#bytesMax, this.#upperBound() + this.#bytesMax * THRESHOLDS.memoryRescanRatio);
-    if (this.#upperBound() > this.#bytesMax) this.#scheduleRescan();
+    if (this.#usedBytesUpperBound() <= this.#nextScanThresholdBytes) return;
+    this.#evictConnections();
+    this.#nextScanThresholdBytes = Math.max(
+      this.#bytesMax,
+      this.#usedBytesUpperBound() + this.#bytesMax * THRESHOLDS.memoryRescanRatio,
+    );
+    if (this.#usedBytesUpperBound() > this.#bytesMax) this.#scheduleRescan();
   }
 
-  #evictWorst(): void {
+  #evictConnections(): void {
     let total = 0;
     const found: { readonly holder: MemoryHolder; readonly bytes: number; readonly weight: number }[] = [];
     for (const holder of this.#holders) {
       const bytes = holder.heldBytes();
       if (bytes === 0) continue;
       total += bytes;
-      found.push({ holder, bytes, weight: bytes * (1 + this.chunks - holder.lastProgressAt) });
+      found.push({ holder, bytes, weight: bytes * (1 + this.receivedChunkCount - holder.lastProgressAt) });
     }
     if (total <= this.#bytesMax) return;
     found.sort((a, b) => b.weight - a.weight);
@@ -112,7 +115,7 @@ export class PortMemory {
     this.#isRescanScheduled = true;
     this.#clock.after(THRESHOLDS.memoryRescanMs, () => {
       this.#isRescanScheduled = false;
-      this.#scanAtBytes = this.#bytesMax;
+      this.#nextScanThresholdBytes = this.#bytesMax;
       this.reclaim();
     });
   }

@@ -1,4 +1,4 @@
-import type { Selection } from '../../kv/items/mirror-cursor.ts';
+import type { KeySelection } from '../../kv/items/mirror-cursor.ts';
 import type { ReplyContext } from '../requests/protocol.ts';
 
 export interface StreamSink {
@@ -14,7 +14,7 @@ export type StreamContext = Pick<ReplyContext, 'output' | 'mayContinue'>;
  */
 export interface Stream {
   /** The keys that the messages can mention; null for all keys. */
-  readonly selection: Selection | null;
+  readonly selection: KeySelection | null;
   /** Whether the connection still reads requests. */
   readonly allowsRequests: boolean;
   /** Whether a message is partly written, so that no reply may be inserted. */

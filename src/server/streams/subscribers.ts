@@ -1,5 +1,5 @@
 import { type Clock, coalesceInMicrotask } from '../../base/clock.ts';
-import { MirrorCursor, type Selection } from '../../kv/items/mirror-cursor.ts';
+import { type KeySelection, MirrorCursor } from '../../kv/items/mirror-cursor.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { ListingRequest } from '../../requests/request.ts';
@@ -7,7 +7,7 @@ import { PAGE_BYTES_MAX, type PageFormat } from '../requests/page.ts';
 import { clusterTagOf } from '../requests/protocol.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import type { Stream, StreamContext, StreamSink } from './stream.ts';
-import { type Group, Step, Subscriber } from './subscriber.ts';
+import { EncodedUpdate, Subscriber, type SubscriberGroup } from './subscriber.ts';
 
 /** A client that receives nothing for twice this long may assume that the node is dead or partitioned. */
 const HEARTBEAT_INTERVAL_MS = 5000;
@@ -15,7 +15,7 @@ const HEARTBEAT_INTERVAL_MS = 5000;
 /** About 2 ms of work per event loop iteration. Thousands of clients may subscribe to the same items. */
 const WAKEUPS_PER_ITERATION = 256;
 
-const POSITION = /^([0-9a-f]+)-(\d{1,15})$/;
+const POSITION_PATTERN = /^([0-9a-f]+)-(\d{1,15})$/;
 
 /** For metrics and the live page. */
 export interface SubscribersSummary {
@@ -27,11 +27,11 @@ export interface SubscribersSummary {
   readonly orderBytes: number;
 }
 
-interface CachedStep {
+interface CachedUpdate {
   readonly subscriber: Subscriber;
   readonly from: ChangeOffset;
   readonly index: number;
-  readonly step: Step;
+  readonly step: EncodedUpdate;
 }
 
 /**
@@ -48,18 +48,18 @@ export class Subscribers {
   readonly #memory: Pick<PortMemory, 'add' | 'addValue' | 'share'>;
   readonly #subscribers = new Set<Subscriber>();
   /** The groups, by prefix and by exact key. */
-  readonly #prefixes = new Map<string, Group>();
-  readonly #keys = new Map<string, Group>();
+  readonly #groupsByPrefix = new Map<string, SubscriberGroup>();
+  readonly #groupsByExactKey = new Map<string, SubscriberGroup>();
   /** For each prefix length in use, the number of prefixes that have it. */
-  readonly #lengths = new Map<number, number>();
+  readonly #prefixCountsByLength = new Map<number, number>();
   /** The changes before this offset have been matched against the groups. */
-  #scannedTo: ChangeOffset = 0;
+  #scannedChangeOffset: ChangeOffset = 0;
   /** The subscribers to serve in the next event loop iterations. */
-  readonly #woken = new Set<Subscriber>();
+  readonly #subscribersToWake = new Set<Subscriber>();
   /** The subscribers that wait until the current entry is completely applied. */
-  readonly #waiting = new Set<Subscriber>();
+  readonly #subscribersAwaitingApply = new Set<Subscriber>();
   /** The most recent step, for the next subscriber at the same position. */
-  #cached: CachedStep | null = null;
+  #cachedUpdate: CachedUpdate | null = null;
   #cancelHeartbeat = () => {};
 
   constructor(replica: Replica, clock: Clock, memory: Pick<PortMemory, 'add' | 'addValue' | 'share'>) {
@@ -79,8 +79,8 @@ export class Subscribers {
   summary(): SubscribersSummary {
     const { changes, keyOrderBytes: orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
-    for (const { copy, group } of this.#subscribers) {
-      const unscannedBytes = copy.changeOffset < group.changedTo ? changes.bytesSince(copy.changeOffset) : 0;
+    for (const { mirrorCursor: copy, group } of this.#subscribers) {
+      const unscannedBytes = copy.changeOffset < group.lastChangeEndOffset ? changes.bytesSince(copy.changeOffset) : 0;
       lagBytes = Math.max(lagBytes, unscannedBytes + copy.pendingBytes);
     }
     return { clients: this.size, lagBytes, changesBytes: changes.bytes, orderBytes };
@@ -103,39 +103,40 @@ export class Subscribers {
 
   remove(subscriber: Subscriber): void {
     if (!this.#subscribers.delete(subscriber)) return;
-    if (subscriber.copy.pendingBytes > 0) this.#memory.add(-subscriber.copy.pendingBytes);
+    if (subscriber.mirrorCursor.pendingBytes > 0) this.#memory.add(-subscriber.mirrorCursor.pendingBytes);
     subscriber.group.subscribers.delete(subscriber);
-    this.#woken.delete(subscriber);
-    this.#waiting.delete(subscriber);
+    this.#subscribersToWake.delete(subscriber);
+    this.#subscribersAwaitingApply.delete(subscriber);
     this.#leaveGroup(subscriber);
     if (this.size > 0) return;
     this.#cancelHeartbeat();
     this.#replica.view.onApplied = null;
-    this.#cacheStep(null);
+    this.#cacheUpdate(null);
   }
 
-  next(subscriber: Subscriber): Step | null {
+  next(subscriber: Subscriber): EncodedUpdate | null {
     const { index, store, timeMs } = this.#replica.view;
-    const { copy, group, format } = subscriber;
+    const { mirrorCursor: copy, group, format } = subscriber;
     // While an entry is partly applied, the store does not correspond to any position.
     subscriber.isWaiting = index === null;
     if (index === null) {
-      this.#waiting.add(subscriber);
+      this.#subscribersAwaitingApply.add(subscriber);
       return null;
     }
-    this.#skipUnrelated(subscriber);
-    if (subscriber.isComplete && !subscriber.owesPosition && copy.changeOffset >= group.changedTo) return null;
+    this.#skipUnrelatedChanges(subscriber);
+    if (subscriber.isComplete && !subscriber.mustSendPosition && copy.changeOffset >= group.lastChangeEndOffset)
+      return null;
     const from = copy.changeOffset;
-    const last = this.#cached;
+    const last = this.#cachedUpdate;
     const isSame = last?.subscriber.group === group && last.subscriber.format.id === format.id;
     if (isSame && subscriber.isComplete && last.from === from && last.index === index) {
       copy.changeOffset = store.changes.end;
-      subscriber.owesPosition = false;
+      subscriber.mustSendPosition = false;
       last.step.referenceCount++;
       return last.step;
     }
     const page = format.createPage(Math.max(timeMs, this.#clock.wallMs()));
-    page.limit(this.#memory.share(PAGE_BYTES_MAX));
+    page.lowerBytesMax(this.#memory.share(PAGE_BYTES_MAX));
     if (subscriber.mustReset) page.restart();
     subscriber.mustReset = false;
     const wasComplete = subscriber.isComplete;
@@ -143,35 +144,35 @@ export class Subscribers {
     subscriber.isComplete = copy.step(store, timeMs, page);
     this.#memory.add(copy.pendingBytes - pendingBytes);
     if (subscriber.isComplete) {
-      subscriber.owesPosition = false;
+      subscriber.mustSendPosition = false;
       page.position(`${clusterTagOf(this.#replica)}-${index}`);
     }
-    const step = new Step(page.take());
+    const step = new EncodedUpdate(page.take());
     step.referenceCount = 1;
-    this.#account(step, 1);
-    if (wasComplete && subscriber.isComplete) this.#cacheStep({ subscriber, from, index, step });
+    this.#adjustChargedMemory(step, 1);
+    if (wasComplete && subscriber.isComplete) this.#cacheUpdate({ subscriber, from, index, step });
     return step;
   }
 
-  release(step: Step): void {
+  release(step: EncodedUpdate): void {
     step.referenceCount--;
-    if (step.referenceCount === 0) this.#account(step, -1);
+    if (step.referenceCount === 0) this.#adjustChargedMemory(step, -1);
   }
 
-  #account({ textBytes, valueBytes }: Step, times: 1 | -1): void {
+  #adjustChargedMemory({ textBytes, valueBytes }: EncodedUpdate, times: 1 | -1): void {
     if (textBytes > 0) this.#memory.add(times * textBytes);
     if (valueBytes > 0) this.#memory.addValue(times * valueBytes);
   }
 
-  #cacheStep(last: CachedStep | null): void {
-    if (this.#cached !== null) this.release(this.#cached.step);
+  #cacheUpdate(last: CachedUpdate | null): void {
+    if (this.#cachedUpdate !== null) this.release(this.#cachedUpdate.step);
     if (last !== null) last.step.referenceCount++;
-    this.#cached = last;
+    this.#cachedUpdate = last;
   }
 
   /** Returns where the changes after a position begin, or null if they are no longer known. */
   #changesSince(position: string): ChangeOffset | null {
-    const [, clusterTag, index] = POSITION.exec(position) ?? [];
+    const [, clusterTag, index] = POSITION_PATTERN.exec(position) ?? [];
     const { appliedIndex } = this.#replica.status();
     if (clusterTag !== clusterTagOf(this.#replica) || Number(index) > appliedIndex) return null;
     return this.#replica.view.store.changes.offsetAfter(Number(index));
@@ -179,12 +180,12 @@ export class Subscribers {
 
   #startObserving(): void {
     const { view } = this.#replica;
-    this.#scannedTo = view.store.changes.end;
+    this.#scannedChangeOffset = view.store.changes.end;
     view.onApplied = coalesceInMicrotask(() => {
       this.#scanChanges();
-      if (view.index !== null && this.#waiting.size > 0) {
-        this.#wakeAll(this.#waiting);
-        this.#waiting.clear();
+      if (view.index !== null && this.#subscribersAwaitingApply.size > 0) {
+        this.#wakeAll(this.#subscribersAwaitingApply);
+        this.#subscribersAwaitingApply.clear();
       }
     });
     this.#cancelHeartbeat = this.#clock.after(HEARTBEAT_INTERVAL_MS, this.#sendHeartbeat);
@@ -194,24 +195,24 @@ export class Subscribers {
   readonly #sendHeartbeat = (): void => {
     this.#cancelHeartbeat = this.#clock.after(HEARTBEAT_INTERVAL_MS, this.#sendHeartbeat);
     this.#replica.read({
-      readable: () => {
+      onReadReady: () => {
         for (const subscriber of this.#subscribers) {
-          subscriber.owesPosition = true;
+          subscriber.mustSendPosition = true;
           // Resetting an empty mirror changes nothing, but shows that the node is alive.
-          if (!subscriber.copy.hasStarted) subscriber.mustReset = true;
+          if (!subscriber.mirrorCursor.hasStarted) subscriber.mustReset = true;
         }
         this.#wakeAll(this.#subscribers);
       },
-      readFailed() {},
+      onReadFailed() {},
     });
   };
 
   /** Wakes the subscribers whose items have changed. */
   #scanChanges(): void {
     const { changes } = this.#replica.view.store;
-    const changed = new Set<Group>();
-    if (changes.has(this.#scannedTo)) {
-      changes.read(this.#scannedTo, (block, start, end) => {
+    const changed = new Set<SubscriberGroup>();
+    if (changes.hasChangesFrom(this.#scannedChangeOffset)) {
+      changes.read(this.#scannedChangeOffset, (block, start, end) => {
         this.#collectGroups(block.toString('latin1', start, end), changed);
         return true;
       });
@@ -219,88 +220,89 @@ export class Subscribers {
       for (const { group } of this.#subscribers) changed.add(group);
     }
     for (const group of changed) {
-      for (const subscriber of group.subscribers) this.#skipUnrelated(subscriber);
-      group.changedTo = changes.end;
+      for (const subscriber of group.subscribers) this.#skipUnrelatedChanges(subscriber);
+      group.lastChangeEndOffset = changes.end;
       this.#wakeAll(group.subscribers);
     }
-    this.#scannedTo = changes.end;
+    this.#scannedChangeOffset = changes.end;
   }
 
-  #collectGroups(key: string, changed: Set<Group>): void {
-    const only = this.#keys.get(key);
+  #collectGroups(key: string, changed: Set<SubscriberGroup>): void {
+    const only = this.#groupsByExactKey.get(key);
     if (only !== undefined) changed.add(only);
-    for (const length of this.#lengths.keys()) {
-      const group = length <= key.length ? this.#prefixes.get(key.slice(0, length)) : undefined;
+    for (const length of this.#prefixCountsByLength.keys()) {
+      const group = length <= key.length ? this.#groupsByPrefix.get(key.slice(0, length)) : undefined;
       if (group !== undefined) changed.add(group);
     }
   }
 
   /** Advances a subscriber past scanned changes to other items, so that it is unaffected when they are discarded. */
-  #skipUnrelated({ copy, group }: Subscriber): void {
-    if (copy.changeOffset >= group.changedTo) copy.changeOffset = Math.max(copy.changeOffset, this.#scannedTo);
+  #skipUnrelatedChanges({ mirrorCursor: copy, group }: Subscriber): void {
+    if (copy.changeOffset >= group.lastChangeEndOffset)
+      copy.changeOffset = Math.max(copy.changeOffset, this.#scannedChangeOffset);
   }
 
   #wakeAll(subscribers: Iterable<Subscriber>): void {
-    const isWaking = this.#woken.size > 0;
-    for (const subscriber of subscribers) this.#woken.add(subscriber);
-    if (!isWaking) this.#wakeSome();
+    const isWaking = this.#subscribersToWake.size > 0;
+    for (const subscriber of subscribers) this.#subscribersToWake.add(subscriber);
+    if (!isWaking) this.#wakeNextBatch();
   }
 
-  readonly #wakeSome = (): void => {
+  readonly #wakeNextBatch = (): void => {
     let left = WAKEUPS_PER_ITERATION;
-    for (const subscriber of this.#woken) {
+    for (const subscriber of this.#subscribersToWake) {
       if (left-- === 0) {
-        this.#clock.endOfIteration(this.#wakeSome);
+        this.#clock.endOfIteration(this.#wakeNextBatch);
         return;
       }
-      this.#woken.delete(subscriber);
+      this.#subscribersToWake.delete(subscriber);
       subscriber.wake();
     }
   };
 
-  #joinGroup({ key, isExact }: Selection): Group {
+  #joinGroup({ key, isExact }: KeySelection): SubscriberGroup {
     const name = key.toString('latin1');
-    const groups = isExact ? this.#keys : this.#prefixes;
+    const groups = isExact ? this.#groupsByExactKey : this.#groupsByPrefix;
     const known = groups.get(name);
     if (known !== undefined) return known;
-    const group: Group = { subscribers: new Set(), changedTo: this.#scannedTo };
+    const group: SubscriberGroup = { subscribers: new Set(), lastChangeEndOffset: this.#scannedChangeOffset };
     groups.set(name, group);
-    if (!isExact) this.#lengths.set(key.length, (this.#lengths.get(key.length) ?? 0) + 1);
+    if (!isExact) this.#prefixCountsByLength.set(key.length, (this.#prefixCountsByLength.get(key.length) ?? 0) + 1);
     return group;
   }
 
-  #leaveGroup({ group, copy: { selection } }: Subscriber): void {
+  #leaveGroup({ group, mirrorCursor: { selection } }: Subscriber): void {
     const { key, isExact } = selection;
     if (group.subscribers.size > 0) return;
-    (isExact ? this.#keys : this.#prefixes).delete(key.toString('latin1'));
-    const others = (this.#lengths.get(key.length) ?? 0) - 1;
-    if (!isExact && others > 0) this.#lengths.set(key.length, others);
-    else if (!isExact) this.#lengths.delete(key.length);
+    (isExact ? this.#groupsByExactKey : this.#groupsByPrefix).delete(key.toString('latin1'));
+    const others = (this.#prefixCountsByLength.get(key.length) ?? 0) - 1;
+    if (!isExact && others > 0) this.#prefixCountsByLength.set(key.length, others);
+    else if (!isExact) this.#prefixCountsByLength.delete(key.length);
   }
 }
 
 /** The stream of a `follow` request. */
 export class Subscription implements Stream {
-  readonly selection: Selection;
+  readonly selection: KeySelection;
   readonly allowsRequests = true;
   readonly #subscribers: Subscribers;
   readonly #format: PageFormat;
   readonly #wake: () => void;
   /** Dropped at the start, because its position is a substring that keeps the whole request in memory. */
-  #request: ListingRequest | null;
+  #initialRequest: ListingRequest | null;
   /** Null until all earlier requests have replies and the leader has confirmed what the first mirror must contain. */
   #subscriber: Subscriber | null = null;
 
   constructor(subscribers: Subscribers, request: ListingRequest, format: PageFormat, wake: () => void) {
     this.#subscribers = subscribers;
     this.selection = { key: request.key, isExact: request.isExact };
-    this.#request = request;
+    this.#initialRequest = request;
     this.#format = format;
     this.#wake = wake;
   }
 
   get isMidMessage(): boolean {
-    return this.#subscriber?.isMidStep ?? false;
+    return this.#subscriber?.isMidUpdate ?? false;
   }
 
   get owesOutput(): boolean {
@@ -308,16 +310,17 @@ export class Subscription implements Stream {
   }
 
   start(): void {
-    if (this.#request !== null) this.#subscriber = this.#subscribers.add(this.#request, this.#format, this.#wake);
-    this.#request = null;
+    if (this.#initialRequest !== null)
+      this.#subscriber = this.#subscribers.add(this.#initialRequest, this.#format, this.#wake);
+    this.#initialRequest = null;
   }
 
   sendNext(sink: StreamSink, context: StreamContext): boolean {
-    return this.#subscriber?.sendStep(sink, context) ?? false;
+    return this.#subscriber?.sendUpdate(sink, context) ?? false;
   }
 
   sync(): void {
-    if (this.#subscriber !== null) this.#subscriber.owesPosition = true;
+    if (this.#subscriber !== null) this.#subscriber.mustSendPosition = true;
   }
 
   finish(): void {

@@ -29,11 +29,11 @@ export class Watchers implements ChangeObserver {
   readonly limits: Pick<ClientLimits, 'watchersMax' | 'watchedBytesMax'>;
   readonly counters: Counters;
   readonly format: WatchFormat;
-  /** Whether `fetched` has to be called. */
-  hasFetchers = false;
+  /** Whether `onKeyFetched` has to be called. */
+  hasFetchWatchers = false;
   readonly #replica: Replica;
   /** Each watch with its topics. */
-  readonly #watches = new Map<Watch, readonly string[]>();
+  readonly #topicsByWatch = new Map<Watch, readonly string[]>();
   #lineCount = 0;
 
   constructor(replica: Replica, limits: Watchers['limits'], counters: Counters, format: WatchFormat) {
@@ -44,7 +44,7 @@ export class Watchers implements ChangeObserver {
   }
 
   get size(): number {
-    return this.#watches.size;
+    return this.#topicsByWatch.size;
   }
 
   /**
@@ -53,34 +53,34 @@ export class Watchers implements ChangeObserver {
    * @param wake called while entries are applied, so it must only schedule work
    */
   add(topics: string, wake: () => void): Watch | null {
-    if (this.#watches.size >= this.limits.watchersMax) return null;
+    if (this.#topicsByWatch.size >= this.limits.watchersMax) return null;
     const watch = new Watch(this, wake);
-    this.#watches.set(watch, topics === '' ? [DEFAULT_TOPIC] : topics.split(' '));
+    this.#topicsByWatch.set(watch, topics === '' ? [DEFAULT_TOPIC] : topics.split(' '));
     this.#updateObservers();
     return watch;
   }
 
   remove(watch: Watch): void {
-    this.#watches.delete(watch);
+    this.#topicsByWatch.delete(watch);
     this.#updateObservers();
   }
 
-  changed(change: Change): void {
+  onChange(change: Change): void {
     const line = this.format.change(change, ++this.#lineCount);
-    for (const [watch, topics] of this.#watches) {
+    for (const [watch, topics] of this.#topicsByWatch) {
       if (topics.includes('mutations') || (change.verb === 'delete' && topics.includes('deletions'))) watch.push(line);
     }
   }
 
   /** Reports that a client of this node has read a key; `item` is null for a miss. */
-  fetched(key: string, item: FoundItem | null, client: ConnectionInfo): void {
+  onKeyFetched(key: string, item: FoundItem | null, client: ConnectionInfo): void {
     const line = this.format.fetch(key, item, client, ++this.#lineCount);
-    for (const [watch, topics] of this.#watches) if (topics.includes('fetchers')) watch.push(line);
+    for (const [watch, topics] of this.#topicsByWatch) if (topics.includes('fetchers')) watch.push(line);
   }
 
   #updateObservers(): void {
-    const topics = new Set([...this.#watches.values()].flat());
-    this.hasFetchers = topics.has('fetchers');
+    const topics = new Set([...this.#topicsByWatch.values()].flat());
+    this.hasFetchWatchers = topics.has('fetchers');
     this.#replica.view.observe(topics.has('mutations') || topics.has('deletions') ? this : null);
   }
 }
@@ -96,7 +96,7 @@ export class Watch implements Stream {
   readonly #lines: string[] = [];
   #bufferedBytes = 0;
   /** The number of lines dropped since the last one that fit. */
-  #skipped = 0;
+  #droppedLineCount = 0;
   #hasStarted = false;
 
   constructor(watchers: Watchers, wake: () => void) {
@@ -106,13 +106,13 @@ export class Watch implements Stream {
 
   push(line: string): void {
     const { counters, format, limits } = this.#watchers;
-    const text = this.#skipped === 0 ? line : format.skipped(this.#skipped) + line;
+    const text = this.#droppedLineCount === 0 ? line : format.skipped(this.#droppedLineCount) + line;
     if (this.#bufferedBytes + text.length > limits.watchedBytesMax) {
-      this.#skipped++;
+      this.#droppedLineCount++;
       counters.log_watcher_skipped++;
       return;
     }
-    this.#skipped = 0;
+    this.#droppedLineCount = 0;
     this.#lines.push(text);
     this.#bufferedBytes += text.length;
     this.#wake();

@@ -169,7 +169,7 @@ export async function diskSpace(
   statfs: (path: string) => Promise<FileSystemStats> = fs.promises.statfs,
 ): Promise<{ readonly sizeBytes: number; readonly freeBytes: number }> {
   const { bsize, frsize, blocks, bavail } = await statfs(path);
-  const unitBytes = frsize ?? (bsize <= LOCAL_BLOCK_BYTES_MAX ? bsize : await fragmentBytes(path, bsize));
+  const unitBytes = frsize ?? (bsize <= LOCAL_BLOCK_BYTES_MAX ? bsize : await readFragmentSize(path, bsize));
   return { sizeBytes: blocks * unitBytes, freeBytes: bavail * unitBytes };
 }
 
@@ -183,7 +183,7 @@ interface FileSystemStats {
 }
 
 /** Gets `frsize` from the `stat` command. On network and shared file systems it can be much smaller than `bsize`. */
-function fragmentBytes(path: string, bsize: number): Promise<number> {
+function readFragmentSize(path: string, bsize: number): Promise<number> {
   return new Promise((resolve) => {
     execFile('stat', ['-f', '-c', '%S', path], (error, output) => {
       resolve(error === null && Number(output) > 0 ? Number(output) : bsize);
@@ -192,17 +192,17 @@ function fragmentBytes(path: string, bsize: number): Promise<number> {
 }
 
 const NO_BYTES = Buffer.alloc(0);
-const readOnce = promisify(fs.read);
+const readAsync = promisify(fs.read);
 
 class OpenFile implements DiskFile {
   readonly #descriptor: number;
   readonly #syncAfterWrite: boolean;
 
-  // The write in flight. `#done` is null if there is none.
-  #done: ((error: Error | null) => void) | null = null;
-  #bytes: Buffer = NO_BYTES;
-  #written = 0;
-  #position = 0;
+  // The write in flight. `#onWriteDone` is null if there is none.
+  #onWriteDone: ((error: Error | null) => void) | null = null;
+  #writeBuffer: Buffer = NO_BYTES;
+  #writtenBytes = 0;
+  #writePosition = 0;
 
   constructor(descriptor: number, syncAfterWrite: boolean) {
     this.#descriptor = descriptor;
@@ -210,44 +210,51 @@ class OpenFile implements DiskFile {
   }
 
   write(bytes: Buffer, position: number, done: (error: Error | null) => void): void {
-    if (this.#done !== null)
+    if (this.#onWriteDone !== null)
       throw new RaftkvError('INVARIANT_BROKEN', 'a second write was started on a file while one was running');
-    this.#done = done;
-    this.#bytes = bytes;
-    this.#written = 0;
-    this.#position = position;
+    this.#onWriteDone = done;
+    this.#writeBuffer = bytes;
+    this.#writtenBytes = 0;
+    this.#writePosition = position;
     this.#writeRemaining();
   }
 
   #writeRemaining(): void {
-    const remaining = this.#bytes.length - this.#written;
-    fs.write(this.#descriptor, this.#bytes, this.#written, remaining, this.#position + this.#written, this.#onWritten);
+    const remaining = this.#writeBuffer.length - this.#writtenBytes;
+    fs.write(
+      this.#descriptor,
+      this.#writeBuffer,
+      this.#writtenBytes,
+      remaining,
+      this.#writePosition + this.#writtenBytes,
+      this.#onWritten,
+    );
   }
 
   readonly #onWritten = (error: Error | null, bytes: number): void => {
     if (error !== null) {
-      this.#finish(error);
+      this.#finishWrite(error);
       return;
     }
-    this.#written += bytes;
-    if (this.#written < this.#bytes.length) {
+    this.#writtenBytes += bytes;
+    if (this.#writtenBytes < this.#writeBuffer.length) {
       if (bytes > 0) this.#writeRemaining();
-      else this.#finish(new Error('the write wrote no bytes and reported no error'));
-    } else if (this.#syncAfterWrite) fs.fdatasync(this.#descriptor, this.#finish);
-    else this.#finish(null);
+      else this.#finishWrite(new Error('the write wrote no bytes and reported no error'));
+    } else if (this.#syncAfterWrite) fs.fdatasync(this.#descriptor, this.#finishWrite);
+    else this.#finishWrite(null);
   };
 
-  readonly #finish = (error: Error | null): void => {
-    const done = this.#done;
-    this.#done = null;
-    this.#bytes = NO_BYTES;
+  readonly #finishWrite = (error: Error | null): void => {
+    const done = this.#onWriteDone;
+    this.#onWriteDone = null;
+    this.#writeBuffer = NO_BYTES;
     done?.(error);
   };
 
   async read(buffer: Buffer, offset: number, length: number, position: number): Promise<number> {
     let total = 0;
     while (total < length) {
-      const { bytesRead } = await readOnce(this.#descriptor, buffer, offset + total, length - total, position + total);
+      const { bytesRead } = await readAsync(this.#descriptor, buffer, offset + total, length - total, position + total);
       if (bytesRead === 0) break;
       total += bytesRead;
     }
@@ -275,7 +282,7 @@ export function isDiskFull(error: unknown): boolean {
 /**
  * The retry delay when out of file descriptors. Short, because connections close all the time and retries are cheap.
  */
-const RETRY_MS = 100;
+const OUT_OF_DESCRIPTORS_RETRY_MS = 100;
 
 /**
  * Wraps a disk so that operations retry while the process (EMFILE) or the system (ENFILE) is out of file descriptors.
@@ -290,8 +297,8 @@ export function retryingDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
         return await operation();
       } catch (error) {
         if (!isOutOfDescriptors(error)) throw error;
-        rateLimitedLog.warn('descriptors', error, { path, retryMs: RETRY_MS });
-        await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
+        rateLimitedLog.warn('descriptors', error, { path, retryMs: OUT_OF_DESCRIPTORS_RETRY_MS });
+        await new Promise<void>((resolve) => void clock.after(OUT_OF_DESCRIPTORS_RETRY_MS, resolve));
       }
     }
   };

@@ -7,11 +7,11 @@ import {
   HEARTBEAT_MS,
   LEASE_MS,
   type LockOperation,
+  type LockSteps,
   release,
   renew,
-  type Steps,
 } from './protocol.ts';
-import { describeHolder, type Identity, type LockRecord } from './record.ts';
+import { describeHolder, type LockRecord, type ProcessIdentity } from './record.ts';
 
 /**
  * The holder's side of the data directory lock. The lock is a lease: the holder renews it with a heartbeat and may act
@@ -30,7 +30,7 @@ export interface HeldLockOptions {
   readonly files: LockFiles;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly identity: Identity;
+  readonly identity: ProcessIdentity;
   /** Called once, with DATA_DIR_LOST. The process must exit without writing or sending anything else. */
   readonly onLost: (error: RaftkvError) => void;
 }
@@ -40,7 +40,7 @@ export class HeldLock {
   readonly #options: HeldLockOptions;
   readonly #generation: number;
   #state: 'held' | 'released' | 'lost' = 'held';
-  #beat: number;
+  #heartbeatCount: number;
   /** When the lease expires, on the monotonic clock and on the wall clock. */
   #leaseEndMs = 0;
   #leaseEndWallMs = 0;
@@ -48,10 +48,13 @@ export class HeldLock {
   #pendingRenewal: Promise<void> | null = null;
   #cancelTimer: () => void = () => {};
 
-  constructor(options: HeldLockOptions, { generation: number, renewedMs, renewedWallMs, beat }: Acquisition) {
+  constructor(
+    options: HeldLockOptions,
+    { generation: number, renewedAtMs: renewedMs, renewedAtWallMs: renewedWallMs, beat }: Acquisition,
+  ) {
     this.#options = options;
     this.#generation = number;
-    this.#beat = beat;
+    this.#heartbeatCount = beat;
     this.#extendLease(renewedMs, renewedWallMs);
     this.#scheduleHeartbeat();
   }
@@ -130,13 +133,13 @@ export class HeldLock {
     return true;
   }
 
-  #renewalSteps(): Steps<boolean> {
+  #renewalSteps(): LockSteps<boolean> {
     return renew(this.#generation, { ...this.#nextRecord(), state: 'held' });
   }
 
   #nextRecord(): Omit<LockRecord, 'state'> {
-    this.#beat += 1;
-    return { beat: this.#beat, holder: this.#options.identity };
+    this.#heartbeatCount += 1;
+    return { beat: this.#heartbeatCount, holder: this.#options.identity };
   }
 
   #extendLease(startedMs: number, startedWallMs: number): void {
@@ -181,7 +184,11 @@ export class HeldLock {
  * Runs lock protocol steps asynchronously. A failed operation is thrown into the generator at its `yield`.
  * @param wait sleeps for the given number of milliseconds; required only if the steps include a wait
  */
-export async function runSteps<T>(steps: Steps<T>, files: LockFiles, wait?: (ms: number) => Promise<void>): Promise<T> {
+export async function runSteps<T>(
+  steps: LockSteps<T>,
+  files: LockFiles,
+  wait?: (ms: number) => Promise<void>,
+): Promise<T> {
   let next = steps.next();
   while (!next.done) {
     const step = next.value;
@@ -198,7 +205,7 @@ export async function runSteps<T>(steps: Steps<T>, files: LockFiles, wait?: (ms:
 }
 
 /** Runs lock protocol steps synchronously. The steps must not include a wait. */
-export function runStepsSync<T>(steps: Steps<T>, files: LockFiles): T {
+export function runStepsSync<T>(steps: LockSteps<T>, files: LockFiles): T {
   let next = steps.next();
   while (!next.done) {
     if (next.value.kind === 'wait')

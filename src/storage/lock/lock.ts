@@ -6,7 +6,7 @@ import type { Logger } from '../../base/logger.ts';
 import type { Disk } from '../disk/disk.ts';
 import { HeldLock, runSteps } from './held-lock.ts';
 import { acquire, HEARTBEAT_MS, TAKEOVER_WAIT_MS } from './protocol.ts';
-import { describeHolder, type Identity } from './record.ts';
+import { describeHolder, type ProcessIdentity } from './record.ts';
 import { lockFiles, type SystemInfo, systemInfo } from './system.ts';
 
 /**
@@ -54,7 +54,7 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
   const files = lockFiles(lockDirectory);
   const { pid, host, place, started } = system;
   const since = new Date(clock.wallMs()).toISOString();
-  const identity: Identity = { pid, host, since, id: randomUUID(), place, started };
+  const identity: ProcessIdentity = { pid, host, since, id: randomUUID(), place, started };
   const contender = {
     lockDirectory,
     identity,
@@ -82,7 +82,7 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
  * @param directory the locked directory, for error messages
  * @param onRead called with the byte count of each read, to track startup progress
  */
-export function guardedDisk(
+export function lockGuardedDisk(
   disk: Disk,
   check: () => boolean,
   directory: string,

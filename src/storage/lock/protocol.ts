@@ -5,9 +5,9 @@ import {
   assessHolder,
   describeHolder,
   formatRecord,
-  type Identity,
   LOCK_VERSIONS,
   type LockRecord,
+  type ProcessIdentity,
   type ProcessState,
   parseRecord,
   versionOfRecord,
@@ -36,7 +36,7 @@ export type LockOperation =
 
 export type LockStep = LockOperation | { readonly kind: 'wait'; readonly ms: number };
 
-export type Steps<T> = Generator<LockStep, T, unknown>;
+export type LockSteps<T> = Generator<LockStep, T, unknown>;
 
 /** How often the holder renews the lock. */
 export const HEARTBEAT_MS = 1_000;
@@ -51,18 +51,18 @@ export const LEASE_MS = 4_000;
  */
 export const TAKEOVER_WAIT_MS = 8_000;
 /** How often a waiting process rereads the lock record. Short, so that it detects a live holder quickly. */
-const POLL_MS = 250;
+const POLL_INTERVAL_MS = 250;
 /**
  * Limits attempts to acquire the lock. An attempt fails only if another process concurrently creates or removes a lock
  * file.
  */
-const ATTEMPTS_MAX = 100;
+const ACQUIRE_ATTEMPTS_MAX = 100;
 
 /** A process that is trying to acquire the lock. */
 export interface Contender {
   /** Used in error messages. */
   readonly lockDirectory: string;
-  readonly identity: Identity;
+  readonly identity: ProcessIdentity;
   readonly clock: Clock;
   /** Looks up whether a process is alive. `pid` must be in the same pid scope as `identity`. */
   stateOf(pid: number): ProcessState;
@@ -73,8 +73,8 @@ export interface Contender {
 export interface Acquisition {
   readonly generation: number;
   /** When the last renewal started, on the monotonic clock and on the wall clock. */
-  readonly renewedMs: number;
-  readonly renewedWallMs: number;
+  readonly renewedAtMs: number;
+  readonly renewedAtWallMs: number;
   readonly beat: number;
 }
 
@@ -82,9 +82,9 @@ export interface Acquisition {
  * Acquires the lock, first waiting to see whether the previous holder is alive if necessary.
  * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock; FORMAT_UNSUPPORTED, before changing anything
  */
-export function* acquire(contender: Contender): Steps<Acquisition> {
+export function* acquire(contender: Contender): LockSteps<Acquisition> {
   let watched: LockRecord | null = null;
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+  for (let attempt = 0; attempt < ACQUIRE_ATTEMPTS_MAX; attempt++) {
     const highest = yield* highestGeneration();
     let observedText: string | null = null;
     if (highest > 0) {
@@ -107,7 +107,7 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
       if (verdict === 'unknown') {
         watched = record;
         contender.onWatch(record);
-        if (!(yield* staysUnchanged(contender.clock, highest, observedText))) continue;
+        if (!(yield* watchForStaleLock(contender.clock, highest, observedText))) continue;
       }
     }
     const acquired = yield* claim(contender, highest + 1, observedText);
@@ -124,11 +124,11 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
  * Polls a lock record. Returns true if it stays unchanged for `TAKEOVER_WAIT_MS`, and false if it changes or a higher
  * generation appears.
  */
-function* staysUnchanged(clock: Clock, generation: number, text: string): Steps<boolean> {
+function* watchForStaleLock(clock: Clock, generation: number, text: string): LockSteps<boolean> {
   // Measure from the end of the first read to the start of the last, so the elapsed time is never overestimated.
   const firstReadMs = clock.monotonicMs();
   for (;;) {
-    yield { kind: 'wait', ms: POLL_MS };
+    yield { kind: 'wait', ms: POLL_INTERVAL_MS };
     const readMs = clock.monotonicMs();
     if ((yield* read(generation)) !== text) return false;
     if ((yield* highestGeneration()) !== generation) return false;
@@ -140,7 +140,7 @@ function* staysUnchanged(clock: Clock, generation: number, text: string): Steps<
  * Tries to acquire the lock as `generation`, one above the highest. Returns null if another process won the race.
  * @param observedText the previous generation's record, which was found to be free or stale; null if there was none
  */
-function* claim(contender: Contender, generation: number, observedText: string | null): Steps<Acquisition | null> {
+function* claim(contender: Contender, generation: number, observedText: string | null): LockSteps<Acquisition | null> {
   const { clock, identity } = contender;
   let beat = 0;
   if (!(yield* create(generation))) return null;
@@ -151,7 +151,7 @@ function* claim(contender: Contender, generation: number, observedText: string |
     // On a full disk, creating the empty file can succeed while writing the record fails. Remove the file, or the next
     // startup would have to watch it for `TAKEOVER_WAIT_MS`. Reusing the generation is safe, because this process never
     // held the lock with it and is about to exit.
-    yield { kind: 'remove', name: fileNameOf(generation) };
+    yield { kind: 'remove', name: lockFileName(generation) };
     throw error;
   }
   if (observedText !== null) {
@@ -162,7 +162,7 @@ function* claim(contender: Contender, generation: number, observedText: string |
       // see the claim and fail, so it stops no later than when its current lease expires. Wait for that.
       const claimedMs = clock.monotonicMs();
       while (clock.monotonicMs() - claimedMs < TAKEOVER_WAIT_MS) {
-        yield { kind: 'wait', ms: POLL_MS };
+        yield { kind: 'wait', ms: POLL_INTERVAL_MS };
         beat += 1;
         if (!(yield* renew(generation, { state: 'claiming', beat, holder: identity })))
           return yield* abandonClaim(generation);
@@ -174,7 +174,7 @@ function* claim(contender: Contender, generation: number, observedText: string |
   const renewedWallMs = clock.wallMs();
   if (!(yield* renew(generation, { state: 'held', beat, holder: identity }))) return yield* abandonClaim(generation);
   yield* removeOlderGenerations(generation);
-  return { generation, renewedMs, renewedWallMs, beat };
+  return { generation, renewedAtMs: renewedMs, renewedAtWallMs: renewedWallMs, beat };
 }
 
 /**
@@ -182,62 +182,62 @@ function* claim(contender: Contender, generation: number, observedText: string |
  * holder writes and then lists, while a claimant creates its file and then reads the holder's record, so at least one
  * of them notices the other.
  */
-export function* renew(generation: number, record: LockRecord): Steps<boolean> {
+export function* renew(generation: number, record: LockRecord): LockSteps<boolean> {
   if (!(yield* write(generation, formatRecord(record)))) return false;
   return (yield* highestGeneration()) === generation;
 }
 
 /** Marks the lock as free. The file must remain, so that no other process can reuse its generation. */
-export function* release(generation: number, record: Omit<LockRecord, 'state'>): Steps<void> {
+export function* release(generation: number, record: Omit<LockRecord, 'state'>): LockSteps<void> {
   yield* write(generation, formatRecord({ ...record, state: 'released' }));
 }
 
 /** Returns the lock record of the highest generation, for error messages. */
-export function* currentRecord(): Steps<LockRecord | null> {
+export function* currentRecord(): LockSteps<LockRecord | null> {
   const text = yield* read(yield* highestGeneration());
   return text === null ? null : parseRecord(text);
 }
 
 /** Removes the lock file of a failed claim, unless it has the highest generation, which must remain (see `release`). */
-function* abandonClaim(generation: number): Steps<null> {
-  if ((yield* highestGeneration()) !== generation) yield { kind: 'remove', name: fileNameOf(generation) };
+function* abandonClaim(generation: number): LockSteps<null> {
+  if ((yield* highestGeneration()) !== generation) yield { kind: 'remove', name: lockFileName(generation) };
   return null;
 }
 
 /** Removes the lock files of previous holders. A holder that is still running will notice that its file is gone. */
-function* removeOlderGenerations(generation: number): Steps<void> {
+function* removeOlderGenerations(generation: number): LockSteps<void> {
   for (const name of yield* list()) {
-    const isHigher = GENERATION_NAME.test(name) && Number(name) > generation;
-    if (name !== fileNameOf(generation) && !isHigher) yield { kind: 'remove', name };
+    const isHigher = LOCK_FILE_NAME_PATTERN.test(name) && Number(name) > generation;
+    if (name !== lockFileName(generation) && !isHigher) yield { kind: 'remove', name };
   }
 }
 
-const GENERATION_NAME = /^\d{10}$/;
+const LOCK_FILE_NAME_PATTERN = /^\d{10}$/;
 
-function fileNameOf(generation: number): string {
+function lockFileName(generation: number): string {
   return String(generation).padStart(10, '0');
 }
 
 /** Returns 0 if there are no lock files. */
-function* highestGeneration(): Steps<number> {
-  const generations = (yield* list()).filter((name) => GENERATION_NAME.test(name)).map(Number);
+function* highestGeneration(): LockSteps<number> {
+  const generations = (yield* list()).filter((name) => LOCK_FILE_NAME_PATTERN.test(name)).map(Number);
   return Math.max(0, ...generations);
 }
 
-function* list(): Steps<readonly string[]> {
+function* list(): LockSteps<readonly string[]> {
   return (yield { kind: 'list' }) as readonly string[];
 }
 
-function* read(generation: number): Steps<string | null> {
-  return (yield { kind: 'read', name: fileNameOf(generation) }) as string | null;
+function* read(generation: number): LockSteps<string | null> {
+  return (yield { kind: 'read', name: lockFileName(generation) }) as string | null;
 }
 
-function* create(generation: number): Steps<boolean> {
-  return (yield { kind: 'create', name: fileNameOf(generation) }) as boolean;
+function* create(generation: number): LockSteps<boolean> {
+  return (yield { kind: 'create', name: lockFileName(generation) }) as boolean;
 }
 
-function* write(generation: number, text: string): Steps<boolean> {
-  return (yield { kind: 'write', name: fileNameOf(generation), text }) as boolean;
+function* write(generation: number, text: string): LockSteps<boolean> {
+  return (yield { kind: 'write', name: lockFileName(generation), text }) as boolean;
 }
 
 function lockedError(lockDirectory: string, record: LockRecord | null): RaftkvError {

@@ -17,11 +17,11 @@ export interface LockRecord {
   readonly state: 'claiming' | 'held' | 'released';
   /** Heartbeat counter, incremented on every write of the record. */
   readonly beat: number;
-  readonly holder: Identity;
+  readonly holder: ProcessIdentity;
 }
 
 /** Identifies a process. */
-export interface Identity {
+export interface ProcessIdentity {
   /** The pid in the process's own pid namespace. */
   readonly pid: number;
   /** For messages only, because host names are not unique. */
@@ -64,7 +64,7 @@ export function formatRecord({ state, beat, holder }: LockRecord): string {
 /** Returns null if `text` is not a complete record, because its process is still writing it or died while doing so. */
 export function parseRecord(text: string): LockRecord | null {
   const value = tryParseJson(text);
-  return isRecord(value) ? value : null;
+  return isLockRecord(value) ? value : null;
 }
 
 /** Returns a record's format version, which may be newer than this binary supports. */
@@ -81,7 +81,7 @@ function tryParseJson(text: string): unknown {
   }
 }
 
-function isRecord(value: unknown): value is LockRecord {
+function isLockRecord(value: unknown): value is LockRecord {
   if (!isObject(value) || !isObject(value['holder'])) return false;
   const { state, beat } = value;
   if (state !== 'claiming' && state !== 'held' && state !== 'released') return false;

@@ -26,7 +26,7 @@ export interface SystemInfo {
 export function systemInfo({ processInfoSource }: Platform = thisPlatform): SystemInfo {
   const { pid } = process;
   const place = PID_SCOPE_READERS[processInfoSource]();
-  const detailsOf = processInfoSource === 'proc' ? readStat : () => null;
+  const detailsOf = processInfoSource === 'proc' ? readProcStat : () => null;
   const ownState = place === null ? null : detailsOf(pid);
   const started = ownState?.kind === 'alive' ? ownState.started : null;
   return { pid, host: hostname(), place, started, stateOf: (otherPid) => stateOf(otherPid, detailsOf) };
@@ -75,7 +75,7 @@ function stateOf(pid: number, detailsOf: (pid: number) => ProcessState | null): 
 }
 
 /** Reads a process's state from /proc. Returns null if it is unavailable or the process has just exited. */
-function readStat(pid: number): ProcessState | null {
+function readProcStat(pid: number): ProcessState | null {
   try {
     const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8');
     // Field 2 is the executable name in parentheses and may contain any character. The state is field 3 and the start

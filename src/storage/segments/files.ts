@@ -18,15 +18,15 @@ import { SectorLayout } from './sectors.ts';
 /** Naming, creating, opening, preallocating and reading WAL segment files. */
 
 /** The size of each zero-fill write: large enough to be efficient, small enough not to delay a log write for long. */
-const FILL_CHUNK_BYTES = 256 * 1024;
-const ZERO_CHUNK = Buffer.alloc(FILL_CHUNK_BYTES);
+const ZERO_FILL_CHUNK_BYTES = 256 * 1024;
+const ZERO_CHUNK = Buffer.alloc(ZERO_FILL_CHUNK_BYTES);
 /** The target of reads whose only purpose is to warm the page cache. Its content is never used. */
-const PREFETCH_BUFFER = Buffer.allocUnsafeSlow(FILL_CHUNK_BYTES);
+const PREFETCH_BUFFER = Buffer.allocUnsafeSlow(ZERO_FILL_CHUNK_BYTES);
 
-const SEGMENT_NAME = /^(\d{16})\.wal$/;
-const REPAIR_NAME = /^(\d{16})\.wal\.repair$/;
+const SEGMENT_NAME_PATTERN = /^(\d{16})\.wal$/;
+const REPAIR_FILE_NAME_PATTERN = /^(\d{16})\.wal\.repair$/;
 /** Matches files that are not part of the log: segments still being created, and retired ones awaiting reuse. */
-const TEMPORARY_NAME = /^\d{16}\.wal(\.repair)?\.tmp$|^\d{16}\.wal\.retired$/;
+const TEMPORARY_NAME_PATTERN = /^\d{16}\.wal(\.repair)?\.tmp$|^\d{16}\.wal\.retired$/;
 
 export interface Segment {
   readonly number: number;
@@ -42,7 +42,7 @@ export interface Segment {
    * no read. As long as the segment can receive blocks, at least one unwritten sector follows the last block. Otherwise
    * a truncated file would look like the end of the log.
    */
-  filledTo: number;
+  preallocatedEnd: number;
   /** The descriptor for reads and zero-filling. Its writes need an explicit sync. */
   readonly bufferedFile: DiskFile;
   /** The descriptor for block writes, each of which is durable on completion. */
@@ -54,13 +54,13 @@ export function segmentName(number: number): string {
 }
 
 /** Returns the temporary name of a corrupt segment's replacement during a repair (`wal/salvage.ts`). */
-export function repairName(number: number): string {
+export function repairFileName(number: number): string {
   return `${segmentName(number)}.repair`;
 }
 
 /** Returns the number of the segment whose repair was interrupted; null if there is none. */
-export function repairNumber(names: readonly string[]): number | null {
-  const digits = names.map((name) => REPAIR_NAME.exec(name)?.[1]).find((found) => found !== undefined);
+export function findInterruptedRepairSegment(names: readonly string[]): number | null {
+  const digits = names.map((name) => REPAIR_FILE_NAME_PATTERN.exec(name)?.[1]).find((found) => found !== undefined);
   return digits === undefined ? null : Number(digits);
 }
 
@@ -68,7 +68,7 @@ export function repairNumber(names: readonly string[]): number | null {
 export function segmentNumbers(names: readonly string[]): number[] {
   const numbers: number[] = [];
   for (const name of names) {
-    const digits = SEGMENT_NAME.exec(name)?.[1];
+    const digits = SEGMENT_NAME_PATTERN.exec(name)?.[1];
     if (digits !== undefined) numbers.push(Number(digits));
   }
   return numbers.sort((a, b) => a - b);
@@ -81,7 +81,7 @@ export function retiredPath(path: string): string {
 
 /** Whether the name is that of a leftover temporary or retired file, which startup can remove. */
 export function isTemporary(name: string): boolean {
-  return TEMPORARY_NAME.test(name);
+  return TEMPORARY_NAME_PATTERN.test(name);
 }
 
 export function walCorruptError(path: string, offset: number, problem: string, cause?: unknown): RaftkvError {
@@ -141,21 +141,21 @@ export async function createSegment(
     path,
     segmentBytes,
     saltCrc: header.saltCrc,
-    sectors: sectorsOf(header),
+    sectors: sectorLayoutOf(header),
     isReused,
-    filledTo,
+    preallocatedEnd: filledTo,
     bufferedFile,
     syncedFile,
   };
 }
 
-function sectorsOf({ version, number }: SegmentHeader): SectorLayout {
+function sectorLayoutOf({ version, number }: SegmentHeader): SectorLayout {
   return new SectorLayout(version === 1 ? 0 : number);
 }
 
 /** Reads a segment's header and returns its sector layout. @throws RaftkvError WAL_DAMAGED */
-export async function readSectors(path: string, file: DiskFile): Promise<SectorLayout> {
-  return sectorsOf(await readHeader(path, file));
+export async function readSectorLayout(path: string, file: DiskFile): Promise<SectorLayout> {
+  return sectorLayoutOf(await readHeader(path, file));
 }
 
 async function readHeader(path: string, file: DiskFile): Promise<SegmentHeader> {
@@ -220,9 +220,9 @@ export async function openSegment(
     path,
     segmentBytes,
     saltCrc,
-    sectors: sectorsOf(header),
+    sectors: sectorLayoutOf(header),
     isReused: false,
-    filledTo,
+    preallocatedEnd: filledTo,
     bufferedFile,
     syncedFile,
   };
@@ -269,18 +269,18 @@ async function readExpectedHeader(
 
 /** Extends the segment's preallocated range from `filledTo` up to `to`. */
 export async function extendSegment(segment: Segment, to: number): Promise<void> {
-  if (!segment.isReused || !(await prefetch(segment.bufferedFile, segment.filledTo, to))) {
-    await writeZeros(segment.bufferedFile, segment.filledTo, to);
+  if (!segment.isReused || !(await prefetch(segment.bufferedFile, segment.preallocatedEnd, to))) {
+    await writeZeros(segment.bufferedFile, segment.preallocatedEnd, to);
     await segment.bufferedFile.sync();
   }
-  segment.filledTo = to;
+  segment.preallocatedEnd = to;
 }
 
 /** Loads a range into the page cache. Returns false if the disk cannot read it, in which case it must be rewritten. */
 async function prefetch(file: DiskFile, from: number, to: number): Promise<boolean> {
   try {
-    for (let position = from; position < to; position += FILL_CHUNK_BYTES)
-      await file.read(PREFETCH_BUFFER, 0, Math.min(FILL_CHUNK_BYTES, to - position), position);
+    for (let position = from; position < to; position += ZERO_FILL_CHUNK_BYTES)
+      await file.read(PREFETCH_BUFFER, 0, Math.min(ZERO_FILL_CHUNK_BYTES, to - position), position);
     return true;
   } catch (error) {
     if (isUnreadable(error)) return false;
@@ -289,8 +289,8 @@ async function prefetch(file: DiskFile, from: number, to: number): Promise<boole
 }
 
 export async function writeZeros(file: DiskFile, from: number, to: number): Promise<void> {
-  for (let position = from; position < to; position += FILL_CHUNK_BYTES) {
-    await writeFully(file, ZERO_CHUNK, Math.min(FILL_CHUNK_BYTES, to - position), position);
+  for (let position = from; position < to; position += ZERO_FILL_CHUNK_BYTES) {
+    await writeFully(file, ZERO_CHUNK, Math.min(ZERO_FILL_CHUNK_BYTES, to - position), position);
   }
 }
 
@@ -300,31 +300,31 @@ export async function closeSegment(segment: Segment): Promise<void> {
 }
 
 /** The size of the read buffer, a trade-off between the number of reads and memory. It grows for a larger block. */
-const WINDOW_BYTES = 1024 * 1024;
+const READ_WINDOW_BYTES = 1024 * 1024;
 
 /** Reads a segment sequentially through a sliding in-memory window. */
 export class SegmentReader {
-  readonly #segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>;
-  #start = 0;
-  #length = 0;
+  readonly #segment: Pick<Segment, 'path' | 'bufferedFile' | 'preallocatedEnd'>;
+  #windowStart = 0;
+  #windowLength = 0;
   /** The most recently read bytes, valid until the next `load`. */
   window: Buffer;
 
   /** @param window the buffer of a finished reader, reused to save an allocation */
-  constructor(segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>, window: Buffer = Buffer.alloc(0)) {
+  constructor(segment: Pick<Segment, 'path' | 'bufferedFile' | 'preallocatedEnd'>, window: Buffer = Buffer.alloc(0)) {
     this.#segment = segment;
-    const bytes = Math.min(WINDOW_BYTES, segment.filledTo);
+    const bytes = Math.min(READ_WINDOW_BYTES, segment.preallocatedEnd);
     this.window = window.length >= bytes ? window : Buffer.allocUnsafeSlow(bytes);
   }
 
   /** Translates a file position to an offset in `window`. Only valid if `has` returned true for that position. */
-  offsetOf(position: number): number {
-    return position - this.#start;
+  windowOffsetOf(position: number): number {
+    return position - this.#windowStart;
   }
 
   /** Whether the window contains `length` bytes from `position`. */
-  has(position: number, length: number): boolean {
-    return position >= this.#start && position + length <= this.#start + this.#length;
+  isInWindow(position: number, length: number): boolean {
+    return position >= this.#windowStart && position + length <= this.#windowStart + this.#windowLength;
   }
 
   /**
@@ -333,13 +333,13 @@ export class SegmentReader {
    */
   async load(position: number, length: number): Promise<void> {
     if (length > this.window.length) this.window = Buffer.allocUnsafeSlow(length);
-    const { path, bufferedFile, filledTo } = this.#segment;
+    const { path, bufferedFile, preallocatedEnd: filledTo } = this.#segment;
     const wanted = Math.min(this.window.length, filledTo - position);
-    this.#length = 0;
+    this.#windowLength = 0;
     const bytes = await readOrReportCorruption(path, bufferedFile, this.window, wanted, position);
     if (bytes < length) throw new Error(`the file ended at byte ${position + bytes} while it was read`);
-    this.#start = position;
-    this.#length = bytes;
+    this.#windowStart = position;
+    this.#windowLength = bytes;
   }
 }
 
@@ -364,16 +364,16 @@ export async function scanTail(
 ): Promise<TailScan> {
   const { sectors, saltCrc, number } = segment;
   let writtenEnd = 0;
-  for (let position = from; position < segment.filledTo; position += SECTOR_BYTES) {
-    if (!reader.has(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
-    const offset = reader.offsetOf(position);
+  for (let position = from; position < segment.preallocatedEnd; position += SECTOR_BYTES) {
+    if (!reader.isInWindow(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
+    const offset = reader.windowOffsetOf(position);
     // Most preallocated space is zero, and checking many sectors at once is faster than checking each one.
-    const canSkipAhead = position % ZERO_SCAN_BYTES === 0 && reader.has(position, ZERO_SCAN_BYTES);
+    const canSkipAhead = position % ZERO_SCAN_BYTES === 0 && reader.isInWindow(position, ZERO_SCAN_BYTES);
     if (canSkipAhead && isZero(reader.window, offset, offset + ZERO_SCAN_BYTES)) {
       position += ZERO_SCAN_BYTES - SECTOR_BYTES;
       continue;
     }
-    if (sectors.isUnwritten(reader.window, offset)) continue;
+    if (sectors.isSectorUnwritten(reader.window, offset)) continue;
     if (position >= headersFrom && readBlockHeader(reader.window, offset, saltCrc, number, position) !== null)
       return { blockPosition: position, writtenEnd };
     writtenEnd = position + SECTOR_BYTES;

@@ -54,7 +54,7 @@ export function checkLimits(limits: WalLimits, clusterName: string): void {
     throw invalid('walFirstFillBytes is too small: no zeros remain after the header');
   if (limits.walSegmentBytes > SEGMENT_BYTES_MAX) throw invalid(`walSegmentBytes is above ${SEGMENT_BYTES_MAX}`);
   // Reserve one sector each for the header, the seal, and the hard state that is repeated at the segment's start.
-  const bytes = new SectorLayout(1).contentBytesIn(limits.walSegmentBytes - 3 * SECTOR_BYTES);
+  const bytes = new SectorLayout(1).contentCapacityOf(limits.walSegmentBytes - 3 * SECTOR_BYTES);
   const entryCapacity = bytes - BLOCK_HEADER_BYTES - 2 * RECORD_HEADER_BYTES;
   if (limits.walEntryBytesMax > entryCapacity)
     throw invalid('walSegmentBytes is too small for an entry of walEntryBytesMax');

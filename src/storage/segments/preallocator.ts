@@ -37,9 +37,9 @@ export class SegmentPreallocator {
   active: Segment;
   /** Empty segments that follow the active one. A spare is created once the active segment is fully preallocated. */
   readonly spares: Segment[];
-  #running: Promise<void> | null = null;
+  #stepInFlight: Promise<void> | null = null;
   /** Resolves when all previously active segments have been closed. */
-  #closing: Promise<void> = Promise.resolve();
+  #oldSegmentsClosed: Promise<void> = Promise.resolve();
   #isStopped = false;
   #isFull = false;
   /** Cancels the scheduled retry on a full disk; null if none is scheduled. */
@@ -67,7 +67,8 @@ export class SegmentPreallocator {
 
   /** The total file size of the active segment and the spares. */
   get byteLength(): number {
-    const bytesOf = ({ isReused, segmentBytes, filledTo }: Segment) => (isReused ? segmentBytes : filledTo);
+    const bytesOf = ({ isReused, segmentBytes, preallocatedEnd: filledTo }: Segment) =>
+      isReused ? segmentBytes : filledTo;
     return this.spares.reduce((sum, spare) => sum + bytesOf(spare), bytesOf(this.active));
   }
 
@@ -82,7 +83,7 @@ export class SegmentPreallocator {
    * @param wantedBytes the preallocated bytes that a stalled write needs; 0 if no write is stalled
    */
   preallocateIfNeeded(position: number, wantedBytes: number): void {
-    if (this.#running !== null || this.#isStopped || this.#cancelRetry !== null) return;
+    if (this.#stepInFlight !== null || this.#isStopped || this.#cancelRetry !== null) return;
     const shortfallBytes = this.#shortfallBytes(
       position,
       Math.max(wantedBytes, this.#options.limits.walFillAheadBytes),
@@ -91,15 +92,15 @@ export class SegmentPreallocator {
       this.#setFull(false);
       return;
     }
-    this.#running = this.#guard(this.#fillOrWait(shortfallBytes)).then(() => {
-      this.#running = null;
+    this.#stepInFlight = this.#stopOnError(this.#preallocateOrScheduleRetry(shortfallBytes)).then(() => {
+      this.#stepInFlight = null;
       if (!this.#isStopped) this.#onProgress();
     });
   }
 
-  async #fillOrWait(shortfallBytes: number): Promise<void> {
+  async #preallocateOrScheduleRetry(shortfallBytes: number): Promise<void> {
     try {
-      await this.#fill(shortfallBytes);
+      await this.#preallocateStep(shortfallBytes);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       this.#scheduleRetry();
@@ -122,14 +123,14 @@ export class SegmentPreallocator {
   }
 
   /** Makes the first spare the active segment and closes the previous one. */
-  advance(): Segment {
+  switchToSpareSegment(): Segment {
     const spare = this.spares.shift();
     if (spare === undefined)
       throw new RaftkvError('INVARIANT_BROKEN', 'a segment was sealed before its successor existed');
     const previous = this.active;
     this.active = spare;
     // No step can still be writing to the previous segment: it was fully preallocated before the spare was created.
-    this.#closing = this.#guard(this.#closing.then(() => closeSegment(previous)));
+    this.#oldSegmentsClosed = this.#stopOnError(this.#oldSegmentsClosed.then(() => closeSegment(previous)));
     return spare;
   }
 
@@ -138,16 +139,16 @@ export class SegmentPreallocator {
     this.#isStopped = true;
     this.#cancelRetry?.();
     this.#cancelRetry = null;
-    await this.#running;
-    await this.#closing;
+    await this.#stepInFlight;
+    await this.#oldSegmentsClosed;
   }
 
   /** Resolves when all previously active segments have been closed. */
   async whenClosed(): Promise<void> {
-    await this.#closing;
+    await this.#oldSegmentsClosed;
   }
 
-  #guard(work: Promise<void>): Promise<void> {
+  #stopOnError(work: Promise<void>): Promise<void> {
     return work.catch((error: unknown) => {
       this.#isStopped = true;
       this.#onFailure(error);
@@ -156,30 +157,30 @@ export class SegmentPreallocator {
 
   /** Returns how far the preallocated space falls short of `aheadBytes`; 0 if no step is needed. */
   #shortfallBytes(position: number, aheadBytes: number): number {
-    let ahead = this.active.filledTo - position;
-    for (const spare of this.spares) ahead += spare.filledTo;
+    let ahead = this.active.preallocatedEnd - position;
+    for (const spare of this.spares) ahead += spare.preallocatedEnd;
     // One fully preallocated spare is enough, even if segments are smaller than `aheadBytes`.
-    if (this.spares.length > 0 && this.#nextToExtend() === null) return 0;
+    if (this.spares.length > 0 && this.#nextSegmentToExtend() === null) return 0;
     return Math.max(0, aheadBytes - ahead);
   }
 
-  #nextToExtend(): Segment | null {
-    if (this.active.filledTo < this.active.segmentBytes) return this.active;
-    return this.spares.find((spare) => spare.filledTo < spare.segmentBytes) ?? null;
+  #nextSegmentToExtend(): Segment | null {
+    if (this.active.preallocatedEnd < this.active.segmentBytes) return this.active;
+    return this.spares.find((spare) => spare.preallocatedEnd < spare.segmentBytes) ?? null;
   }
 
   /** Runs one preallocation step. The step grows with the shortfall, to keep up with a burst of writes. */
-  async #fill(shortfallBytes: number): Promise<void> {
-    const segment = this.#nextToExtend();
+  async #preallocateStep(shortfallBytes: number): Promise<void> {
+    const segment = this.#nextSegmentToExtend();
     if (segment !== null) {
       const { walFillStepBytes, walFillStepBytesMax } = this.#options.limits;
       const steps = Math.ceil(Math.min(shortfallBytes, walFillStepBytesMax) / walFillStepBytes);
-      return extendSegment(segment, Math.min(segment.segmentBytes, segment.filledTo + steps * walFillStepBytes));
+      return extendSegment(segment, Math.min(segment.segmentBytes, segment.preallocatedEnd + steps * walFillStepBytes));
     }
     const number = this.active.number + this.spares.length + 1;
     const version = this.#options.version();
     // Format version 1 has no sector stamps, so it could not tell new blocks from a reused file's old content.
-    const retired = version === 1 ? null : this.#retention.takeRetired();
+    const retired = version === 1 ? null : this.#retention.takeRecyclableFile();
     this.spares.push(await createSegment(this.#options, number, version, retired));
   }
 }

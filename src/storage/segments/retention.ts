@@ -15,7 +15,7 @@ export interface SealedSegment {
 
 /**
  * Tracks the sealed segments and removes the oldest from the log. Their files can be retired for reuse as new segments
- * (`takeRetired`), so a log that is compacted as fast as it grows never has to write zeros.
+ * (`takeRecyclableFile`), so a log that is compacted as fast as it grows never has to write zeros.
  */
 export class SegmentRetention {
   readonly #disk: Disk;
@@ -23,37 +23,40 @@ export class SegmentRetention {
   /** The length of new segments. */
   readonly #segmentBytes: number;
   /** Oldest first, without a gap. */
-  readonly #sealed: SealedSegment[];
+  readonly #sealedSegments: SealedSegment[];
   /**
    * The paths of files awaiting reuse, each `#segmentBytes` long. Startup recognizes leftovers by name and removes
    * them.
    */
-  #retired: string[] = [];
+  #recyclablePaths: string[] = [];
 
   constructor(disk: Disk, directory: string, segmentBytes: number, sealed: readonly SealedSegment[]) {
     this.#disk = disk;
     this.#directory = directory;
     this.#segmentBytes = segmentBytes;
-    this.#sealed = [...sealed];
+    this.#sealedSegments = [...sealed];
   }
 
   /** The total size of the sealed and retired files. */
   get byteLength(): number {
-    return this.#sealed.reduce((sum, { bytes }) => sum + bytes, this.#retired.length * this.#segmentBytes);
+    return this.#sealedSegments.reduce(
+      (sum, { bytes }) => sum + bytes,
+      this.#recyclablePaths.length * this.#segmentBytes,
+    );
   }
 
   add(segment: SealedSegment): void {
-    this.#sealed.push(segment);
+    this.#sealedSegments.push(segment);
   }
 
-  hasBelow(number: number): boolean {
-    const oldest = this.#sealed[0];
+  hasSegmentBelow(number: number): boolean {
+    const oldest = this.#sealedSegments[0];
     return oldest !== undefined && oldest.number < number;
   }
 
   /** Hands a retired file over to the caller for reuse. Returns its path, or null if there is none. */
-  takeRetired(): string | null {
-    return this.#retired.shift() ?? null;
+  takeRecyclableFile(): string | null {
+    return this.#recyclablePaths.shift() ?? null;
   }
 
   /**
@@ -62,15 +65,19 @@ export class SegmentRetention {
    * @param wantedBytes how many bytes of segment files to keep for reuse
    */
   async removeBelow(number: number, wantedBytes: number): Promise<void> {
-    for (let oldest = this.#sealed[0]; oldest !== undefined && oldest.number < number; oldest = this.#sealed[0]) {
+    for (
+      let oldest = this.#sealedSegments[0];
+      oldest !== undefined && oldest.number < number;
+      oldest = this.#sealedSegments[0]
+    ) {
       const path = join(this.#directory, segmentName(oldest.number));
-      const isWanted = this.#retired.length * this.#segmentBytes < wantedBytes;
+      const isWanted = this.#recyclablePaths.length * this.#segmentBytes < wantedBytes;
       const isReusable = isWanted && oldest.hasStamps && oldest.bytes === this.#segmentBytes;
       if (isReusable) await this.#disk.rename(path, retiredPath(path));
       else await this.#disk.remove(path);
       await this.#disk.syncDirectory(this.#directory);
-      if (isReusable) this.#retired.push(retiredPath(path));
-      this.#sealed.shift();
+      if (isReusable) this.#recyclablePaths.push(retiredPath(path));
+      this.#sealedSegments.shift();
     }
   }
 }

@@ -12,22 +12,22 @@ import { isZero, SECTOR_BYTES } from './format.ts';
  * A file's *content* is its bytes without the stamps. Content offsets count from the start of the file, treating the
  * header sector like any other.
  */
-const STAMP_BYTES = 8;
+const SECTOR_STAMP_BYTES = 8;
 
 export class SectorLayout {
   /** The segment number, or 0 if the sectors have no stamps (format version 1). */
-  readonly #stamp: number;
+  readonly #segmentNumberStamp: number;
   readonly #contentBytesPerSector: number;
-  /** The scratch buffer that `contentOf` reuses. */
-  #content = Buffer.alloc(0);
+  /** The scratch buffer that `stripSectorStamps` reuses. */
+  #scratchBuffer = Buffer.alloc(0);
 
   constructor(stamp: number) {
-    this.#stamp = stamp;
-    this.#contentBytesPerSector = stamp === 0 ? SECTOR_BYTES : SECTOR_BYTES - STAMP_BYTES;
+    this.#segmentNumberStamp = stamp;
+    this.#contentBytesPerSector = stamp === 0 ? SECTOR_BYTES : SECTOR_BYTES - SECTOR_STAMP_BYTES;
   }
 
   get hasStamps(): boolean {
-    return this.#stamp > 0;
+    return this.#segmentNumberStamp > 0;
   }
 
   /** Returns the on-disk size, in whole sectors with stamps, of a block with `contentBytes` of content. */
@@ -36,30 +36,30 @@ export class SectorLayout {
   }
 
   /** Returns how many content bytes fit in the whole sectors within `bytes` of disk space. */
-  contentBytesIn(bytes: number): number {
+  contentCapacityOf(bytes: number): number {
     return Math.floor(bytes / SECTOR_BYTES) * this.#contentBytesPerSector;
   }
 
   /** Converts a content offset to a file position. */
-  positionOf(contentOffset: number): number {
+  filePositionOf(contentOffset: number): number {
     return (
       Math.floor(contentOffset / this.#contentBytesPerSector) * SECTOR_BYTES +
       (contentOffset % this.#contentBytesPerSector)
     );
   }
 
-  isUnwritten(bytes: Buffer, at: number): boolean {
-    if (this.#stamp === 0) return bytes[at] === 0 && isZero(bytes, at, at + SECTOR_BYTES);
+  isSectorUnwritten(bytes: Buffer, at: number): boolean {
+    if (this.#segmentNumberStamp === 0) return bytes[at] === 0 && isZero(bytes, at, at + SECTOR_BYTES);
     const stampAt = at + this.#contentBytesPerSector;
     const stamp = readUint32(bytes, stampAt);
     const complement = readUint32(bytes, stampAt + 4);
     if (stamp === 0) return complement === 0;
-    return stamp < this.#stamp && complement === ~stamp >>> 0;
+    return stamp < this.#segmentNumberStamp && complement === ~stamp >>> 0;
   }
 
-  countUnwritten(bytes: Buffer, from: number, to: number): number {
+  countUnwrittenSectors(bytes: Buffer, from: number, to: number): number {
     let count = 0;
-    for (let at = from; at < to; at += SECTOR_BYTES) if (this.isUnwritten(bytes, at)) count++;
+    for (let at = from; at < to; at += SECTOR_BYTES) if (this.isSectorUnwritten(bytes, at)) count++;
     return count;
   }
 
@@ -67,17 +67,17 @@ export class SectorLayout {
    * Spreads the first `contentBytes` of `bytes` over sectors in place, inserting stamps and zero-padding the last
    * sector. Returns the resulting length.
    */
-  spread(bytes: Buffer, contentBytes: number): number {
+  insertSectorStamps(bytes: Buffer, contentBytes: number): number {
     const length = this.diskBytesOf(contentBytes);
     bytes.fill(0, contentBytes, length);
-    if (this.#stamp === 0) return length;
+    if (this.#segmentNumberStamp === 0) return length;
     // Work backwards, because each sector's content moves to a higher offset.
     for (let at = length - SECTOR_BYTES; at >= 0; at -= SECTOR_BYTES) {
-      const from = this.contentBytesIn(at);
+      const from = this.contentCapacityOf(at);
       const stampAt = at + this.#contentBytesPerSector;
       bytes.copyWithin(at, from, from + this.#contentBytesPerSector);
-      writeUint32(bytes, this.#stamp, stampAt);
-      writeUint32(bytes, ~this.#stamp, stampAt + 4);
+      writeUint32(bytes, this.#segmentNumberStamp, stampAt);
+      writeUint32(bytes, ~this.#segmentNumberStamp, stampAt + 4);
     }
     return length;
   }
@@ -86,17 +86,20 @@ export class SectorLayout {
    * Strips the stamps from a range of whole sectors. The result is valid until the next call. Returns null if any stamp
    * is corrupt or belongs to another segment.
    */
-  contentOf(bytes: Buffer, from: number, to: number): Buffer | null {
-    if (this.#stamp === 0) return bytes.subarray(from, to);
-    const length = this.contentBytesIn(to - from);
-    if (this.#content.length < length) this.#content = Buffer.allocUnsafeSlow(length);
+  stripSectorStamps(bytes: Buffer, from: number, to: number): Buffer | null {
+    if (this.#segmentNumberStamp === 0) return bytes.subarray(from, to);
+    const length = this.contentCapacityOf(to - from);
+    if (this.#scratchBuffer.length < length) this.#scratchBuffer = Buffer.allocUnsafeSlow(length);
     let end = 0;
     for (let at = from; at < to; at += SECTOR_BYTES) {
       const stampAt = at + this.#contentBytesPerSector;
-      if (readUint32(bytes, stampAt) !== this.#stamp || readUint32(bytes, stampAt + 4) !== ~this.#stamp >>> 0)
+      if (
+        readUint32(bytes, stampAt) !== this.#segmentNumberStamp ||
+        readUint32(bytes, stampAt + 4) !== ~this.#segmentNumberStamp >>> 0
+      )
         return null;
-      end += bytes.copy(this.#content, end, at, stampAt);
+      end += bytes.copy(this.#scratchBuffer, end, at, stampAt);
     }
-    return this.#content.subarray(0, length);
+    return this.#scratchBuffer.subarray(0, length);
   }
 }

@@ -46,11 +46,11 @@ export interface SnapshotsOptions {
 /** The most bytes that one `Snapshots.read` returns. The peer chooses the request length, so this bounds memory use. */
 export const SNAPSHOT_READ_BYTES_MAX = 4 * 1024 * 1024;
 
-const SNAPSHOT_NAME = /^\d{16}-\d+\.snapshot$/;
+const SNAPSHOT_NAME_PATTERN = /^\d{16}-\d+\.snapshot$/;
 const WRITING_SUFFIX = '.tmp';
 const RECEIVING_SUFFIX = '.part';
 /** Matches temporary files left behind by an interrupted snapshot write or transfer. */
-const LEFTOVER_NAME = /^\d{16}-\d+\.snapshot\.(tmp|part)$/;
+const LEFTOVER_NAME_PATTERN = /^\d{16}-\d+\.snapshot\.(tmp|part)$/;
 
 export function snapshotName(index: number, term: number): string {
   return `${String(index).padStart(16, '0')}-${term}.snapshot`;
@@ -58,7 +58,7 @@ export function snapshotName(index: number, term: number): string {
 
 /** Whether this is the name of a complete snapshot file. */
 export function isSnapshotName(name: string): boolean {
-  return SNAPSHOT_NAME.test(name);
+  return SNAPSHOT_NAME_PATTERN.test(name);
 }
 
 /**
@@ -73,16 +73,16 @@ export async function openSnapshots(options: SnapshotsOptions): Promise<Snapshot
   await disk.syncDirectory(directory);
   const names = await disk.list(directory);
   const store = new SnapshotFiles(options);
-  for (const name of names.filter(isSnapshotName)) await store.register(name);
+  for (const name of names.filter(isSnapshotName)) await store.addExistingFile(name);
   // Clean up last, so that the directory is untouched if a corrupt snapshot makes this function throw.
-  for (const name of names.filter((name) => LEFTOVER_NAME.test(name))) await disk.remove(join(directory, name));
+  for (const name of names.filter((name) => LEFTOVER_NAME_PATTERN.test(name))) await disk.remove(join(directory, name));
   return store;
 }
 
 interface StoredFile {
   readonly info: SnapshotInfo;
   /** The number of active readers. The file is not removed while it has any. */
-  holdCount: number;
+  pinCount: number;
   /** Set when `verify` finds corruption at run time. The file stays listed if there is no `onDamage` to move it. */
   isCorrupt: boolean;
 }
@@ -99,8 +99,8 @@ class SnapshotFiles implements Snapshots {
   readonly #disk: Disk;
   /** Sorted by index, so the newest snapshot is last. */
   readonly #files: StoredFile[] = [];
-  #writing: PendingFile | null = null;
-  #receiving: IncomingSnapshot | null = null;
+  #fileBeingWritten: PendingFile | null = null;
+  #incomingSnapshot: IncomingSnapshot | null = null;
   /** The tail of the promise chain that serializes changes to the set of files. Never rejects. */
   #lastOperation: Promise<unknown> = Promise.resolve();
   #isClosed = false;
@@ -119,7 +119,7 @@ class SnapshotFiles implements Snapshots {
   }
 
   /** Adds an existing snapshot file to the list, or quarantines it if it is corrupt. Only called at startup. */
-  async register(name: string): Promise<void> {
+  async addExistingFile(name: string): Promise<void> {
     const path = join(this.#options.directory, name);
     try {
       const head = await readSnapshotHead(this.#disk, path);
@@ -131,7 +131,7 @@ class SnapshotFiles implements Snapshots {
           `the header says ${snapshotName(head.index, head.term)}, which does not match the file name`,
         );
       }
-      this.#add(infoOf(head, path));
+      this.#add(toSnapshotInfo(head, path));
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
       await this.#quarantine(name, error);
@@ -139,19 +139,19 @@ class SnapshotFiles implements Snapshots {
   }
 
   write(head: SnapshotHead): Promise<SnapshotWriter> {
-    return this.#serialize(async () => {
-      if (this.#writing !== null && !this.#writing.isGone) {
+    return this.#runExclusively(async () => {
+      if (this.#fileBeingWritten !== null && !this.#fileBeingWritten.isMovedOrRemoved) {
         throw new RaftkvError('INVARIANT_BROKEN', 'a second snapshot was started while one was in progress');
       }
       const path = this.#pathOf(head.index, head.term);
       const file = await this.#create(path + WRITING_SUFFIX);
-      this.#writing = file;
+      this.#fileBeingWritten = file;
       const encoder = await SnapshotEncoder.start(file, head, this.#options.clusterName);
       return {
         write: (chunk) => encoder.write(chunk),
         finish: async () => {
           await encoder.end();
-          return this.#serialize(() => this.#install(file, { ...head, path, byteLength: file.byteLength }));
+          return this.#runExclusively(() => this.#install(file, { ...head, path, byteLength: file.byteLength }));
         },
         abandon: () => file.discard(),
       };
@@ -161,41 +161,41 @@ class SnapshotFiles implements Snapshots {
   async load(reader: SnapshotReader): Promise<void> {
     const stored = this.#newestFile();
     if (stored === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'there is no snapshot to load');
-    stored.holdCount++;
+    stored.pinCount++;
     try {
       reader.end(await readSnapshotFile(this.#disk, stored.info.path, (chunk) => reader.chunk(chunk)));
     } catch (error) {
-      if (isCorruptionError(error)) await this.#serialize(() => this.#evictCorrupt(stored, error));
+      if (isCorruptionError(error)) await this.#runExclusively(() => this.#evictCorrupt(stored, error));
       throw error;
     } finally {
-      stored.holdCount--;
+      stored.pinCount--;
     }
     // Older snapshots left by a crash were kept as a fallback. The newest has now been verified, so they can go.
-    await this.#serialize(() => this.#removeOlder());
+    await this.#runExclusively(() => this.#removeOlder());
   }
 
   async verify(index: number, term: number): Promise<void> {
     const stored = this.#find(index, term);
     if (stored === undefined) return;
-    stored.holdCount++;
+    stored.pinCount++;
     try {
       await readSnapshotFile(this.#disk, stored.info.path, () => {});
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
       stored.isCorrupt = true;
       this.#options.logger.error({ path: stored.info.path, err: error }, 'a snapshot is corrupt and will be replaced');
-      await this.#serialize(() => this.#evictCorrupt(stored, error));
+      await this.#runExclusively(() => this.#evictCorrupt(stored, error));
     } finally {
-      this.#releaseHold(stored);
+      this.#unpin(stored);
     }
   }
 
   async read(index: number, term: number, offset: number, length: number): Promise<SnapshotRange | null> {
     const stored = this.#find(index, term);
-    if (stored === undefined || (stored.holdCount === 0 && stored !== this.#newestFile())) return null;
+    if (stored === undefined || (stored.pinCount === 0 && stored !== this.#newestFile())) return null;
     const { path, byteLength } = stored.info;
     const wanted = Math.max(0, Math.min(length, SNAPSHOT_READ_BYTES_MAX, byteLength - offset));
-    stored.holdCount++;
+    stored.pinCount++;
     try {
       const bytes = Buffer.allocUnsafeSlow(wanted);
       const count = await withFile(this.#disk, path, (file) => file.read(bytes, 0, wanted, offset));
@@ -208,42 +208,42 @@ class SnapshotFiles implements Snapshots {
       if (!this.#files.includes(stored)) return null;
       throw error;
     } finally {
-      this.#releaseHold(stored);
+      this.#unpin(stored);
     }
   }
 
   hold(index: number, term: number): (() => void) | null {
     const stored = this.#find(index, term);
     if (stored === undefined) return null;
-    stored.holdCount++;
+    stored.pinCount++;
     let isHeld = true;
     return () => {
-      if (isHeld) this.#releaseHold(stored);
+      if (isHeld) this.#unpin(stored);
       isHeld = false;
     };
   }
 
   receive(index: number, term: number): Promise<SnapshotReceiver> {
-    return this.#serialize(async () => {
-      const current = this.#receiving;
+    return this.#runExclusively(async () => {
+      const current = this.#incomingSnapshot;
       await current?.file.whenIdle();
-      if (current !== null && !current.file.isGone) {
+      if (current !== null && !current.file.isMovedOrRemoved) {
         if (current.index === index && current.term === term) return current.receiver;
         await current.file.discard();
       }
       const path = this.#pathOf(index, term);
       const file = await this.#create(path + RECEIVING_SUFFIX);
       const receiver = this.#createReceiver(index, term, file, path);
-      this.#receiving = { index, term, file, receiver };
+      this.#incomingSnapshot = { index, term, file, receiver };
       return receiver;
     });
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#serialize(async () => {
-      await this.#writing?.discard();
-      await this.#receiving?.file.discard();
+    await this.#runExclusively(async () => {
+      await this.#fileBeingWritten?.discard();
+      await this.#incomingSnapshot?.file.discard();
     });
   }
 
@@ -254,8 +254,8 @@ class SnapshotFiles implements Snapshots {
       },
       append: (bytes) => file.append(bytes),
       finish: (reader) =>
-        this.#serialize(async () => {
-          await file.seal();
+        this.#runExclusively(async () => {
+          await file.syncAndClose();
           try {
             const head = await readSnapshotFile(this.#disk, file.path, (chunk) => reader.chunk(chunk));
             this.#checkClusterName(head, file.path);
@@ -263,7 +263,7 @@ class SnapshotFiles implements Snapshots {
               throw snapshotCorruptError(file.path, 16, `the snapshot requested was ${snapshotName(index, term)}`);
             }
             reader.end(head);
-            return await this.#install(file, infoOf(head, path));
+            return await this.#install(file, toSnapshotInfo(head, path));
           } catch (error) {
             if (error instanceof RaftkvError) await file.discard();
             throw error;
@@ -273,7 +273,7 @@ class SnapshotFiles implements Snapshots {
     };
   }
 
-  /** Renames a sealed file into place and removes older snapshots. Must run inside `#serialize`. */
+  /** Renames a sealed file into place and removes older snapshots. Must run inside `#runExclusively`. */
   async #install(file: PendingFile, info: SnapshotInfo): Promise<SnapshotInfo> {
     const { newest } = this;
     if (newest !== null && newest.index >= info.index) {
@@ -290,7 +290,7 @@ class SnapshotFiles implements Snapshots {
     const newest = this.#newestFile();
     if (newest === undefined) return;
     for (const stored of [...this.#files]) {
-      if (stored === newest || stored.holdCount > 0) continue;
+      if (stored === newest || stored.pinCount > 0) continue;
       // Unlist the file first, so that no new reader picks it up.
       this.#files.splice(this.#files.indexOf(stored), 1);
       try {
@@ -302,11 +302,11 @@ class SnapshotFiles implements Snapshots {
     }
   }
 
-  #releaseHold(stored: StoredFile): void {
-    stored.holdCount--;
+  #unpin(stored: StoredFile): void {
+    stored.pinCount--;
     // The file may have been unlisted as corrupt while it was held.
-    if (stored.holdCount > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
-    this.#serialize(() => this.#removeOlder()).catch((error: unknown) => {
+    if (stored.pinCount > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
+    this.#runExclusively(() => this.#removeOlder()).catch((error: unknown) => {
       // The file stays listed, so the next snapshot retries the removal and reports the error if it fails again.
       this.#options.logger.error({ path: stored.info.path, err: error }, 'cannot remove an old snapshot');
     });
@@ -340,7 +340,7 @@ class SnapshotFiles implements Snapshots {
     // delete the new file.
     const replaced = this.#files.findIndex(({ info: { path } }) => path === info.path);
     if (replaced >= 0) this.#files.splice(replaced, 1);
-    this.#files.push({ info, holdCount: 0, isCorrupt: false });
+    this.#files.push({ info, pinCount: 0, isCorrupt: false });
     this.#files.sort((a, b) => a.info.index - b.info.index || a.info.term - b.info.term);
   }
 
@@ -358,14 +358,14 @@ class SnapshotFiles implements Snapshots {
   }
 
   /** Runs `work` after all earlier operations that change the set of files. */
-  #serialize<T>(work: () => Promise<T>): Promise<T> {
+  #runExclusively<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#lastOperation.then(work);
     this.#lastOperation = result.catch(() => {});
     return result;
   }
 }
 
-function infoOf(head: SnapshotFileHead, path: string): SnapshotInfo {
+function toSnapshotInfo(head: SnapshotFileHead, path: string): SnapshotInfo {
   const { index, term, configuration, logDigest, byteLength } = head;
   return { index, term, configuration, logDigest, byteLength, path };
 }

@@ -66,10 +66,10 @@ export const SNAPSHOT_CONFIGURATION_BYTES_MAX = 1024 * 1024;
 const HEADER_MAGIC = Buffer.from('raftkvSN', 'latin1');
 const TRAILER_MAGIC = Buffer.from('raftkvSE', 'latin1');
 const STALE_TRAILER_MAGIC = Buffer.from('raftkvST', 'latin1');
-const WRITER_OFFSET = 300;
+const WRITER_VERSION_OFFSET = 300;
 const HEADER_CRC_OFFSET = SNAPSHOT_HEADER_BYTES - 4;
 /** Marks the trailer: it sits where a chunk has its length, and no chunk is this long. */
-const TRAILER_MARK = 0xffff_ffff;
+const TRAILER_LENGTH_SENTINEL = 0xffff_ffff;
 
 export interface SnapshotHeader {
   readonly version: number;
@@ -110,21 +110,21 @@ export function encodeSnapshotHead(head: SnapshotHead, clusterName: string): Buf
   bytes.writeUInt32LE(logDigest, 36);
   bytes.writeUInt16LE(Buffer.byteLength(clusterName), 40);
   bytes.write(clusterName, 42);
-  bytes.write(describeVersion(), WRITER_OFFSET, HEADER_CRC_OFFSET - WRITER_OFFSET);
+  bytes.write(describeVersion(), WRITER_VERSION_OFFSET, HEADER_CRC_OFFSET - WRITER_VERSION_OFFSET);
   bytes.writeUInt32LE(crc32(bytes.subarray(0, HEADER_CRC_OFFSET)), HEADER_CRC_OFFSET);
   configuration.copy(bytes, SNAPSHOT_HEADER_BYTES);
   return bytes;
 }
 
 /** Returns the CRC of a header, which seeds the CRC of the first chunk. */
-export function chainOfHeader(header: Buffer): number {
+export function readHeaderCrc(header: Buffer): number {
   return header.readUInt32LE(HEADER_CRC_OFFSET);
 }
 
 /** Returns null if the bytes are not a valid header. The caller must check the version. */
 export function readSnapshotHeader(bytes: Buffer): SnapshotHeader | null {
   if (bytes.length < SNAPSHOT_HEADER_BYTES || !bytes.subarray(0, 8).equals(HEADER_MAGIC)) return null;
-  const chain = chainOfHeader(bytes);
+  const chain = readHeaderCrc(bytes);
   if (crc32(bytes.subarray(0, HEADER_CRC_OFFSET)) !== chain) return null;
   const index = readUint64(bytes, 16);
   const term = readUint64(bytes, 24);
@@ -136,7 +136,7 @@ export function readSnapshotHeader(bytes: Buffer): SnapshotHeader | null {
     term,
     logDigest: bytes.readUInt32LE(36),
     clusterName: bytes.toString('utf8', 42, 42 + Math.min(bytes.readUInt16LE(40), CLUSTER_NAME_BYTES_MAX)),
-    writer: bytes.toString('utf8', WRITER_OFFSET, HEADER_CRC_OFFSET).replace(/\0.*$/s, ''),
+    writer: bytes.toString('utf8', WRITER_VERSION_OFFSET, HEADER_CRC_OFFSET).replace(/\0.*$/s, ''),
     configurationBytes: bytes.readUInt32LE(12),
     configurationCrc: bytes.readUInt32LE(32),
     chain,
@@ -154,7 +154,7 @@ export function encodeChunkHeader(target: Buffer, offset: number, body: Buffer, 
 /** Returns the body length from a chunk header, or null if the bytes are the start of the trailer. */
 export function chunkLength(header: Buffer): number | null {
   const length = header.readUInt32LE(4);
-  return length === TRAILER_MARK ? null : length;
+  return length === TRAILER_LENGTH_SENTINEL ? null : length;
 }
 
 export function verifyChunk(header: Buffer, body: Buffer, chain: number): boolean {
@@ -163,7 +163,7 @@ export function verifyChunk(header: Buffer, body: Buffer, chain: number): boolea
 
 export function encodeSnapshotTrailer({ chunks, byteLength, chain, isStale }: SnapshotTrailer): Buffer {
   const bytes = Buffer.alloc(SNAPSHOT_TRAILER_BYTES);
-  bytes.writeUInt32LE(TRAILER_MARK, 4);
+  bytes.writeUInt32LE(TRAILER_LENGTH_SENTINEL, 4);
   (isStale ? STALE_TRAILER_MAGIC : TRAILER_MAGIC).copy(bytes, 8);
   writeUint64(bytes, chunks, 16);
   writeUint64(bytes, byteLength, 24);
@@ -174,7 +174,7 @@ export function encodeSnapshotTrailer({ chunks, byteLength, chain, isStale }: Sn
 
 /** Returns null if the bytes are not a valid trailer. */
 export function readSnapshotTrailer(bytes: Buffer): SnapshotTrailer | null {
-  if (bytes.length < SNAPSHOT_TRAILER_BYTES || bytes.readUInt32LE(4) !== TRAILER_MARK) return null;
+  if (bytes.length < SNAPSHOT_TRAILER_BYTES || bytes.readUInt32LE(4) !== TRAILER_LENGTH_SENTINEL) return null;
   const magic = bytes.subarray(8, 16);
   const isStale = magic.equals(STALE_TRAILER_MAGIC);
   if (!isStale && !magic.equals(TRAILER_MAGIC)) return null;

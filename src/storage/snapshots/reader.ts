@@ -87,12 +87,12 @@ export async function readSnapshotStream(
     const chunksOffset = SNAPSHOT_HEADER_BYTES + configuration.length;
     const found = await readChunks(bytes, name, { chunksOffset, chain: header.chain, end: null }, onChunk);
     const trailerRemainder = await bytes.read(SNAPSHOT_TRAILER_BYTES - CHUNK_HEADER_BYTES);
-    const trailer = readSnapshotTrailer(Buffer.concat([found.next, trailerRemainder]));
-    const size = found.end + SNAPSHOT_TRAILER_BYTES;
-    checkTrailer(trailer, found.end, size, name);
+    const trailer = readSnapshotTrailer(Buffer.concat([found.readAheadBytes, trailerRemainder]));
+    const size = found.endPosition + SNAPSHOT_TRAILER_BYTES;
+    checkTrailer(trailer, found.endPosition, size, name);
     checkChunks(found, trailer, name);
     if ((await bytes.read(1)).length > 0) throw snapshotCorruptError(name, size, 'unexpected data follows the trailer');
-    return headOf(header, configuration, trailer);
+    return buildFileHead(header, configuration, trailer);
   } finally {
     await bytes.stop();
   }
@@ -132,10 +132,10 @@ async function readHeadAndTrailer(file: DiskFile, path: string): Promise<HeadAnd
   const trailerOffset = size - SNAPSHOT_TRAILER_BYTES;
   const trailer = readSnapshotTrailer(await readUpTo(file, SNAPSHOT_TRAILER_BYTES, trailerOffset));
   checkTrailer(trailer, trailerOffset, size, path);
-  return { head: headOf(header, configuration, trailer), trailer, chunksOffset, chain: header.chain };
+  return { head: buildFileHead(header, configuration, trailer), trailer, chunksOffset, chain: header.chain };
 }
 
-function headOf(header: SnapshotHeader, configuration: Buffer, trailer: SnapshotTrailer): SnapshotFileHead {
+function buildFileHead(header: SnapshotHeader, configuration: Buffer, trailer: SnapshotTrailer): SnapshotFileHead {
   const { index, term, logDigest, clusterName, writer } = header;
   const { chunks, isStale, byteLength } = trailer;
   return { index, term, configuration, logDigest, clusterName, writer, byteLength, chunks, isStale };
@@ -183,12 +183,12 @@ interface ByteSource {
 }
 
 interface ChunkSummary {
-  readonly chunks: number;
+  readonly chunkCount: number;
   /** The CRC of the last chunk. */
-  readonly chain: number;
+  readonly lastChunkCrc: number;
   /** The file position after the last chunk. `next` holds the bytes already read from there. */
-  readonly end: number;
-  readonly next: Buffer;
+  readonly endPosition: number;
+  readonly readAheadBytes: Buffer;
 }
 
 /** Reads and verifies all chunks. `at.end` is the trailer's position, or null for a stream of unknown length. */
@@ -226,10 +226,14 @@ async function readChunks(
     const taken = onChunk(body);
     if (taken !== undefined) await taken;
   }
-  return { chunks, chain, end: position, next: header };
+  return { chunkCount: chunks, lastChunkCrc: chain, endPosition: position, readAheadBytes: header };
 }
 
-function checkChunks({ chunks, chain, end }: ChunkSummary, trailer: SnapshotTrailer, path: string): void {
+function checkChunks(
+  { chunkCount: chunks, lastChunkCrc: chain, endPosition: end }: ChunkSummary,
+  trailer: SnapshotTrailer,
+  path: string,
+): void {
   if (chunks === trailer.chunks && chain === trailer.chain) return;
   throw snapshotCorruptError(path, end, `the trailer does not match the chunks: it counts ${trailer.chunks}`);
 }
@@ -238,46 +242,46 @@ function checkChunks({ chunks, chain, end }: ChunkSummary, trailer: SnapshotTrai
  * The size of each file read. Large, because every read is a round trip through the thread pool, which is slow when
  * several nodes start on a few cores.
  */
-const READ_BYTES = 256 * 1024;
+const READ_BUFFER_BYTES = 256 * 1024;
 
 /** Reads a file sequentially, prefetching the next buffer while the caller processes the current one. */
 class ReadAhead implements ByteSource {
   readonly #file: DiskFile;
   #position: number;
   /** The buffer being consumed. `#unread` is the part of it that has not been returned yet. */
-  #current: Buffer = Buffer.allocUnsafeSlow(READ_BYTES);
-  #unread: Buffer = this.#current.subarray(0, 0);
-  #next: Promise<{ readonly buffer: Buffer; readonly count: number }>;
+  #currentBuffer: Buffer = Buffer.allocUnsafeSlow(READ_BUFFER_BYTES);
+  #unread: Buffer = this.#currentBuffer.subarray(0, 0);
+  #prefetch: Promise<{ readonly buffer: Buffer; readonly count: number }>;
   /**
    * Scratch space for results that span several reads. Reused, because faulting in fresh memory costs more than the
    * read.
    */
-  #joined = Buffer.alloc(0);
+  #concatBuffer = Buffer.alloc(0);
 
   constructor(file: DiskFile, position: number) {
     this.#file = file;
     this.#position = position;
-    this.#next = this.#read(Buffer.allocUnsafeSlow(READ_BYTES));
+    this.#prefetch = this.#startPrefetch(Buffer.allocUnsafeSlow(READ_BUFFER_BYTES));
   }
 
   async read(length: number): Promise<Buffer> {
     if (length <= this.#unread.length) return this.#readBuffered(length);
-    if (this.#joined.length < length) this.#joined = Buffer.allocUnsafeSlow(length);
-    let joined = this.#readBuffered(length).copy(this.#joined);
+    if (this.#concatBuffer.length < length) this.#concatBuffer = Buffer.allocUnsafeSlow(length);
+    let joined = this.#readBuffered(length).copy(this.#concatBuffer);
     while (joined < length) {
-      const { buffer, count } = await this.#next;
+      const { buffer, count } = await this.#prefetch;
       if (count === 0) break;
-      this.#next = this.#read(this.#current);
-      this.#current = buffer;
+      this.#prefetch = this.#startPrefetch(this.#currentBuffer);
+      this.#currentBuffer = buffer;
       this.#unread = buffer.subarray(0, count);
-      joined += this.#readBuffered(length - joined).copy(this.#joined, joined);
+      joined += this.#readBuffered(length - joined).copy(this.#concatBuffer, joined);
     }
-    return this.#joined.subarray(0, joined);
+    return this.#concatBuffer.subarray(0, joined);
   }
 
   /** Waits for the prefetch in flight, after which the file can be closed. */
   async stop(): Promise<void> {
-    await this.#next.catch(() => {});
+    await this.#prefetch.catch(() => {});
   }
 
   #readBuffered(length: number): Buffer {
@@ -286,7 +290,7 @@ class ReadAhead implements ByteSource {
     return taken;
   }
 
-  #read(buffer: Buffer): Promise<{ readonly buffer: Buffer; readonly count: number }> {
+  #startPrefetch(buffer: Buffer): Promise<{ readonly buffer: Buffer; readonly count: number }> {
     const read = this.#file.read(buffer, 0, buffer.length, this.#position).then((count) => {
       this.#position += count;
       return { buffer, count };

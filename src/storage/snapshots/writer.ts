@@ -4,10 +4,10 @@ import { type Disk, type DiskFile, isDiskFull, writeFully } from '../disk/disk.t
 import { CLUSTER_NAME_BYTES_MAX } from '../segments/format.ts';
 import {
   CHUNK_HEADER_BYTES,
-  chainOfHeader,
   encodeChunkHeader,
   encodeSnapshotHead,
   encodeSnapshotTrailer,
+  readHeaderCrc,
   SNAPSHOT_CHUNK_BYTES_MAX,
   SNAPSHOT_CONFIGURATION_BYTES_MAX,
   SNAPSHOT_TRAILER_BYTES,
@@ -20,9 +20,9 @@ import type { SnapshotHead } from './types.ts';
  * A snapshot file is synced after every this many bytes, because a WAL sync on the same disk has to wait for the
  * snapshot's unsynced data. A larger step delays the WAL more; a smaller one only slows down the snapshot.
  */
-const SYNC_STEP_BYTES = 1024 * 1024;
+const SYNC_INTERVAL_BYTES = 1024 * 1024;
 /** The size of the write buffer: large enough to amortize the system call, small enough to use little memory. */
-const STAGING_BYTES = 256 * 1024;
+const WRITE_BUFFER_BYTES = 256 * 1024;
 
 /**
  * An append-only file that is written under a temporary name, sealed (synced and closed), and then renamed. Calls must
@@ -40,7 +40,7 @@ export class PendingFile {
   #byteLength = 0;
   #unsyncedBytes = 0;
   /** Resolves when the call in flight finishes. Never rejects. */
-  #running: Promise<void> = Promise.resolve();
+  #operationInFlight: Promise<void> = Promise.resolve();
 
   private constructor(disk: Disk, path: string, file: DiskFile) {
     this.#disk = disk;
@@ -56,25 +56,25 @@ export class PendingFile {
     return this.#byteLength;
   }
 
-  get isGone(): boolean {
+  get isMovedOrRemoved(): boolean {
     return this.#state === 'gone';
   }
 
   /** Resolves when the call in flight finishes. Never rejects. */
   whenIdle(): Promise<void> {
-    return this.#running;
+    return this.#operationInFlight;
   }
 
   /** Appends to the file. `bytes` must not change until this resolves. */
   append(bytes: Buffer): Promise<void> {
-    return this.#run('open', async () => {
+    return this.#startOperation('open', async () => {
       for (let from = 0; from < bytes.length; ) {
-        const length = Math.min(bytes.length - from, SYNC_STEP_BYTES - this.#unsyncedBytes);
+        const length = Math.min(bytes.length - from, SYNC_INTERVAL_BYTES - this.#unsyncedBytes);
         await writeFully(this.#file, bytes.subarray(from, from + length), length, this.#byteLength);
         from += length;
         this.#byteLength += length;
         this.#unsyncedBytes += length;
-        if (this.#unsyncedBytes < SYNC_STEP_BYTES) continue;
+        if (this.#unsyncedBytes < SYNC_INTERVAL_BYTES) continue;
         await this.#file.sync();
         this.#unsyncedBytes = 0;
       }
@@ -82,8 +82,8 @@ export class PendingFile {
   }
 
   /** Syncs and closes the file. Its directory entry is not durable yet. */
-  seal(): Promise<void> {
-    return this.#run('open', async () => {
+  syncAndClose(): Promise<void> {
+    return this.#startOperation('open', async () => {
       await this.#file.sync();
       await this.#file.close();
       this.#state = 'sealed';
@@ -92,7 +92,7 @@ export class PendingFile {
 
   /** Durably renames the file to `path`, replacing any existing file. */
   async moveTo(path: string): Promise<void> {
-    await this.#run('sealed', async () => {
+    await this.#startOperation('sealed', async () => {
       await this.#disk.rename(this.path, path);
       this.#state = 'gone';
     });
@@ -102,23 +102,23 @@ export class PendingFile {
   /** Waits for the call in flight and removes the file. Does nothing if the file was already moved or removed. */
   async discard(): Promise<void> {
     this.#isStopped = true;
-    await this.#running;
+    await this.#operationInFlight;
     await this.#closeAndRemove();
   }
 
-  #run(requiredState: 'open' | 'sealed', work: () => Promise<void>): Promise<void> {
+  #startOperation(requiredState: 'open' | 'sealed', work: () => Promise<void>): Promise<void> {
     if (this.#state !== requiredState || this.#isStopped || this.#isBusy) {
       const state = this.#isBusy ? 'busy' : this.#isStopped ? 'stopped' : this.#state;
       return Promise.reject(
         new RaftkvError('INVARIANT_BROKEN', `${this.path} is ${state}, but must be ${requiredState}`),
       );
     }
-    const result = this.#guard(work);
-    this.#running = result.catch(() => {});
+    const result = this.#runAndStopOnError(work);
+    this.#operationInFlight = result.catch(() => {});
     return result;
   }
 
-  async #guard(work: () => Promise<void>): Promise<void> {
+  async #runAndStopOnError(work: () => Promise<void>): Promise<void> {
     this.#isBusy = true;
     try {
       await work();
@@ -143,15 +143,15 @@ export class PendingFile {
 /** Encodes a snapshot into a file. Calls must not overlap. */
 export class SnapshotEncoder {
   readonly #file: PendingFile;
-  readonly #staging = Buffer.allocUnsafeSlow(STAGING_BYTES);
-  #staged = 0;
-  #chain: number;
-  #chunks = 0;
+  readonly #writeBuffer = Buffer.allocUnsafeSlow(WRITE_BUFFER_BYTES);
+  #bufferedBytes = 0;
+  #previousCrc: number;
+  #chunkCount = 0;
   readonly #chunkHeader = Buffer.alloc(CHUNK_HEADER_BYTES);
 
   private constructor(file: PendingFile, chain: number) {
     this.#file = file;
-    this.#chain = chain;
+    this.#previousCrc = chain;
   }
 
   static async start(file: PendingFile, head: SnapshotHead, clusterName: string): Promise<SnapshotEncoder> {
@@ -159,8 +159,8 @@ export class SnapshotEncoder {
     if (Buffer.byteLength(clusterName) > CLUSTER_NAME_BYTES_MAX) throw tooLong('cluster name');
     if (head.configuration.length > SNAPSHOT_CONFIGURATION_BYTES_MAX) throw tooLong('configuration');
     const bytes = encodeSnapshotHead(head, clusterName);
-    const encoder = new SnapshotEncoder(file, chainOfHeader(bytes));
-    await encoder.#stage(bytes);
+    const encoder = new SnapshotEncoder(file, readHeaderCrc(bytes));
+    await encoder.#writeBuffered(bytes);
     return encoder;
   }
 
@@ -168,32 +168,34 @@ export class SnapshotEncoder {
     if (chunk.length > SNAPSHOT_CHUNK_BYTES_MAX) {
       throw new RaftkvError('INVARIANT_BROKEN', `a chunk of ${chunk.length} bytes is too long for a snapshot`);
     }
-    this.#chain = encodeChunkHeader(this.#chunkHeader, 0, chunk, this.#chain);
-    this.#chunks++;
-    await this.#stage(this.#chunkHeader);
-    await this.#stage(chunk);
+    this.#previousCrc = encodeChunkHeader(this.#chunkHeader, 0, chunk, this.#previousCrc);
+    this.#chunkCount++;
+    await this.#writeBuffered(this.#chunkHeader);
+    await this.#writeBuffered(chunk);
   }
 
   /** Writes the trailer and seals the file. */
   async end(): Promise<void> {
-    const byteLength = this.#file.byteLength + this.#staged + SNAPSHOT_TRAILER_BYTES;
-    await this.#stage(encodeSnapshotTrailer({ chunks: this.#chunks, byteLength, chain: this.#chain, isStale: false }));
+    const byteLength = this.#file.byteLength + this.#bufferedBytes + SNAPSHOT_TRAILER_BYTES;
+    await this.#writeBuffered(
+      encodeSnapshotTrailer({ chunks: this.#chunkCount, byteLength, chain: this.#previousCrc, isStale: false }),
+    );
     await this.#flush();
-    await this.#file.seal();
+    await this.#file.syncAndClose();
   }
 
-  async #stage(bytes: Buffer): Promise<void> {
+  async #writeBuffered(bytes: Buffer): Promise<void> {
     for (let from = 0; from < bytes.length; ) {
-      const copied = bytes.copy(this.#staging, this.#staged, from);
+      const copied = bytes.copy(this.#writeBuffer, this.#bufferedBytes, from);
       from += copied;
-      this.#staged += copied;
-      if (this.#staged === STAGING_BYTES) await this.#flush();
+      this.#bufferedBytes += copied;
+      if (this.#bufferedBytes === WRITE_BUFFER_BYTES) await this.#flush();
     }
   }
 
   async #flush(): Promise<void> {
-    await this.#file.append(this.#staging.subarray(0, this.#staged));
-    this.#staged = 0;
+    await this.#file.append(this.#writeBuffer.subarray(0, this.#bufferedBytes));
+    this.#bufferedBytes = 0;
   }
 }
 

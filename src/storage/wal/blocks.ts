@@ -55,7 +55,7 @@ export function checkWrite(write: WalWrite, logFirstIndex: number, logLastIndex:
 }
 
 /** Returns the highest existing log index that survives the write, or `Infinity` if the write truncates nothing. */
-export function lastIndexKeptBy({ reset, firstIndex, entries }: WalWrite): number {
+export function lastIndexAfterTruncation({ reset, firstIndex, entries }: WalWrite): number {
   if (reset !== null) return reset.index;
   return entries.length === 0 ? Number.POSITIVE_INFINITY : firstIndex - 1;
 }
@@ -65,7 +65,7 @@ export function lastIndexKeptBy({ reset, firstIndex, entries }: WalWrite): numbe
  * state, and step n is the nth entry. A step is never split across blocks, so a crash cannot leave a reset without the
  * hard state that marks its index as committed.
  */
-export function bytesOfStep(write: WalWrite, step: number): number {
+export function encodedStepBytes(write: WalWrite, step: number): number {
   const { reset, hardState, entries } = write;
   if (step > 0) return RECORD_HEADER_BYTES + (entries[step - 1]?.length ?? 0);
   const resetBytes = reset === null ? 0 : RECORD_HEADER_BYTES + LOG_RESET_BODY_BYTES;
@@ -73,17 +73,17 @@ export function bytesOfStep(write: WalWrite, step: number): number {
 }
 
 /** Returns the encoded size of the first non-empty step of the write that has not been added to a block yet. */
-export function bytesOfNextStep(write: WalWrite, stepsStaged: number): number {
-  return bytesOfStep(write, stepsStaged) || bytesOfStep(write, stepsStaged + 1);
+export function nextEncodedStepBytes(write: WalWrite, stepsStaged: number): number {
+  return encodedStepBytes(write, stepsStaged) || encodedStepBytes(write, stepsStaged + 1);
 }
 
 /** Builds the fatal WAL_WRITE_FAILED error, after which the log accepts no more writes. */
 export function writeFailedError(action: string, cause: unknown): RaftkvError {
   const reason = isError(cause) ? cause.message : String(cause);
-  return new RaftkvError('WAL_WRITE_FAILED', `${action} failed: ${reason}`, remedyOf(cause), cause);
+  return new RaftkvError('WAL_WRITE_FAILED', `${action} failed: ${reason}`, remedyForWriteError(cause), cause);
 }
 
-function remedyOf(cause: unknown): string {
+function remedyForWriteError(cause: unknown): string {
   const nextStep = 'then restart the node. No acknowledged write is lost.';
   if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${nextStep}`;
   const isTooLarge = isError(cause) && 'code' in cause && cause.code === 'EFBIG';
@@ -101,32 +101,33 @@ export class BlockBuilder {
   /** The position of the next record in the block. */
   end = BLOCK_HEADER_BYTES;
   /**
-   * The CRC of the most recent record, which seeds the next record's CRC. `#chainBefore` is its value at block start.
+   * The CRC of the most recent record, which seeds the next record's CRC. `#crcBeforeBlock` is its value at block
+   * start.
    */
-  chain: number;
-  #chainBefore: number;
-  #records = 0;
+  lastRecordCrc: number;
+  #crcBeforeBlock: number;
+  #recordCount = 0;
 
-  constructor(chain: number) {
-    this.chain = chain;
-    this.#chainBefore = chain;
+  constructor(lastRecordCrc: number) {
+    this.lastRecordCrc = lastRecordCrc;
+    this.#crcBeforeBlock = lastRecordCrc;
   }
 
   /** Starts a new, empty block. */
   begin(): void {
     if (this.#bytes.length > BUFFER_BYTES_RETAINED_MAX) this.#bytes = Buffer.allocUnsafeSlow(BUFFER_BYTES_INITIAL);
     this.end = BLOCK_HEADER_BYTES;
-    this.#records = 0;
-    this.#chainBefore = this.chain;
+    this.#recordCount = 0;
+    this.#crcBeforeBlock = this.lastRecordCrc;
   }
 
   /** Appends a record to the block. */
-  put(type: number, index: number, body: Buffer): void {
+  appendRecord(type: number, index: number, body: Buffer): void {
     const recordEnd = this.end + RECORD_HEADER_BYTES + body.length;
     this.#ensureCapacity(recordEnd);
     body.copy(this.#bytes, this.end + RECORD_HEADER_BYTES);
-    this.chain = encodeRecordHeader(this.#bytes, this.end, type, index, body, this.chain);
-    this.#records++;
+    this.lastRecordCrc = encodeRecordHeader(this.#bytes, this.end, type, index, body, this.lastRecordCrc);
+    this.#recordCount++;
     this.end = recordEnd;
   }
 
@@ -138,13 +139,13 @@ export class BlockBuilder {
     seal: boolean,
   ): Buffer {
     this.#ensureCapacity(sectors.diskBytesOf(this.end));
-    const length = sectors.spread(this.#bytes, this.end);
+    const length = sectors.insertSectorStamps(this.#bytes, this.end);
     encodeBlockHeader(this.#bytes, saltCrc, number, position, {
       sequence,
       byteLength: this.end,
-      records: this.#records,
-      blankSectors: sectors.hasStamps ? 0 : sectors.countUnwritten(this.#bytes, SECTOR_BYTES, length),
-      chainBefore: this.#chainBefore,
+      records: this.#recordCount,
+      blankSectors: sectors.hasStamps ? 0 : sectors.countUnwrittenSectors(this.#bytes, SECTOR_BYTES, length),
+      chainBefore: this.#crcBeforeBlock,
       seal,
     });
     return this.#bytes.subarray(0, length);

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { readUint64 } from '../../base/uint64.ts';
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
-import { readSectors, segmentName, walCorruptError } from '../segments/files.ts';
+import { readSectorLayout, segmentName, walCorruptError } from '../segments/files.ts';
 import { RECORD_HEADER_BYTES, SECTOR_BYTES, verifyRecord } from '../segments/format.ts';
 
 /** The in-memory index from log index to on-disk location, and reading entries back from the WAL with it. */
@@ -32,7 +32,7 @@ export class EntryLocations {
   readonly #chunks: Uint32Array[] = [];
   #count = 0;
   /** The number of compacted entries at the start of the first chunk. Always less than `ENTRIES_PER_CHUNK`. */
-  #skipped = 0;
+  #compactedInFirstChunk = 0;
   /** The index of the first entry or, if the log is empty, of the next entry to be appended. */
   #firstIndex = 1;
 
@@ -57,7 +57,7 @@ export class EntryLocations {
   put(index: number, segment: number, offset: number, length: number, chainBefore: number): void {
     this.truncate(index - 1);
     if (this.#count === 0) this.#firstIndex = index;
-    const slot = this.#skipped + this.#count;
+    const slot = this.#compactedInFirstChunk + this.#count;
     const chunkNumber = Math.floor(slot / ENTRIES_PER_CHUNK);
     let chunk = this.#chunks[chunkNumber];
     if (chunk === undefined) {
@@ -77,12 +77,12 @@ export class EntryLocations {
     const count = Math.max(0, lastIndex - this.#firstIndex + 1);
     if (count >= this.#count) return;
     this.#count = count;
-    if (count === 0) this.#skipped = 0;
-    this.#chunks.length = Math.ceil((this.#skipped + count) / ENTRIES_PER_CHUNK);
+    if (count === 0) this.#compactedInFirstChunk = 0;
+    this.#chunks.length = Math.ceil((this.#compactedInFirstChunk + count) / ENTRIES_PER_CHUNK);
   }
 
   /** Drops all entries. The next entry will have index `lastIndex + 1`. */
-  restart(lastIndex: number): void {
+  resetAfter(lastIndex: number): void {
     this.truncate(this.#firstIndex - 1);
     this.#firstIndex = lastIndex + 1;
   }
@@ -93,14 +93,17 @@ export class EntryLocations {
     let high = this.#count;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#field(middle, 0) < segment) low = middle + 1;
+      if (this.#readField(middle, 0) < segment) low = middle + 1;
       else high = middle;
     }
     this.#firstIndex += low;
     this.#count -= low;
-    this.#skipped = this.#count === 0 ? 0 : this.#skipped + low;
-    this.#chunks.splice(0, this.#count === 0 ? this.#chunks.length : Math.floor(this.#skipped / ENTRIES_PER_CHUNK));
-    this.#skipped %= ENTRIES_PER_CHUNK;
+    this.#compactedInFirstChunk = this.#count === 0 ? 0 : this.#compactedInFirstChunk + low;
+    this.#chunks.splice(
+      0,
+      this.#count === 0 ? this.#chunks.length : Math.floor(this.#compactedInFirstChunk / ENTRIES_PER_CHUNK),
+    );
+    this.#compactedInFirstChunk %= ENTRIES_PER_CHUNK;
   }
 
   /** Returns the smallest index (at least `firstIndex - 1`) such that the entries after it total at most `bytes`. */
@@ -108,7 +111,7 @@ export class EntryLocations {
     let slot = this.#count;
     let remaining = bytes;
     while (slot > 0) {
-      remaining -= this.#field(slot - 1, LENGTH_FIELD);
+      remaining -= this.#readField(slot - 1, LENGTH_FIELD);
       if (remaining < 0) break;
       slot--;
     }
@@ -121,15 +124,15 @@ export class EntryLocations {
     if (slot < 0 || slot >= this.#count) return null;
     return {
       index,
-      segment: this.#field(slot, 0),
-      offset: this.#field(slot, 1),
-      length: this.#field(slot, LENGTH_FIELD),
-      chainBefore: this.#field(slot, 3),
+      segment: this.#readField(slot, 0),
+      offset: this.#readField(slot, 1),
+      length: this.#readField(slot, LENGTH_FIELD),
+      chainBefore: this.#readField(slot, 3),
     };
   }
 
-  #field(slot: number, field: number): number {
-    const at = this.#skipped + slot;
+  #readField(slot: number, field: number): number {
+    const at = this.#compactedInFirstChunk + slot;
     const chunk = this.#chunks[Math.floor(at / ENTRIES_PER_CHUNK)];
     return chunk?.[(at % ENTRIES_PER_CHUNK) * FIELDS_PER_ENTRY + field] ?? 0;
   }
@@ -139,7 +142,7 @@ export class EntryLocations {
  * Entries separated by at most this many bytes are fetched in one read. Block headers, padding and hard states take
  * less; a larger gap consists of overwritten entries.
  */
-const GAP_BYTES_MAX = 8 * SECTOR_BYTES;
+const COALESCED_READ_GAP_BYTES_MAX = 8 * SECTOR_BYTES;
 
 /**
  * Reads entries from disk and verifies their CRCs. Such reads are rare, so each run of adjacent entries opens its own
@@ -156,15 +159,15 @@ export async function readEntries(
 ): Promise<Buffer[]> {
   const entries: Buffer[] = [];
   // Look up all locations first. The log may be truncated during the reads, but the bytes stay on disk.
-  for (const run of groupIntoRuns(locations, fromIndex, toIndex, bytesMax)) {
+  for (const run of groupAdjacentEntries(locations, fromIndex, toIndex, bytesMax)) {
     const path = join(directory, segmentName(run[0]?.segment ?? 0));
-    await withFile(disk, path, (file) => readRun(file, path, run, entries));
+    await withFile(disk, path, (file) => readAdjacentEntries(file, path, run, entries));
   }
   return entries;
 }
 
 /** Returns the entries' locations, grouped into runs that are close together in one segment. */
-function groupIntoRuns(
+function groupAdjacentEntries(
   locations: EntryLocations,
   fromIndex: number,
   toIndex: number,
@@ -180,7 +183,8 @@ function groupIntoRuns(
     if (bytes > bytesMax && last !== null) break;
     const lastEnd = last === null ? 0 : last.offset + last.length;
     const gap = location.offset - lastEnd;
-    const isAdjacent = last !== null && location.segment === last.segment && gap >= 0 && gap <= GAP_BYTES_MAX;
+    const isAdjacent =
+      last !== null && location.segment === last.segment && gap >= 0 && gap <= COALESCED_READ_GAP_BYTES_MAX;
     if (isAdjacent) runs.at(-1)?.push(location);
     else runs.push([location]);
     last = location;
@@ -188,23 +192,28 @@ function groupIntoRuns(
   return runs;
 }
 
-async function readRun(file: DiskFile, path: string, run: readonly EntryLocation[], entries: Buffer[]): Promise<void> {
-  const sectors = await readSectors(path, file);
-  const from = sectors.positionOf(run[0]?.offset ?? 0);
+async function readAdjacentEntries(
+  file: DiskFile,
+  path: string,
+  run: readonly EntryLocation[],
+  entries: Buffer[],
+): Promise<void> {
+  const sectors = await readSectorLayout(path, file);
+  const from = sectors.filePositionOf(run[0]?.offset ?? 0);
   const start = from - (from % SECTOR_BYTES);
   const end = run.reduce((_, { offset, length }) => offset + length, 0);
   const bytes = Buffer.allocUnsafe(sectors.diskBytesOf(end) - start);
   const count = await file.read(bytes, 0, bytes.length, start);
-  const content = count < bytes.length ? null : sectors.contentOf(bytes, 0, count);
+  const content = count < bytes.length ? null : sectors.stripSectorStamps(bytes, 0, count);
   for (const { index, offset, length, chainBefore } of run) {
-    const at = offset - sectors.contentBytesIn(start);
+    const at = offset - sectors.contentCapacityOf(start);
     if (content === null || verifyRecord(content, at, at + length, chainBefore) !== length) {
-      throw walCorruptError(path, sectors.positionOf(offset), `entry ${index} is corrupt on disk`);
+      throw walCorruptError(path, sectors.filePositionOf(offset), `entry ${index} is corrupt on disk`);
     }
     if (readUint64(content, at + 12) !== index)
       throw walCorruptError(
         path,
-        sectors.positionOf(offset),
+        sectors.filePositionOf(offset),
         `a different entry is stored at the location of entry ${index}`,
       );
     entries.push(content.subarray(at + RECORD_HEADER_BYTES, at + length));

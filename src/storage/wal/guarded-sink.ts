@@ -4,7 +4,7 @@ import type { LogBase, RecoverySink } from './types.ts';
 
 /** Defers errors that a recovery sink throws until the whole WAL has been replayed. */
 
-interface Rejection {
+interface DeferredSinkError {
   readonly error: unknown;
   /** The index of the rejected entry, or 0 for a hard state or log reset, whose rejection is permanent. */
   readonly index: number;
@@ -15,9 +15,9 @@ interface Rejection {
  * the WAL, and a binary that cannot decode it should then still start. A rejection therefore counts only if it still
  * stands at the end of the log.
  */
-export class GuardedSink {
+export class ErrorDeferringSink {
   readonly #sink: RecoverySink;
-  #rejection: Rejection | null = null;
+  #deferredError: DeferredSinkError | null = null;
 
   constructor(sink: RecoverySink) {
     this.#sink = sink;
@@ -28,8 +28,8 @@ export class GuardedSink {
   }
 
   /** The error that the sink threw, or null if it accepted everything that is still in the log. */
-  get rejection(): { readonly error: unknown } | null {
-    return this.#rejection;
+  get deferredError(): { readonly error: unknown } | null {
+    return this.#deferredError;
   }
 
   /** @param firstIndex the log's first index after applying this record */
@@ -39,15 +39,15 @@ export class GuardedSink {
       // entry, or the log is corrupt.
       if (firstIndex > this.snapshotBase.index + 1) return;
       // Skip entries that follow a rejected entry.
-      if (this.#rejection !== null && index > this.#rejection.index) return;
+      if (this.#deferredError !== null && index > this.#deferredError.index) return;
     }
-    if (type !== RECORD_HARD_STATE && this.#rejection?.index !== 0) this.#rejection = null;
+    if (type !== RECORD_HARD_STATE && this.#deferredError?.index !== 0) this.#deferredError = null;
     try {
       if (type === RECORD_ENTRY) this.#sink.onEntry(index, body);
       else if (type === RECORD_LOG_RESET) this.#sink.onLogReset(index, readUint64(body, 0));
       else this.#sink.onHardState(body);
     } catch (error) {
-      if (this.#rejection?.index !== 0) this.#rejection = { error, index: type === RECORD_ENTRY ? index : 0 };
+      if (this.#deferredError?.index !== 0) this.#deferredError = { error, index: type === RECORD_ENTRY ? index : 0 };
     }
   }
 }

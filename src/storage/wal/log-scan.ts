@@ -26,7 +26,7 @@ import {
 } from '../segments/format.ts';
 import type { SealedSegment } from '../segments/retention.ts';
 import { EntryLocations } from './entries.ts';
-import type { GuardedSink } from './guarded-sink.ts';
+import type { ErrorDeferringSink } from './guarded-sink.ts';
 import type { IntactPrefix, RecoveredLog } from './types.ts';
 
 /**
@@ -67,7 +67,7 @@ interface BlockLocation {
 }
 
 /** Where the valid blocks of a segment end. */
-interface BlocksEnd {
+interface EndOfValidBlocks {
   readonly position: number;
   /** Why there is no valid block at `position`, or null if the segment ends with a seal. */
   readonly problem: string | null;
@@ -81,39 +81,45 @@ export class LogScan {
   readonly #directory: string;
   readonly #clusterName: string;
   readonly #segmentNumbers: readonly number[];
-  readonly #sink: GuardedSink;
+  readonly #sink: ErrorDeferringSink;
 
   readonly #locations = new EntryLocations();
   /** The index just before the log's first entry, or -1 if it is unknown because earlier segments were compacted. */
   #baseIndex: number;
   /** The number of the segment with the most recent log reset, or 0 if there is none. */
-  #resetSegment = 0;
+  #lastResetSegmentNumber = 0;
   /** The expected sequence number of the next block. 0 accepts any, for the first block of a compacted log. */
-  #sequence: number;
+  #expectedSequence: number;
   /** The CRC of the last record read. The log's first block may start from any CRC. */
-  #chain = 0;
+  #lastRecordCrc = 0;
   #hasReadBlock = false;
   #hardState: Buffer | null = null;
   #lastBlock: BlockLocation | null = null;
-  #blocks = 0;
-  #entries = 0;
-  readonly #sealed: SealedSegment[] = [];
-  #window: Buffer | undefined;
+  #blockCount = 0;
+  #entryCount = 0;
+  readonly #sealedSegments: SealedSegment[] = [];
+  #readBuffer: Buffer | undefined;
   readonly #openSegments: Segment[] = [];
-  #intactSegment: number;
-  #intactBytes = 0;
+  #intactPrefixLastSegment: number;
+  #intactBytesInLastSegment = 0;
 
   /** @param numbers the numbers of the existing segments, ascending; at least one */
-  constructor(disk: Disk, directory: string, clusterName: string, numbers: readonly number[], sink: GuardedSink) {
+  constructor(
+    disk: Disk,
+    directory: string,
+    clusterName: string,
+    numbers: readonly number[],
+    sink: ErrorDeferringSink,
+  ) {
     this.#disk = disk;
     this.#directory = directory;
     this.#clusterName = clusterName;
     this.#segmentNumbers = numbers;
     this.#sink = sink;
-    this.#intactSegment = numbers[0] ?? 1;
-    const isUncompacted = this.#intactSegment === 1;
+    this.#intactPrefixLastSegment = numbers[0] ?? 1;
+    const isUncompacted = this.#intactPrefixLastSegment === 1;
     this.#baseIndex = isUncompacted ? 0 : -1;
-    this.#sequence = isUncompacted ? 1 : 0;
+    this.#expectedSequence = isUncompacted ? 1 : 0;
   }
 
   /**
@@ -132,8 +138,8 @@ export class LogScan {
   /** The prefix of the log that `run` verified before it returned or threw. */
   get intactPrefix(): IntactPrefix {
     return {
-      number: this.#intactSegment,
-      bytes: this.#intactBytes,
+      corruptSegmentNumber: this.#intactPrefixLastSegment,
+      intactBytesInSegment: this.#intactBytesInLastSegment,
       connectsToSnapshot: this.#findStartProblem() === null,
       hardState: this.#hardState,
     };
@@ -143,16 +149,16 @@ export class LogScan {
     const [first = 1] = this.#segmentNumbers;
     const last = this.#segmentNumbers.at(-1) ?? first;
     for (let number = first; ; number++) {
-      this.#intactSegment = number;
-      this.#intactBytes = 0;
+      this.#intactPrefixLastSegment = number;
+      this.#intactBytesInLastSegment = 0;
       if (!this.#segmentNumbers.includes(number)) throw this.#missingSegmentError(number, last);
       const segment = await this.#openSegment(number);
-      this.#intactBytes = SECTOR_BYTES;
-      const reader = new SegmentReader(segment, this.#window);
+      this.#intactBytesInLastSegment = SECTOR_BYTES;
+      const reader = new SegmentReader(segment, this.#readBuffer);
       const end = await this.#readBlocks(segment, reader);
-      this.#window = reader.window;
+      this.#readBuffer = reader.window;
       if (end.problem === null) {
-        this.#sealed.push({ number, bytes: segment.filledTo, hasStamps: segment.sectors.hasStamps });
+        this.#sealedSegments.push({ number, bytes: segment.preallocatedEnd, hasStamps: segment.sectors.hasStamps });
         await this.#closeSegment(segment);
         continue;
       }
@@ -170,17 +176,17 @@ export class LogScan {
     return {
       active,
       spares,
-      position,
-      nextSequence: Math.max(1, this.#sequence),
-      chain: this.#hasReadBlock ? this.#chain : active.saltCrc,
+      nextBlockPosition: position,
+      nextSequence: Math.max(1, this.#expectedSequence),
+      lastRecordCrc: this.#hasReadBlock ? this.#lastRecordCrc : active.saltCrc,
       hardState: this.#hardState,
-      sealed: this.#sealed,
+      sealedSegments: this.#sealedSegments,
       locations: this.#locations,
-      resetSegment: this.#resetSegment,
+      lastResetSegmentNumber: this.#lastResetSegmentNumber,
       report: {
         segments: this.#segmentNumbers.length,
-        blocks: this.#blocks,
-        entries: this.#entries,
+        blocks: this.#blockCount,
+        entries: this.#entryCount,
         tornBytes,
         damage: null,
       },
@@ -205,51 +211,51 @@ export class LogScan {
   }
 
   /** Replays a segment's valid blocks. Stops after the seal, or at the first position without a valid block. */
-  async #readBlocks(segment: Segment, reader: SegmentReader): Promise<BlocksEnd> {
+  async #readBlocks(segment: Segment, reader: SegmentReader): Promise<EndOfValidBlocks> {
     const { sectors } = segment;
     let position = SECTOR_BYTES;
     for (;;) {
-      if (position + SECTOR_BYTES > segment.filledTo) {
+      if (position + SECTOR_BYTES > segment.preallocatedEnd) {
         throw walCorruptError(
           segment.path,
           position,
           'the file was truncated: it ends where a block or free sector is expected',
         );
       }
-      if (!reader.has(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
-      const offset = reader.offsetOf(position);
+      if (!reader.isInWindow(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
+      const offset = reader.windowOffsetOf(position);
       const header = readBlockHeader(reader.window, offset, segment.saltCrc, segment.number, position);
       if (header === null) {
-        const isTorn = sectors.isUnwritten(reader.window, offset);
+        const isTorn = sectors.isSectorUnwritten(reader.window, offset);
         return { position, problem: isTorn ? 'no block found' : 'the block header is corrupt', isTorn };
       }
       const length = sectors.diskBytesOf(header.byteLength);
       const headerProblem = this.#findHeaderProblem(header, position + length, segment);
       if (headerProblem !== null) return { position, problem: headerProblem, isTorn: false };
-      if (!reader.has(position, length)) await reader.load(position, length);
-      const start = reader.offsetOf(position);
-      const block = sectors.contentOf(reader.window, start, start + length);
+      if (!reader.isInWindow(position, length)) await reader.load(position, length);
+      const start = reader.windowOffsetOf(position);
+      const block = sectors.stripSectorStamps(reader.window, start, start + length);
       const reason =
         block === null ? 'a sector does not belong to this segment' : this.#findRecordProblem(header, block);
       if (block === null || reason !== null) {
-        const isTorn = sectors.countUnwritten(reader.window, start, start + length) > header.blankSectors;
+        const isTorn = sectors.countUnwrittenSectors(reader.window, start, start + length) > header.blankSectors;
         return { position, problem: `block ${header.sequence}: ${reason}`, isTorn };
       }
       this.#replayBlock(header, block, segment, position);
       position += length;
-      this.#intactBytes = position;
+      this.#intactBytesInLastSegment = position;
       if (header.seal) return { position, problem: null, isTorn: false };
     }
   }
 
   #findHeaderProblem(header: BlockHeader, end: number, segment: Segment): string | null {
-    const isFirst = this.#sequence === 0;
-    if (header.sequence !== this.#sequence && !(isFirst && header.sequence > 0)) {
-      return `found block ${header.sequence}, expected block ${this.#sequence}`;
+    const isFirst = this.#expectedSequence === 0;
+    if (header.sequence !== this.#expectedSequence && !(isFirst && header.sequence > 0)) {
+      return `found block ${header.sequence}, expected block ${this.#expectedSequence}`;
     }
     if (header.byteLength < BLOCK_HEADER_BYTES) return 'a block is shorter than its header';
-    if (end > segment.filledTo) return 'the file was truncated: it ends inside a block';
-    if (!isFirst && header.sequence > 1 && header.chainBefore !== this.#chain) {
+    if (end > segment.preallocatedEnd) return 'the file was truncated: it ends inside a block';
+    if (!isFirst && header.sequence > 1 && header.chainBefore !== this.#lastRecordCrc) {
       return `block ${header.sequence} does not match the checksum chain of the block before it`;
     }
     return null;
@@ -292,8 +298,8 @@ export class LogScan {
   }
 
   #replayBlock(header: BlockHeader, block: Buffer, { number, sectors }: Segment, position: number): void {
-    const contentOffset = sectors.contentBytesIn(position);
-    this.#chain = header.chainBefore;
+    const contentOffset = sectors.contentCapacityOf(position);
+    this.#lastRecordCrc = header.chainBefore;
     let offset = BLOCK_HEADER_BYTES;
     for (let record = 0; record < header.records; record++) {
       const length = RECORD_HEADER_BYTES + block.readUInt32LE(offset + 4);
@@ -301,22 +307,22 @@ export class LogScan {
       const type = block.readUInt32LE(offset + 8);
       const index = readUint64(block, offset + 12);
       if (type === RECORD_ENTRY) {
-        this.#locations.put(index, number, contentOffset + offset, length, this.#chain);
-        this.#entries++;
+        this.#locations.put(index, number, contentOffset + offset, length, this.#lastRecordCrc);
+        this.#entryCount++;
       } else if (type === RECORD_LOG_RESET) {
-        this.#locations.restart(index);
+        this.#locations.resetAfter(index);
         this.#baseIndex = index;
-        this.#resetSegment = number;
+        this.#lastResetSegmentNumber = number;
       } else {
         this.#hardState = Buffer.from(body);
       }
       this.#sink.deliver(type, index, body, this.#locations.firstIndex);
-      this.#chain = block.readUInt32LE(offset);
+      this.#lastRecordCrc = block.readUInt32LE(offset);
       offset += length;
     }
     this.#hasReadBlock = true;
-    this.#sequence = header.sequence + 1;
-    this.#blocks++;
+    this.#expectedSequence = header.sequence + 1;
+    this.#blockCount++;
     this.#lastBlock = { segment: number, position, length: sectors.diskBytesOf(header.byteLength) };
   }
 
@@ -346,7 +352,7 @@ export class LogScan {
       const from = each === segment ? position : SECTOR_BYTES;
       // Skip the sector at `position`: a header there belongs to the invalid block itself.
       const headersFrom = each === segment ? position + SECTOR_BYTES : SECTOR_BYTES;
-      const reader = new SegmentReader(each, this.#window);
+      const reader = new SegmentReader(each, this.#readBuffer);
       const { blockPosition: blockAt, writtenEnd } = await scanTail(each, reader, from, headersFrom);
       if (blockAt >= 0) {
         const proof = `a valid block follows at byte ${blockAt} of ${each.path}`;

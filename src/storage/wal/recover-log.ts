@@ -1,16 +1,16 @@
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
-import { newerRemedy } from '../../base/versions.ts';
+import { newerVersionRemedy } from '../../base/versions.ts';
 import {
   closeSegment,
+  findInterruptedRepairSegment,
   isTemporary,
-  repairName,
-  repairNumber,
+  repairFileName,
   segmentNumbers,
   walCorruptError,
 } from '../segments/files.ts';
-import { GuardedSink } from './guarded-sink.ts';
+import { ErrorDeferringSink } from './guarded-sink.ts';
 import { LogScan } from './log-scan.ts';
 import { completeRepair, prepareRepair, type RepairContext } from './salvage.ts';
 import type { RecoveredLog, RecoverySink } from './types.ts';
@@ -44,9 +44,9 @@ export interface RecoverLogOptions<Sink extends RecoverySink> extends RepairCont
 /**
  * Limits repairs per startup. One repair fixes any corruption, so repeated corruption means that the disk is failing.
  */
-const REPAIRS_MAX = 3;
+const REPAIR_ATTEMPTS_PER_STARTUP_MAX = 3;
 
-interface Recovery<Sink> {
+interface LogRecoveryResult<Sink> {
   /** Null if the directory contains no log. */
   readonly log: RecoveredLog | null;
   /** Describes the corruption that was found, or null. A log that should exist but is missing counts as corruption. */
@@ -60,32 +60,34 @@ interface Recovery<Sink> {
  * set, repairs it and replays it again into a new sink.
  * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; I/O errors; errors thrown by the sink
  */
-export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogOptions<Sink>): Promise<Recovery<Sink>> {
+export async function recoverLog<Sink extends RecoverySink>(
+  options: RecoverLogOptions<Sink>,
+): Promise<LogRecoveryResult<Sink>> {
   const { disk, directory, clusterName } = options;
   let damage: string | null = null;
   for (let repairs = 0; ; repairs++) {
     const sink = await options.newSink();
     const names = await disk.list(directory);
     const numbers = segmentNumbers(names);
-    const guardedSink = new GuardedSink(sink);
+    const guardedSink = new ErrorDeferringSink(sink);
     const scan = new LogScan(disk, directory, clusterName, numbers, guardedSink);
     const result = await scanLog(options, scan, names, numbers).catch(rethrowUnlessCorruption);
     if (!(result instanceof RaftkvError)) {
-      if (result !== null && guardedSink.rejection !== null)
-        return closeAndThrow(options, result, guardedSink.rejection.error);
+      if (result !== null && guardedSink.deferredError !== null)
+        return closeAndThrow(options, result, guardedSink.deferredError.error);
       // Clean up last, so that a log that is rejected, or corrupt and not repaired, stays untouched.
       await removeTemporaries(options, names);
       return { log: result && { ...result, report: { ...result.report, damage } }, damage, sink };
     }
-    if (options.onDamage === null || repairs === REPAIRS_MAX) throw result;
+    if (options.onDamage === null || repairs === REPAIR_ATTEMPTS_PER_STARTUP_MAX) throw result;
     damage ??= result.message;
     options.logger.error({ directory, error: result.message }, 'the log is corrupt; keeping its intact prefix');
     const quarantineDirectory = await options.onDamage(result);
     await removeTemporaries(options, names);
-    const interrupted = repairNumber(names);
+    const interrupted = findInterruptedRepairSegment(names);
     if (interrupted === null && numbers.length === 0) return { log: null, damage, sink };
     if (interrupted === null) await prepareRepair(options, numbers, scan.intactPrefix, sink.snapshotBase);
-    const number = interrupted ?? repairNumber(await disk.list(directory));
+    const number = interrupted ?? findInterruptedRepairSegment(await disk.list(directory));
     if (number !== null) await completeRepair(options, number, quarantineDirectory);
   }
 }
@@ -97,9 +99,9 @@ async function scanLog(
   names: readonly string[],
   numbers: readonly number[],
 ): Promise<RecoveredLog | null> {
-  const interrupted = repairNumber(names);
+  const interrupted = findInterruptedRepairSegment(names);
   if (interrupted !== null) {
-    const path = join(directory, repairName(interrupted));
+    const path = join(directory, repairFileName(interrupted));
     throw walCorruptError(path, 0, 'a repair of the log was interrupted and must be completed');
   }
   if (numbers.length > 0) return scan.run();
@@ -121,7 +123,7 @@ async function closeAndThrow(
 ): Promise<never> {
   for (const segment of [log.active, ...log.spares]) await closeSegment(segment);
   if (!(error instanceof RaftkvError && error.code === 'FORMAT_UNSUPPORTED')) throw error;
-  throw new RaftkvError(error.code, `${error.message} (${directory})`, newerRemedy(writer), error);
+  throw new RaftkvError(error.code, `${error.message} (${directory})`, newerVersionRemedy(writer), error);
 }
 
 async function removeTemporaries({ disk, directory }: RepairContext, names: readonly string[]): Promise<void> {

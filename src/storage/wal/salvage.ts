@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { type Disk, type DiskFile, moveFiles, withFile, writeFully } from '../disk/disk.ts';
-import { createSegmentFile, repairName, segmentName, segmentNumbers, walCorruptError } from '../segments/files.ts';
+import { createSegmentFile, repairFileName, segmentName, segmentNumbers, walCorruptError } from '../segments/files.ts';
 import {
   encodeLogReset,
   encodeSegmentHeader,
@@ -42,7 +42,7 @@ export interface RepairContext {
 }
 
 /** The size of the copy buffer, which bounds the memory that a repair uses. */
-const COPY_BYTES = 1024 * 1024;
+const COPY_BUFFER_BYTES = 1024 * 1024;
 
 /**
  * Writes the `.repair` file that will replace the corrupt segment and all later ones.
@@ -55,10 +55,11 @@ export async function prepareRepair(
   snapshotBase: LogBase,
 ): Promise<void> {
   const { disk, directory } = context;
-  const number = intact.connectsToSnapshot ? intact.number : (numbers[0] ?? 1);
-  const path = join(directory, repairName(number));
+  const number = intact.connectsToSnapshot ? intact.corruptSegmentNumber : (numbers[0] ?? 1);
+  const path = join(directory, repairFileName(number));
   const repaired = await createSegmentFile(disk, directory, path, async (file) => {
-    if (intact.connectsToSnapshot && intact.bytes > 0) await copyIntactBlocks(disk, directory, intact, file);
+    if (intact.connectsToSnapshot && intact.intactBytesInSegment > 0)
+      await copyIntactBlocks(disk, directory, intact, file);
     else
       await writeNewSegment(context, number, intact.connectsToSnapshot ? null : snapshotBase, intact.hardState, file);
   });
@@ -67,17 +68,17 @@ export async function prepareRepair(
 
 /** Copies the intact prefix of the corrupt segment, plus the zeroed sector that must follow the last block. */
 async function copyIntactBlocks(disk: Disk, directory: string, intact: IntactPrefix, to: DiskFile): Promise<void> {
-  const path = join(directory, segmentName(intact.number));
+  const path = join(directory, segmentName(intact.corruptSegmentNumber));
   await withFile(disk, path, async (from) => {
-    const buffer = Buffer.allocUnsafe(Math.min(COPY_BYTES, intact.bytes));
-    for (let position = 0; position < intact.bytes; position += buffer.length) {
-      const length = Math.min(buffer.length, intact.bytes - position);
+    const buffer = Buffer.allocUnsafe(Math.min(COPY_BUFFER_BYTES, intact.intactBytesInSegment));
+    for (let position = 0; position < intact.intactBytesInSegment; position += buffer.length) {
+      const length = Math.min(buffer.length, intact.intactBytesInSegment - position);
       const bytes = await from.read(buffer, 0, length, position);
       if (bytes < length) throw walCorruptError(path, position + bytes, 'the file was truncated while it was copied');
       await writeFully(to, buffer, length, position);
     }
   });
-  await writeFully(to, Buffer.alloc(SECTOR_BYTES), SECTOR_BYTES, intact.bytes);
+  await writeFully(to, Buffer.alloc(SECTOR_BYTES), SECTOR_BYTES, intact.intactBytesInSegment);
 }
 
 /** Writes a segment without entries. If `base` is not null, it contains a log reset and the hard state. */
@@ -97,8 +98,8 @@ async function writeNewSegment(
 
 function encodeFirstBlock(number: number, saltCrc: number, base: LogBase, hardState: Buffer | null): Buffer {
   const builder = new BlockBuilder(saltCrc);
-  builder.put(RECORD_LOG_RESET, base.index, encodeLogReset(base.term));
-  if (hardState !== null) builder.put(RECORD_HARD_STATE, 0, hardState);
+  builder.appendRecord(RECORD_LOG_RESET, base.index, encodeLogReset(base.term));
+  if (hardState !== null) builder.appendRecord(RECORD_HARD_STATE, 0, hardState);
   return builder.finish({ number, saltCrc, sectors: new SectorLayout(0) }, SECTOR_BYTES, 1, false);
 }
 
@@ -114,7 +115,7 @@ export async function completeRepair(
   await moveFiles(disk, directory, corruptSegments.reverse().map(segmentName), quarantineDirectory, (name) =>
     unusedName(name, usedNames),
   );
-  await disk.rename(join(directory, repairName(number)), join(directory, segmentName(number)));
+  await disk.rename(join(directory, repairFileName(number)), join(directory, segmentName(number)));
   await disk.syncDirectory(directory);
 }
 

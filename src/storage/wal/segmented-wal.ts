@@ -15,11 +15,11 @@ import { type PreallocationOptions, SegmentPreallocator } from '../segments/prea
 import { SegmentRetention } from '../segments/retention.ts';
 import {
   BlockBuilder,
-  bytesOfNextStep,
-  bytesOfStep,
   checkOpen,
   checkWrite,
-  lastIndexKeptBy,
+  encodedStepBytes,
+  lastIndexAfterTruncation,
+  nextEncodedStepBytes,
   writeFailedError,
 } from './blocks.ts';
 import { type EntryLocations, readEntries } from './entries.ts';
@@ -42,9 +42,9 @@ export class SegmentedWal implements Wal {
   readonly #locations: EntryLocations;
   #state: WalState = 'open';
 
-  #active: Segment;
+  #activeSegment: Segment;
   /** The position of the next block; always a sector boundary. */
-  #position: number;
+  #nextBlockPosition: number;
   #nextSequence: number;
   /** The latest hard state added to a block, or null. It is repeated at the start of each segment. */
   #hardState: Buffer | null;
@@ -56,46 +56,49 @@ export class SegmentedWal implements Wal {
   /** All entries of the log up to this index are durable. Never above `#locations.lastIndex`. */
   #durableIndex: number;
   /** The numbers of the segments with the latest durable log reset and with the reset in flight; 0 for none. */
-  #resetSegment: number;
-  #resetInFlight = 0;
+  #durableResetSegmentNumber: number;
+  #pendingResetSegmentNumber = 0;
   /** The number of queued writes that truncate or reset the log. */
   #queuedTruncations = 0;
 
-  /** Writes not yet fully added to a block. The first `#stepsStaged` steps of the first write have been added. */
+  /**
+   * Writes not yet fully added to a block. The first `#stagedStepsOfFirstWrite` steps of the first write have been
+   * added.
+   */
   #queue: WalWrite[] = [];
-  #stepsStaged = 0;
+  #stagedStepsOfFirstWrite = 0;
 
   /** Whether a block or a seal is in flight. */
   #isWriting = false;
   #isSealing = false;
-  #blockBytes = 0;
+  #inFlightBlockBytes = 0;
   #blockStartedMs = 0;
   readonly writeTimes = new DurationHistogram();
   /**
-   * The writes that become durable with the block in flight. Swapped with `#reusableArray` after each block to avoid
+   * The writes that become durable with the block in flight. Swapped with `#spareWritesArray` after each block to avoid
    * allocating.
    */
-  #inFlight: WalWrite[] = [];
-  #reusableArray: WalWrite[] = [];
+  #writesInFlight: WalWrite[] = [];
+  #spareWritesArray: WalWrite[] = [];
 
   readonly #builder: BlockBuilder;
   #onDrained: (() => void) | null = null;
-  #closed: Promise<void> | null = null;
-  readonly #reads = new Set<Promise<unknown>>();
-  #compacting: Promise<void> | null = null;
+  #closePromise: Promise<void> | null = null;
+  readonly #readsInFlight = new Set<Promise<unknown>>();
+  #compactionInFlight: Promise<void> | null = null;
 
   constructor(options: SegmentedWalOptions, log: RecoveredLog) {
     const { disk, directory, limits } = options;
     const { locations } = log;
     this.#options = options;
     this.#locations = locations;
-    this.#active = log.active;
-    this.#position = log.position;
+    this.#activeSegment = log.active;
+    this.#nextBlockPosition = log.nextBlockPosition;
     this.#nextSequence = log.nextSequence;
-    this.#builder = new BlockBuilder(log.chain);
+    this.#builder = new BlockBuilder(log.lastRecordCrc);
     this.#hardState = log.hardState;
-    this.#retention = new SegmentRetention(disk, directory, limits.walSegmentBytes, log.sealed);
-    this.#resetSegment = log.resetSegment;
+    this.#retention = new SegmentRetention(disk, directory, limits.walSegmentBytes, log.sealedSegments);
+    this.#durableResetSegmentNumber = log.lastResetSegmentNumber;
     this.#resetIndex = locations.firstIndex - 1;
     this.#lastIndex = locations.lastIndex;
     this.#durableIndex = locations.lastIndex;
@@ -107,7 +110,7 @@ export class SegmentedWal implements Wal {
       () => this.#flush(),
       (error) => this.#fail('preallocating the log', error),
     );
-    this.#preallocator.preallocateIfNeeded(this.#position, 0);
+    this.#preallocator.preallocateIfNeeded(this.#nextBlockPosition, 0);
   }
 
   get firstIndex(): number {
@@ -126,7 +129,7 @@ export class SegmentedWal implements Wal {
   append(write: WalWrite): void {
     checkOpen(this.#state);
     checkWrite(write, this.firstIndex, this.#lastIndex, this.#options.limits.walEntryBytesMax);
-    const lastKeptIndex = lastIndexKeptBy(write);
+    const lastKeptIndex = lastIndexAfterTruncation(write);
     if (lastKeptIndex < this.#lastIndex || write.reset !== null) {
       // Entries that this write replaces must become unreadable immediately, even while the write is queued.
       this.#durableIndex = Math.min(this.#durableIndex, lastKeptIndex);
@@ -152,8 +155,8 @@ export class SegmentedWal implements Wal {
     }
     const { disk, directory } = this.#options;
     const work = readEntries(disk, directory, this.#locations, fromIndex, toIndex, bytesMax);
-    this.#reads.add(work);
-    return work.finally(() => this.#reads.delete(work));
+    this.#readsInFlight.add(work);
+    return work.finally(() => this.#readsInFlight.delete(work));
   }
 
   get full(): boolean {
@@ -166,14 +169,14 @@ export class SegmentedWal implements Wal {
 
   async compact(index: number, growthBytes = 0): Promise<void> {
     checkOpen(this.#state);
-    if (this.#compacting !== null) return this.#compacting;
+    if (this.#compactionInFlight !== null) return this.#compactionInFlight;
     const keepFrom = this.#oldestNeededSegment(index);
-    if (!this.#retention.hasBelow(keepFrom)) return;
+    if (!this.#retention.hasSegmentBelow(keepFrom)) return;
     this.#locations.dropSegmentsBelow(keepFrom);
-    this.#compacting = this.#truncatePrefix(keepFrom, growthBytes).finally(() => {
-      this.#compacting = null;
+    this.#compactionInFlight = this.#truncatePrefix(keepFrom, growthBytes).finally(() => {
+      this.#compactionInFlight = null;
     });
-    return this.#compacting;
+    return this.#compactionInFlight;
   }
 
   /**
@@ -183,13 +186,13 @@ export class SegmentedWal implements Wal {
    */
   #oldestNeededSegment(index: number): number {
     const oldest = this.#locations.get(Math.min(index + 1, this.#durableIndex));
-    return oldest === null ? this.#resetSegment : oldest.segment;
+    return oldest === null ? this.#durableResetSegmentNumber : oldest.segment;
   }
 
   async #truncatePrefix(keepFrom: number, growthBytes: number): Promise<void> {
     try {
       // A read in flight has already looked up its locations and may still need to open the files.
-      await Promise.allSettled(this.#reads);
+      await Promise.allSettled(this.#readsInFlight);
       await this.#preallocator.whenClosed();
       await this.#retention.removeBelow(keepFrom, growthBytes);
     } catch (error) {
@@ -198,8 +201,8 @@ export class SegmentedWal implements Wal {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#close();
-    return this.#closed;
+    this.#closePromise ??= this.#close();
+    return this.#closePromise;
   }
 
   async #close(): Promise<void> {
@@ -211,9 +214,9 @@ export class SegmentedWal implements Wal {
       });
     }
     this.#state = 'closed';
-    await this.#compacting?.catch(() => {});
+    await this.#compactionInFlight?.catch(() => {});
     await this.#preallocator.stop();
-    for (const segment of [this.#active, ...this.#preallocator.spares]) await closeSegment(segment);
+    for (const segment of [this.#activeSegment, ...this.#preallocator.spares]) await closeSegment(segment);
   }
 
   /**
@@ -227,7 +230,7 @@ export class SegmentedWal implements Wal {
   /** Writes the next block if writes are queued, no block is in flight, and enough space is preallocated. */
   #flush(): void {
     const neededBytes = this.#state === 'failed' ? 0 : this.#tryWriteBlock();
-    this.#preallocator.preallocateIfNeeded(this.#position, neededBytes);
+    this.#preallocator.preallocateIfNeeded(this.#nextBlockPosition, neededBytes);
     // `close` must not wait for an operator to free disk space. The queued writes were never acknowledged.
     if (neededBytes > 0 && this.#preallocator.isWaitingForSpace) this.#onDrained?.();
   }
@@ -239,48 +242,54 @@ export class SegmentedWal implements Wal {
       this.#writeBlock(false);
       return 0;
     }
-    if (!this.#mustSeal()) return this.#active.sectors.diskBytesOf(this.#minimumBlockBytes()) + SECTOR_BYTES;
+    if (!this.#mustSealSegment())
+      return this.#activeSegment.sectors.diskBytesOf(this.#minimumBlockBytes()) + SECTOR_BYTES;
     // The next record does not fit in the active segment, which can be sealed only once a spare exists.
-    if (this.#preallocator.spares.length === 0) return this.#active.segmentBytes - this.#position + SECTOR_BYTES;
+    if (this.#preallocator.spares.length === 0)
+      return this.#activeSegment.segmentBytes - this.#nextBlockPosition + SECTOR_BYTES;
     this.#builder.begin();
     this.#writeBlock(true);
     return 0;
   }
 
   /** Whether the next queued record is too large for the remainder of the active segment. */
-  #mustSeal(): boolean {
-    return this.#minimumBlockBytes() > this.#capacityUpTo(this.#active.segmentBytes);
+  #mustSealSegment(): boolean {
+    return this.#minimumBlockBytes() > this.#capacityUpTo(this.#activeSegment.segmentBytes);
   }
 
   /** Returns the maximum content size of a block that leaves one sector free before the file position `end`. */
   #capacityUpTo(end: number): number {
-    return this.#active.sectors.contentBytesIn(end - SECTOR_BYTES - this.#position);
+    return this.#activeSegment.sectors.contentCapacityOf(end - SECTOR_BYTES - this.#nextBlockPosition);
   }
 
   #minimumBlockBytes(): number {
     const write = this.#queue[0];
-    const repeated = this.#position === SECTOR_BYTES ? this.#hardState : null;
+    const repeated = this.#nextBlockPosition === SECTOR_BYTES ? this.#hardState : null;
     const repeatedBytes = repeated === null ? 0 : RECORD_HEADER_BYTES + repeated.length;
-    return BLOCK_HEADER_BYTES + repeatedBytes + (write === undefined ? 0 : bytesOfNextStep(write, this.#stepsStaged));
+    return (
+      BLOCK_HEADER_BYTES +
+      repeatedBytes +
+      (write === undefined ? 0 : nextEncodedStepBytes(write, this.#stagedStepsOfFirstWrite))
+    );
   }
 
   /** Adds queued records to a new block. Returns false if none fits in the preallocated space. */
   #buildBlock(): boolean {
-    const capacity = this.#capacityUpTo(this.#active.filledTo);
+    const capacity = this.#capacityUpTo(this.#activeSegment.preallocatedEnd);
     if (this.#minimumBlockBytes() > capacity) return false;
     const builder = this.#builder;
     builder.begin();
     // Each segment starts with the current hard state, so that earlier segments can be removed.
-    if (this.#position === SECTOR_BYTES && this.#hardState !== null) {
-      builder.put(RECORD_HARD_STATE, 0, this.#hardState);
+    if (this.#nextBlockPosition === SECTOR_BYTES && this.#hardState !== null) {
+      builder.appendRecord(RECORD_HARD_STATE, 0, this.#hardState);
     }
     let stagedSteps = 0;
     let stagedWrites = 0;
     for (const write of this.#queue) {
       const steps = 1 + write.entries.length;
-      while (this.#stepsStaged < steps) {
-        const step = this.#stepsStaged;
-        const bytes = bytesOfStep(write, step);
+      while (this.#stagedStepsOfFirstWrite < steps) {
+        const step = this.#stagedStepsOfFirstWrite;
+        const bytes = encodedStepBytes(write, step);
         if (bytes > 0) {
           const after = builder.end + bytes;
           if (after > capacity || (stagedSteps > 0 && after > this.#options.limits.walBlockBytesMax)) break;
@@ -289,11 +298,11 @@ export class SegmentedWal implements Wal {
           else this.#putEntry(write.firstIndex + step - 1, body);
           stagedSteps++;
         }
-        this.#stepsStaged++;
+        this.#stagedStepsOfFirstWrite++;
       }
-      if (this.#stepsStaged < steps) break;
-      this.#stepsStaged = 0;
-      this.#inFlight.push(write);
+      if (this.#stagedStepsOfFirstWrite < steps) break;
+      this.#stagedStepsOfFirstWrite = 0;
+      this.#writesInFlight.push(write);
       stagedWrites++;
     }
     this.#dequeue(stagedWrites);
@@ -312,50 +321,50 @@ export class SegmentedWal implements Wal {
 
   #putResetAndHardState({ reset, hardState }: WalWrite): void {
     if (reset !== null) {
-      this.#locations.restart(reset.index);
+      this.#locations.resetAfter(reset.index);
       this.#durableIndex = reset.index;
-      this.#resetInFlight = this.#active.number;
-      this.#builder.put(RECORD_LOG_RESET, reset.index, encodeLogReset(reset.term));
+      this.#pendingResetSegmentNumber = this.#activeSegment.number;
+      this.#builder.appendRecord(RECORD_LOG_RESET, reset.index, encodeLogReset(reset.term));
     }
     if (hardState !== null) {
       this.#hardState = Buffer.from(hardState);
-      this.#builder.put(RECORD_HARD_STATE, 0, hardState);
+      this.#builder.appendRecord(RECORD_HARD_STATE, 0, hardState);
     }
   }
 
   #putEntry(index: number, body: Buffer): void {
-    const { end, chain } = this.#builder;
-    const { number, sectors } = this.#active;
-    const contentOffset = sectors.contentBytesIn(this.#position) + end;
+    const { end, lastRecordCrc: chain } = this.#builder;
+    const { number, sectors } = this.#activeSegment;
+    const contentOffset = sectors.contentCapacityOf(this.#nextBlockPosition) + end;
     this.#locations.put(index, number, contentOffset, RECORD_HEADER_BYTES + body.length, chain);
     if (index <= this.#durableIndex) this.#durableIndex = index - 1;
-    this.#builder.put(RECORD_ENTRY, index, body);
+    this.#builder.appendRecord(RECORD_ENTRY, index, body);
   }
 
   #writeBlock(seal: boolean): void {
-    const block = this.#builder.finish(this.#active, this.#position, this.#nextSequence, seal);
+    const block = this.#builder.finish(this.#activeSegment, this.#nextBlockPosition, this.#nextSequence, seal);
     this.#isWriting = true;
     this.#isSealing = seal;
-    this.#blockBytes = block.length;
+    this.#inFlightBlockBytes = block.length;
     this.#blockStartedMs = this.#options.clock.monotonicMs();
-    this.#active.syncedFile.write(block, this.#position, this.#onBlockWritten);
+    this.#activeSegment.syncedFile.write(block, this.#nextBlockPosition, this.#onBlockWritten);
   }
 
   readonly #onBlockWritten = (error: Error | null): void => {
     if (this.#state === 'failed' || this.#state === 'closed') return;
     if (error !== null) {
-      this.#fail(`writing to ${this.#active.path}`, error);
+      this.#fail(`writing to ${this.#activeSegment.path}`, error);
       return;
     }
     this.writeTimes.recordMs(this.#options.clock.monotonicMs() - this.#blockStartedMs);
     this.#isWriting = false;
     this.#nextSequence++;
-    this.#position += this.#blockBytes;
+    this.#nextBlockPosition += this.#inFlightBlockBytes;
     if (this.#isSealing) this.#rotateSegment();
     else this.#recordDurable();
-    const completed = this.#inFlight;
-    this.#inFlight = this.#reusableArray;
-    this.#reusableArray = completed;
+    const completed = this.#writesInFlight;
+    this.#writesInFlight = this.#spareWritesArray;
+    this.#spareWritesArray = completed;
     // Start the next block first, so that the disk is busy while the callbacks run.
     this.#flush();
     for (const write of completed) write.done();
@@ -366,18 +375,19 @@ export class SegmentedWal implements Wal {
   #recordDurable(): void {
     this.#durableIndex = this.#locations.lastIndex;
     if (this.#queuedTruncations > 0) {
-      for (const write of this.#queue) this.#durableIndex = Math.min(this.#durableIndex, lastIndexKeptBy(write));
+      for (const write of this.#queue)
+        this.#durableIndex = Math.min(this.#durableIndex, lastIndexAfterTruncation(write));
     }
-    if (this.#resetInFlight > 0) this.#resetSegment = this.#resetInFlight;
-    this.#resetInFlight = 0;
+    if (this.#pendingResetSegmentNumber > 0) this.#durableResetSegmentNumber = this.#pendingResetSegmentNumber;
+    this.#pendingResetSegmentNumber = 0;
   }
 
   /** Switches to the spare segment once the active segment's seal is durable. */
   #rotateSegment(): void {
-    const { number, filledTo: bytes, sectors } = this.#active;
+    const { number, preallocatedEnd: bytes, sectors } = this.#activeSegment;
     this.#retention.add({ number, bytes, hasStamps: sectors.hasStamps });
-    this.#active = this.#preallocator.advance();
-    this.#position = SECTOR_BYTES;
+    this.#activeSegment = this.#preallocator.switchToSpareSegment();
+    this.#nextBlockPosition = SECTOR_BYTES;
   }
 
   #fail(action: string, cause: unknown): RaftkvError {

@@ -113,26 +113,26 @@ export interface RecoveredLog {
   readonly active: Segment;
   readonly spares: readonly Segment[];
   /** The position of the next block in the active segment. */
-  readonly position: number;
+  readonly nextBlockPosition: number;
   readonly nextSequence: number;
   /** The CRC of the last record, which seeds the next record's CRC. */
-  readonly chain: number;
+  readonly lastRecordCrc: number;
   /** A copy of the newest hard state; null if none was written. */
   readonly hardState: Buffer | null;
   /** The segments before the active one. */
-  readonly sealed: readonly SealedSegment[];
+  readonly sealedSegments: readonly SealedSegment[];
   readonly locations: EntryLocations;
   /** The number of the segment with the most recent log reset, or 0 if there is none. */
-  readonly resetSegment: number;
+  readonly lastResetSegmentNumber: number;
   readonly report: RecoveryReport;
 }
 
 /** The intact prefix of a corrupt log: all segments before `number`, plus the first `bytes` of that segment. */
 export interface IntactPrefix {
   /** The number of the corrupt or missing segment. If a spare segment is corrupt, that of the active segment. */
-  readonly number: number;
+  readonly corruptSegmentNumber: number;
   /** The length of the segment's intact prefix, which ends at a block boundary. 0 if the segment header is corrupt. */
-  readonly bytes: number;
+  readonly intactBytesInSegment: number;
   /** Whether the prefix starts at or before the end of the newest snapshot. If not, its entries are unusable. */
   readonly connectsToSnapshot: boolean;
   /** The latest hard state in the intact prefix, or null. */

@@ -87,7 +87,7 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   // An empty log that follows a snapshot must record where it starts. This reset is the first write, so it becomes
   // durable before any other.
   const { snapshotBase: begin } = sink;
-  if (begin.index > 0 && report.entries === 0 && log.resetSegment === 0) {
+  if (begin.index > 0 && report.entries === 0 && log.lastResetSegmentNumber === 0) {
     wal.append({ reset: begin, hardState: null, firstIndex: 0, entries: [], done() {} });
   }
   return { wal, report, sink };
@@ -98,13 +98,13 @@ async function createLog(options: PreallocationOptions, damage: string | null): 
   return {
     active,
     spares: [],
-    position: SECTOR_BYTES,
+    nextBlockPosition: SECTOR_BYTES,
     nextSequence: 1,
-    chain: active.saltCrc,
+    lastRecordCrc: active.saltCrc,
     hardState: null,
-    sealed: [],
+    sealedSegments: [],
     locations: new EntryLocations(),
-    resetSegment: 0,
+    lastResetSegmentNumber: 0,
     report: { segments: 1, blocks: 0, entries: 0, tornBytes: 0, damage },
   };
 }

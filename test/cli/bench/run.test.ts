@@ -135,7 +135,7 @@ describe('a benchmark', () => {
 
 describe('the benchmark report', () => {
   it('shows a progress line', () => {
-    const line = describeProgress({ stage: 'measuring', share: 0.25, replies: 3000, elapsedMs: 2000 });
+    const line = describeProgress({ stage: 'measuring', completedFraction: 0.25, replyCount: 3000, elapsedMs: 2000 });
     expect(line).toBe(`measuring          ${'█'.repeat(10)}${'░'.repeat(30)} 1,500 ops/s`);
   });
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../../src/base/node-names.ts';
-import { certificatesIn } from '../../../src/config/pem.ts';
+import { parseCertificates } from '../../../src/config/pem.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { hasOpenssl, verifyStrictly } from '../../support/openssl.ts';
 
@@ -30,7 +30,7 @@ beforeEach(() => {
 
 const certs = (...options: string[]) => runCommandInProcess(['certs', '--config', file, '--out', out, ...options]);
 const read = (name: string) => readFileSync(join(out, name), 'latin1');
-const authorities = () => certificatesIn(read('ca.crt'));
+const authorities = () => parseCertificates(read('ca.crt'));
 const isSignedBy = (name: string, authority: X509Certificate | undefined) =>
   authority !== undefined && new X509Certificate(read(`${name}.crt`)).verify(authority.publicKey);
 

@@ -34,7 +34,7 @@ import {
 import { describeError, UsageError } from '../../../src/cli/terminal/output.ts';
 import { Store } from '../../../src/kv/items/store.ts';
 import type { MachineState } from '../../../src/kv/machine-state.ts';
-import { registrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
+import { createRegistrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../../src/kv/operations/command-list.ts';
 import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts';
 import { ClientSessions, ProposerSessions } from '../../../src/kv/sessions.ts';
@@ -42,7 +42,11 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
 import { lockForTool, readOnlyDisk } from '../../../src/offline/directory.ts';
 import { examineNode } from '../../../src/offline/examination.ts';
-import { configurationOf, decodeConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import {
+  createVoterConfiguration,
+  decodeConfiguration,
+  encodeConfiguration,
+} from '../../../src/raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { encodeHardState } from '../../../src/replica/log/hard-state.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
@@ -116,7 +120,7 @@ function batchWith(sequence: number, commands: readonly WriteCommand[]): Buffer 
 }
 
 const CLUSTER_ID = '0123456789abcdef'.repeat(2);
-const initialMembers = configurationOf([1, 2, 3], [], CLUSTER_ID);
+const initialMembers = createVoterConfiguration([1, 2, 3], [], CLUSTER_ID);
 
 /** Creates a node with `a` and `b` in a snapshot up to entry 10, followed by a log with `c` and a configuration. */
 async function makeNode(
@@ -124,7 +128,7 @@ async function makeNode(
   { lastNames, last = batchOf(3, { 'd\x01': '' }) }: { lastNames?: number; last?: Buffer } = {},
 ): Promise<string> {
   const state = new StateMachine();
-  state.apply(registrationBatch(ENTRY_HEADER_BYTES, 2, 77), ENTRY_HEADER_BYTES, 5, null);
+  state.apply(createRegistrationBatch(ENTRY_HEADER_BYTES, 2, 77), ENTRY_HEADER_BYTES, 5, null);
   state.apply(batchOf(1, { a: '1', b: 'two' }), ENTRY_HEADER_BYTES, 6, null);
   const directory = nodeFolder(id);
   const node = {
@@ -419,7 +423,7 @@ describe('raftkv snapshot', () => {
 
   it('restore drops the sessions of the old cluster', async () => {
     const state = stateWith({});
-    state.apply(registrationBatch(0, 2, 77), 0, 5, null);
+    state.apply(createRegistrationBatch(0, 2, 77), 0, 5, null);
     await writeBackup(10, state);
     await snapshotRestoreCommand(backupFile(), { config });
     expect([...(await readBackup(fileIn(nodeFolder(1), 'snapshots'))).state.sessions()]).toEqual([]);

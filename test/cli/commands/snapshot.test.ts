@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { snapshotInspectCommand, snapshotSaveCommand } from '../../../src/cli/commands/snapshot.ts';
-import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 
@@ -24,7 +24,7 @@ beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-save-'));
   config = join(folder, 'cluster.json');
   const source = join(folder, 'source');
-  const configuration = encodeConfiguration(configurationOf([1], [], 'a'.repeat(32)), 0);
+  const configuration = encodeConfiguration(createVoterConfiguration([1], [], 'a'.repeat(32)), 0);
   const head = { index: 9, term: 1, logDigest: 0, clusterName: 'demo', configuration };
   await writeSnapshotFile(fileDisk, source, head, (write) => write(Buffer.alloc(BYTES, 'raftkv')));
   backup = readFileSync(source);

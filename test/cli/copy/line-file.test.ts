@@ -12,7 +12,7 @@ describe('LineFile', () => {
     const file = newFile();
     const lines = Array.from({ length: 20_000 }, (_, i) => `${i} ${'é'.repeat(i % 50)}`);
     for (const line of lines) file.add(line);
-    expect(file.count).toBe(lines.length);
+    expect(file.lineCount).toBe(lines.length);
     expect([...file.read()]).toEqual(lines);
   });
 
@@ -20,8 +20,8 @@ describe('LineFile', () => {
     const file = newFile();
     for (let i = 0; i < 10_000; i++) file.add(`old ${i}`);
     file.clear();
-    expect([file.count, ...file.read()]).toEqual([0]);
+    expect([file.lineCount, ...file.read()]).toEqual([0]);
     file.add('new');
-    expect([file.count, ...file.read()]).toEqual([1, 'new']);
+    expect([file.lineCount, ...file.read()]).toEqual([1, 'new']);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { LineFile } from '../../../src/cli/copy/line-file.ts';
-import { listItems, parseListed } from '../../../src/cli/copy/listing.ts';
+import { listItems, parseListedItem } from '../../../src/cli/copy/listing.ts';
 import { type Script, serveScript } from './scripted-server.ts';
 
 const ITEM = 'key=a%2Fb%20%00 exp=1800498738 la=1797906738 cas=48 fetch=no cls=1 size=84 flags=5 \n';
@@ -26,7 +26,7 @@ async function list(script: Script, version = '1.6.9') {
     },
     (what) => progress.push(what),
   );
-  return { asked, progress, storeBytes, items: [...file.read()].map(parseListed) };
+  return { asked, progress, storeBytes, items: [...file.read()].map(parseListedItem) };
 }
 
 describe('the key listing', () => {

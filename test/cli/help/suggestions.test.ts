@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { equivalentOf } from '../../../src/cli/help/suggestions.ts';
+import { suggestCommandFor } from '../../../src/cli/help/suggestions.ts';
 import { createProgram } from '../../../src/cli/program.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 
@@ -16,5 +16,5 @@ it.each([
 });
 
 it('no suggestion hides a real command', () => {
-  expect(createProgram().commands.filter((command) => equivalentOf(command.name()) !== undefined)).toEqual([]);
+  expect(createProgram().commands.filter((command) => suggestCommandFor(command.name()) !== undefined)).toEqual([]);
 });

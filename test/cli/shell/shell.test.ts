@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { historyFile, openHistory } from '../../../src/cli/shell/history.ts';
-import { complete, runLines, runShell, type ShellContext } from '../../../src/cli/shell/shell.ts';
+import { completeLine, runLines, runShell, type ShellContext } from '../../../src/cli/shell/shell.ts';
 import { turn } from '../../support/text-client.ts';
 
 const KEYS = ['apple', 'avocado', 'bean', 'C:\\new', `it's`, 'item'];
@@ -73,13 +73,13 @@ describe('the interactive shell', () => {
 
 describe('tab completion', () => {
   it('completes commands and quoted keys', async () => {
-    expect(await complete('de', keys)).toEqual([['delete ', 'decr '], 'de']);
-    expect(await complete('get a', keys)).toEqual([['apple ', 'avocado '], 'a']);
-    expect(await complete('get apple b', keys)).toEqual([['bean '], 'b']);
-    expect(await complete('delete C:\\', keys)).toEqual([['C:\\new '], 'C:\\']);
-    expect(await complete('get it', keys)).toEqual([[`it's `, 'item '], 'it']);
-    expect(await complete('help to', keys)).toEqual([['touch '], 'to']);
-    expect(await complete('get a', () => Promise.reject(new Error('no node')))).toEqual([[], 'a']);
+    expect(await completeLine('de', keys)).toEqual([['delete ', 'decr '], 'de']);
+    expect(await completeLine('get a', keys)).toEqual([['apple ', 'avocado '], 'a']);
+    expect(await completeLine('get apple b', keys)).toEqual([['bean '], 'b']);
+    expect(await completeLine('delete C:\\', keys)).toEqual([['C:\\new '], 'C:\\']);
+    expect(await completeLine('get it', keys)).toEqual([[`it's `, 'item '], 'it']);
+    expect(await completeLine('help to', keys)).toEqual([['touch '], 'to']);
+    expect(await completeLine('get a', () => Promise.reject(new Error('no node')))).toEqual([[], 'a']);
   });
 });
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { parseRequest, quoted, readWords } from '../../../src/cli/shell/words.ts';
+import { parseRequest, quoteWordIfNeeded, readWords } from '../../../src/cli/shell/words.ts';
 import { UsageError } from '../../../src/cli/terminal/output.ts';
 
 describe('a raftkv cli input line', () => {
@@ -46,7 +46,7 @@ it('any word survives quoting and parsing unchanged', () => {
   const word = fc.string({ unit: character.map((code) => String.fromCodePoint(code)) });
   fc.assert(
     fc.property(fc.array(word, { maxLength: 4 }), (words) => {
-      expect(readWords(words.map(quoted).join(' '))).toEqual(words);
+      expect(readWords(words.map(quoteWordIfNeeded).join(' '))).toEqual(words);
     }),
   );
 });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { watchNpm } from '../../../src/cli/terminal/signals.ts';
+import { watchForNpmExit } from '../../../src/cli/terminal/signals.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
 it('watches npm if npm started this process, unless a script left it in the background', () => {
@@ -13,7 +13,7 @@ it('watches npm if npm started this process, unless a script left it in the back
     { npm_command: 'install' },
   ].map((environment) => {
     const { clock, pending } = createManualClock();
-    watchNpm(environment, clock, () => {});
+    watchForNpmExit(environment, clock, () => {});
     return pending();
   });
   expect(watched).toEqual([0, 1, 1, 0, 1, 1, 0]);

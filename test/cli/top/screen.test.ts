@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { addSamples, NO_SAMPLES } from '../../../src/cli/top/metrics.ts';
-import { renderScreen, type ScreenState, UNLIMITED } from '../../../src/cli/top/screen.ts';
+import { renderScreen, type ScreenState, UNLIMITED_SIZE } from '../../../src/cli/top/screen.ts';
 import { viewAfter } from './views.ts';
 
-function linesWith(changes: Partial<ScreenState> = {}, size = UNLIMITED) {
+function linesWith(changes: Partial<ScreenState> = {}, size = UNLIMITED_SIZE) {
   const { view = viewAfter(1) } = changes;
   const samples = [viewAfter(0), view].reduce(addSamples, NO_SAMPLES);
   return renderScreen({ view, samples, selectedId: null, feedError: '', ...changes }, size);

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { highestLevel } from '../../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../../src/base/versions.ts';
 import { createCluster, until } from '../../support/cluster.ts';
 import { passwordOf, textLogin } from '../../support/users.ts';
 
@@ -20,7 +20,7 @@ export async function startClusterWithUsers() {
     await cluster.heal();
     await until('a healthy cluster at the highest level', async () => {
       const { code, stdout } = await cluster.command('status', '--strict', '--json');
-      const levels = stdout.match(new RegExp(`"level": ${highestLevel()}\\b`, 'g')) ?? [];
+      const levels = stdout.match(new RegExp(`"level": ${highestSupportedLevel()}\\b`, 'g')) ?? [];
       return (code === 0 && levels.length >= cluster.nodes.length) || undefined;
     });
   } catch (error) {

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { Busiest } from '../../../src/cli/usage/busiest.ts';
+import { BusiestNamesCounter } from '../../../src/cli/usage/busiest.ts';
 
 it('finds a name that becomes busy late, among many more names than it holds', () => {
-  const busiest = new Busiest(100);
+  const busiest = new BusiestNamesCounter(100);
   for (let i = 0; i < 500; i++) busiest.add(`early${i % 50}`, { kind: 'read' });
   for (let i = 0; i < 60_000; i++) {
     busiest.add(`once${i}`, { kind: 'read' });

@@ -1,15 +1,15 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { KeyOrder, type Ordered, READS } from '../../../src/client/nodes/key-order.ts';
+import { KeyOrder, type OrderedCall, READ_CONNECTION_EPOCH } from '../../../src/client/nodes/key-order.ts';
 
-interface Call extends Ordered<Call> {
+interface Call extends OrderedCall<Call> {
   readonly keys: readonly string[];
 }
 
-const [WRITES, OTHER_WRITES] = [READS + 1, READS + 2];
+const [WRITES, OTHER_WRITES] = [READ_CONNECTION_EPOCH + 1, READ_CONNECTION_EPOCH + 2];
 
 function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly string[], writeEpoch = WRITES): Call {
-  const call: Call = { keys, isRead: kind === 'read', epoch: READS, groups: [], blockedKeys: 0 };
+  const call: Call = { keys, isRead: kind === 'read', epoch: READ_CONNECTION_EPOCH, groups: [], blockedKeyCount: 0 };
   order.enter(call, keys, writeEpoch);
   return call;
 }
@@ -19,10 +19,16 @@ describe('the order of calls on one key', () => {
     const order = new KeyOrder<Call>();
     const reads = [enter(order, 'read', ['a']), enter(order, 'read', ['a'])];
     const mixed = (['write', 'read', 'write'] as const).map((kind) => enter(order, kind, ['a']));
-    expect([...reads, ...mixed].map(({ epoch }) => epoch)).toEqual([READS, READS, WRITES, WRITES, WRITES]);
-    expect([...reads, ...mixed].map(({ blockedKeys }) => blockedKeys)).toEqual([0, 0, 1, 1, 1]);
+    expect([...reads, ...mixed].map(({ epoch }) => epoch)).toEqual([
+      READ_CONNECTION_EPOCH,
+      READ_CONNECTION_EPOCH,
+      WRITES,
+      WRITES,
+      WRITES,
+    ]);
+    expect([...reads, ...mixed].map(({ blockedKeyCount: blockedKeys }) => blockedKeys)).toEqual([0, 0, 1, 1, 1]);
     expect(reads.map((read) => order.leave(read))).toEqual([[], mixed]);
-    expect(enter(order, 'read', ['b']).epoch).toBe(READS);
+    expect(enter(order, 'read', ['b']).epoch).toBe(READ_CONNECTION_EPOCH);
   });
 
   it('makes a multi-key read follow a write to one of its keys, and wait for writes of another epoch', () => {
@@ -30,7 +36,7 @@ describe('the order of calls on one key', () => {
     const old = enter(order, 'write', ['b']);
     enter(order, 'write', ['a'], OTHER_WRITES);
     const read = enter(order, 'read', ['a', 'b', 'c'], OTHER_WRITES);
-    expect([read.epoch, read.blockedKeys]).toEqual([OTHER_WRITES, 1]);
+    expect([read.epoch, read.blockedKeyCount]).toEqual([OTHER_WRITES, 1]);
     expect(order.leave(old)).toEqual([read]);
   });
 
@@ -39,7 +45,7 @@ describe('the order of calls on one key', () => {
     const write = enter(order, 'write', ['a']);
     const [late, read] = [enter(order, 'read', ['a']), () => enter(order, 'read', ['a'])];
     order.leave(write);
-    expect([late.epoch, read().epoch]).toEqual([WRITES, READS]);
+    expect([late.epoch, read().epoch]).toEqual([WRITES, READ_CONNECTION_EPOCH]);
   });
 
   it('continues when a waiting call has given up', () => {
@@ -57,7 +63,7 @@ describe('the order of calls on one key', () => {
     const read = enter(order, 'read', ['a']);
     const both = enter(order, 'write', ['a', 'b']);
     const behind = [enter(order, 'write', ['b']), enter(order, 'write', ['b', 'c']), enter(order, 'read', ['c'])];
-    expect([both, ...behind].map(({ blockedKeys }) => blockedKeys)).toEqual([1, 1, 1, 1]);
+    expect([both, ...behind].map(({ blockedKeyCount: blockedKeys }) => blockedKeys)).toEqual([1, 1, 1, 1]);
     expect(order.leave(read)).toEqual([both, ...behind]);
   });
 
@@ -75,25 +81,27 @@ describe('the order of calls on one key', () => {
         const leave = (call: Call | undefined) => {
           if (call === undefined) return;
           open.splice(open.indexOf(call), 1);
-          const waited = open.filter(({ blockedKeys }) => blockedKeys > 0);
+          const waited = open.filter(({ blockedKeyCount: blockedKeys }) => blockedKeys > 0);
           const ready = order.leave(call);
-          expect(new Set(ready)).toEqual(new Set(waited.filter(({ blockedKeys }) => blockedKeys === 0)));
+          expect(new Set(ready)).toEqual(
+            new Set(waited.filter(({ blockedKeyCount: blockedKeys }) => blockedKeys === 0)),
+          );
         };
-        const canOvertake = (call: Call, earlier: Call) => call.epoch !== earlier.epoch || earlier.blockedKeys > 0;
+        const canOvertake = (call: Call, earlier: Call) => call.epoch !== earlier.epoch || earlier.blockedKeyCount > 0;
         const conflicts = (one: Call, other: Call) =>
           !(one.isRead && other.isRead) && one.keys.some((key) => other.keys.includes(key));
         for (const each of steps) {
           if ('kind' in each) open.push(enter(order, each.kind, each.keys, each.writeEpoch));
           else leave(open[each.leaves % open.length]);
-          const sent = open.filter(({ blockedKeys }) => blockedKeys === 0);
+          const sent = open.filter(({ blockedKeyCount: blockedKeys }) => blockedKeys === 0);
           const crossing = sent.filter((call) =>
             open.slice(0, open.indexOf(call)).some((earlier) => canOvertake(call, earlier) && conflicts(call, earlier)),
           );
           expect(crossing).toEqual([]);
-          expect(open[0]?.blockedKeys ?? 0).toBe(0);
+          expect(open[0]?.blockedKeyCount ?? 0).toBe(0);
         }
         while (open.length > 0) leave(open[0]);
-        expect(enter(order, 'write', ['a', 'b', 'c']).blockedKeys).toBe(0);
+        expect(enter(order, 'write', ['a', 'b', 'c']).blockedKeyCount).toBe(0);
       }),
     );
   });

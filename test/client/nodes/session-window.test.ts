@@ -9,9 +9,9 @@ it('has no capacity for a write that would evict the cached response of a pendin
     window.add(write);
   }
   const [oldest, ...others] = writes;
-  for (const write of others) window.settle(write);
+  for (const write of others) window.markSettled(write);
   expect(window.hasCapacity).toBe(false);
-  if (oldest !== undefined) window.settle(oldest);
+  if (oldest !== undefined) window.markSettled(oldest);
   expect(window.hasCapacity).toBe(true);
-  expect(window.next(() => true)).toBe(257);
+  expect(window.findResumeSequence(() => true)).toBe(257);
 });

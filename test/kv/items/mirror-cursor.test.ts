@@ -3,9 +3,9 @@ import {
   ensureKeyOrder,
   findResumeKey,
   type ItemWriter,
+  type KeySelection,
   MirrorCursor,
-  type Selection,
-  writeItems,
+  writeSelectedItems,
 } from '../../../src/kv/items/mirror-cursor.ts';
 import type { Store } from '../../../src/kv/items/store.ts';
 import type { StoredItem } from '../../../src/kv/items/stored-item.ts';
@@ -13,7 +13,7 @@ import { Random } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { StoreWriter } from './store-writer.ts';
 
-const select = (key: string, isExact = false): Selection => ({ key: Buffer.from(key, 'latin1'), isExact });
+const select = (key: string, isExact = false): KeySelection => ({ key: Buffer.from(key, 'latin1'), isExact });
 
 /** A subscriber's mirror, which accepts a limited number of items per step. */
 class Mirror implements ItemWriter {
@@ -26,7 +26,7 @@ class Mirror implements ItemWriter {
     return this.budget <= 0;
   }
 
-  skipped(): void {
+  onExpiredItemSkipped(): void {
     this.budget -= 0.1;
   }
 
@@ -48,7 +48,7 @@ class Mirror implements ItemWriter {
 }
 
 /** Returns the items that an up-to-date mirror must contain. */
-function selected(store: Store, { key, isExact }: Selection, nowMs: number): (readonly [string, string])[] {
+function selected(store: Store, { key, isExact }: KeySelection, nowMs: number): (readonly [string, string])[] {
   const prefix = key.toString('latin1');
   const isSelected = (name: string) => (isExact ? name === prefix : name.startsWith(prefix));
   const entries = [...store.entries()].filter(([name, item]) => isSelected(name) && item.expiresAtMs > nowMs);
@@ -86,7 +86,7 @@ describe('a mirror', () => {
       };
       const copies = Array.from({ length: 5 }, begin);
       for (let nowMs = 1; nowMs < 2500; nowMs++) {
-        store.changes.startEntry(nowMs);
+        store.changes.beginLogEntry(nowMs);
         for (let i = below(4); i > 0; i--) change(writer, below, nowMs);
         if (below(200) === 0) store.dropUnusedKeyOrder();
         const index = below(5);
@@ -109,9 +109,9 @@ describe('a mirror', () => {
   it('resumes after the changes it has seen, and starts over if later ones were dropped', () => {
     const writer = new StoreWriter();
     const { store } = writer;
-    store.changes.startEntry(1);
+    store.changes.beginLogEntry(1);
     for (const key of ['a', 'b', 'c']) writer.set(key, '1');
-    store.changes.startEntry(2);
+    store.changes.beginLogEntry(2);
     writer.set('b', '2');
     writer.remove('c');
     const items = new Mirror();
@@ -193,7 +193,7 @@ describe('a page of a listing', () => {
     for (let from: Buffer | null = Buffer.alloc(0); from !== null; ) {
       const page = new Mirror();
       page.budget = 2;
-      from = writeItems(store, selection, from, 5, page);
+      from = writeSelectedItems(store, selection, from, 5, page);
       pages.push([...page.items.keys()]);
     }
     expect(pages).toEqual([
@@ -205,10 +205,10 @@ describe('a page of a listing', () => {
   it('resumes at the first matching item, even one inserted into the scanned range', () => {
     const writer = new StoreWriter();
     const { store } = writer;
-    store.changes.startEntry(1);
+    store.changes.beginLogEntry(1);
     for (const key of ['b1', 'b2', 'b3', 'b9']) writer.set(key, '', key === 'b9' ? 100 : 5);
     const from = Buffer.from('b2');
-    const passed = { next: Buffer.from('b9'), at: store.changes.end };
+    const passed = { nextKey: Buffer.from('b9'), changeOffset: store.changes.end };
     const place = () => findResumeKey(store, select('b'), from, 5, passed).toString();
     // None of these count: expired, removed, outside the prefix, before the start, or not scanned yet.
     writer.set('b4', '', 5);

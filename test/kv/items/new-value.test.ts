@@ -13,7 +13,7 @@ class SingleItemStore {
   readonly #value = new NewValue();
 
   constructor(value: string) {
-    this.#store.insert(Buffer.from('k'), 0, 1, this.#value.ofText(value), 0, NEVER, 1, 0);
+    this.#store.insert(Buffer.from('k'), 0, 1, this.#value.setToText(value), 0, NEVER, 1, 0);
   }
 
   get item() {
@@ -24,7 +24,7 @@ class SingleItemStore {
 
   join(isPrepend: boolean, bytes: Buffer, start: number, end: number): void {
     const { item } = this;
-    this.#store.update(item, this.#value.ofConcatenation(item, isPrepend, bytes, start, end), 0, NEVER, 1, 0);
+    this.#store.update(item, this.#value.setToConcatenation(item, isPrepend, bytes, start, end), 0, NEVER, 1, 0);
   }
 }
 

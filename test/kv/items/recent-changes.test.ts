@@ -31,7 +31,7 @@ describe('the ring of recent changes', () => {
     const log: string[][] = [];
     let forgottenOnce = false;
     for (let index = 1; index <= 1500; index++) {
-      changes.startEntry(index);
+      changes.beginLogEntry(index);
       // Some entries have more changes than fit in a block.
       const keys = Array.from({ length: below(20) === 0 ? below(900) : below(40) }, (_, i) =>
         `${index}-${i}-`.padEnd(200 + below(51), '\xfe').slice(0, 250),
@@ -58,23 +58,23 @@ describe('the ring of recent changes', () => {
 
   it('treats an entry as dropped once its first changes are overwritten', () => {
     const changes = new RecentChanges();
-    changes.startEntry(1);
+    changes.beginLogEntry(1);
     add(changes, 'first');
-    changes.startEntry(2);
+    changes.beginLogEntry(2);
     const offset = changes.end;
     const key = 'k'.repeat(250);
-    for (let i = 0; changes.has(offset); i++) add(changes, `${i}`.padStart(250, key));
+    for (let i = 0; changes.hasChangesFrom(offset); i++) add(changes, `${i}`.padStart(250, key));
     // Most of entry 2 is still in the ring.
     expect(changes.offsetAfter(1)).toBeNull();
     expect(changes.offsetAfter(2)).toBe(changes.end);
-    changes.startEntry(3);
+    changes.beginLogEntry(3);
     add(changes, 'last');
     expect(keysFrom(changes, changes.offsetAfter(2) ?? Number.NaN)).toEqual(['last']);
   });
 
   it('resumes at the change where the visitor stopped', () => {
     const changes = new RecentChanges();
-    changes.startEntry(5);
+    changes.beginLogEntry(5);
     for (const key of ['a', 'b', 'c']) add(changes, key);
     let at = changes.offsetAfter(4) ?? Number.NaN;
     for (const key of ['a', 'b', 'c']) {
@@ -91,13 +91,13 @@ describe('the ring of recent changes', () => {
 
   it('invalidates every offset, even that of an up-to-date reader', () => {
     const changes = new RecentChanges();
-    changes.startEntry(1);
+    changes.beginLogEntry(1);
     add(changes, 'a');
     const { end } = changes;
     changes.invalidate();
-    expect(changes.has(end)).toBe(false);
-    expect(changes.has(changes.end)).toBe(true);
-    changes.startEntry(9);
+    expect(changes.hasChangesFrom(end)).toBe(false);
+    expect(changes.hasChangesFrom(changes.end)).toBe(true);
+    changes.beginLogEntry(9);
     add(changes, 'b');
     expect(changes.offsetAfter(7)).toBeNull();
     expect(keysFrom(changes, changes.offsetAfter(8) ?? Number.NaN)).toEqual(['b']);

@@ -12,7 +12,7 @@ export class StoreWriter {
     this.store.compactStep();
     const item = this.store.get(key);
     const bytes = Buffer.from(key, 'latin1');
-    const newValue = this.#value.ofBytes(Buffer.from(value, 'latin1'), 0, value.length);
+    const newValue = this.#value.setToBytes(Buffer.from(value, 'latin1'), 0, value.length);
     if (item !== undefined) this.store.update(item, newValue, 1, expiresAtMs, 2, 0);
     else this.store.insert(bytes, 0, bytes.length, newValue, 1, expiresAtMs, 2, 0);
   }

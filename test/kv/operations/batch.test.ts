@@ -5,10 +5,10 @@ import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import {
   BATCH_HEADER_BYTES,
   COMMAND_HEADER_BYTES,
-  clockBatch,
+  createClockBatch,
+  createRegistrationBatch,
   INCARNATION_LIMIT,
   readBatchHeader,
-  registrationBatch,
   setBatchSession,
   stampBatchTime,
 } from '../../../src/kv/operations/batch.ts';
@@ -142,7 +142,7 @@ describe('a batch', () => {
   });
 
   it('can be timestamped in place', () => {
-    const bytes = clockBatch(HEADROOM_BYTES);
+    const bytes = createClockBatch(HEADROOM_BYTES);
     expect(readBatchHeader(bytes, HEADROOM_BYTES).timeMs).toBe(0);
     stampBatchTime(bytes, HEADROOM_BYTES, START_MS);
     const header = validateBatch(bytes, HEADROOM_BYTES);
@@ -150,7 +150,7 @@ describe('a batch', () => {
   });
 
   it('can register an incarnation', () => {
-    const bytes = registrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT - 1);
+    const bytes = createRegistrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT - 1);
     const header = validateBatch(bytes, HEADROOM_BYTES);
     expect(header).toMatchObject({ timeMs: 0, proposer: 3, sessionId: INCARNATION_LIMIT - 1, sequence: 0, count: 0 });
   });
@@ -237,10 +237,11 @@ describe('a malformed batch is rejected', () => {
     'with session id 0': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 8),
     'with a session id beyond 2^53': (b) => void b.writeUInt32LE(1 << 21, HEADROOM_BYTES + 12),
     'with commands but no proposer': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 24),
-    'with a session but no proposer': () => registrationBatch(HEADROOM_BYTES, 0, 7),
+    'with a session but no proposer': () => createRegistrationBatch(HEADROOM_BYTES, 0, 7),
     'that registers a session and has commands': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 16),
-    'that registers incarnation 0': () => registrationBatch(HEADROOM_BYTES, 3, 0),
-    'that registers an incarnation of more than 48 bits': () => registrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT),
+    'that registers incarnation 0': () => createRegistrationBatch(HEADROOM_BYTES, 3, 0),
+    'that registers an incarnation of more than 48 bits': () =>
+      createRegistrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT),
   };
   for (const [name, mutate] of Object.entries(mutations)) {
     it(`${name}, before it has any effect`, () => {

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ExpiryQueue, UNQUEUED } from '../../../src/kv/records/expiry-queue.ts';
+import { ExpiryQueue, NO_QUEUE_INDEX } from '../../../src/kv/records/expiry-queue.ts';
 import { locationOf, offsetOf, RecordAllocator } from '../../../src/kv/records/record-allocator.ts';
 import { DoubleField, RECORD_HEADER_BYTES, recordSize, WordField } from '../../../src/kv/records/segment.ts';
 import { sampleOf } from '../../support/sweep.ts';
@@ -19,7 +19,7 @@ class Queued {
     const at = segment.end;
     segment.setWord(at, WordField.size, size);
     segment.setWord(at, WordField.lengths, key.length);
-    segment.setWord(at, WordField.queueIndex, UNQUEUED);
+    segment.setWord(at, WordField.queueIndex, NO_QUEUE_INDEX);
     segment.doubles[at / 8 + DoubleField.expiresAtMs] = NEVER;
     segment.bytes.write(key, at + RECORD_HEADER_BYTES, 'latin1');
     this.#memory.commit(segment, size);
@@ -27,7 +27,7 @@ class Queued {
       key,
       schedule: (expiresAtMs: number) => queue.schedule(segment, at, locationOf(segment, at), expiresAtMs),
       remove: () => queue.remove(segment, at),
-      isQueued: () => segment.word(at, WordField.queueIndex) !== UNQUEUED,
+      isQueued: () => segment.word(at, WordField.queueIndex) !== NO_QUEUE_INDEX,
     };
   }
 

@@ -26,7 +26,7 @@ describe('the key hash', () => {
 
   it('keeps its secret for an existing store, because several nodes may start in one process', () => {
     const store = new Store();
-    store.insert(Buffer.from('key'), 0, 3, new NewValue().ofText('value'), 0, Number.POSITIVE_INFINITY, 1, 0);
+    store.insert(Buffer.from('key'), 0, 3, new NewValue().setToText('value'), 0, Number.POSITIVE_INFINITY, 1, 0);
     setHashSecret({ first: 1, second: 2 });
     expect(store.get('key')?.value).toBe('value');
     expect(hashSecret()).toEqual({ first: 1, second: 2 });

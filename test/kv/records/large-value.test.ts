@@ -16,7 +16,7 @@ describe('a large value', () => {
 
   it('does not change once shared, even if it is appended to or replaced', () => {
     const first = LargeValue.of(filled(20_000, 'o')).concat(false, filled(1, '1'), 0, 1);
-    const shared = first.share();
+    const shared = first.pinPermanently();
     const asItWas = Buffer.from(shared);
     const joined = first.concat(true, filled(9, '2'), 0, 9).concat(false, filled(9, '3'), 0, 9);
     // The added bytes fit into the spare capacity of the same allocation.

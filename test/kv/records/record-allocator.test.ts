@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LargeValue } from '../../../src/kv/records/large-value.ts';
 import { RecordAllocator } from '../../../src/kv/records/record-allocator.ts';
-import { LARGE, NO_LARGE_VALUE, type Segment, WordField } from '../../../src/kv/records/segment.ts';
+import { LARGE_VALUE_FLAG, NO_LARGE_VALUE, type Segment, WordField } from '../../../src/kv/records/segment.ts';
 
 const RECORD_BYTES = 16 * 1024;
 
@@ -9,7 +9,7 @@ function allocate(memory: RecordAllocator, longText = ''): { segment: Segment; a
   const segment = memory.reserve(RECORD_BYTES);
   const at = segment.end;
   segment.setWord(at, WordField.size, RECORD_BYTES);
-  segment.setWord(at, WordField.lengths, longText === '' ? 0 : LARGE);
+  segment.setWord(at, WordField.lengths, longText === '' ? 0 : LARGE_VALUE_FLAG);
   segment.setWord(at, WordField.largeValueIndex, NO_LARGE_VALUE);
   if (longText !== '') segment.setLargeValue(at, LargeValue.of(Buffer.from(longText)));
   memory.commit(segment, RECORD_BYTES);

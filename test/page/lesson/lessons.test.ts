@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { buildLessons } from '../../../scripts/page.js';
 import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
 import type { OutputLine } from '../../../src/page/lesson/play.ts';
-import type { Position } from '../../../src/page/lesson/position.ts';
+import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
@@ -39,7 +39,7 @@ describe('the lessons', () => {
   });
 
   it.each(lessons)('can be stepped through forward and backward: lesson $number', ({ number }) => {
-    const trail: Position[] = [];
+    const trail: LessonPosition[] = [];
     for (
       let position = player.fromUrlHash(`#${number}`);
       position.lesson === number;
@@ -53,7 +53,7 @@ describe('the lessons', () => {
     const [first] = trail;
     const back = trail
       .slice(1)
-      .reduce<Position[]>((positions) => [player.stepBack(positions[0] ?? last), ...positions], [last]);
+      .reduce<LessonPosition[]>((positions) => [player.stepBack(positions[0] ?? last), ...positions], [last]);
     expect(back).toEqual(trail);
     expect(player.stepBack(player.fromUrlHash(`#${number}`))).toEqual(first);
   });
@@ -68,7 +68,7 @@ describe('the lessons', () => {
   });
 
   it.each(lessons)('jump to the consequence when the line of lesson $number is deleted', ({ number }) => {
-    const linesAt = (position: Position) => player.replay(position).steps.flatMap(({ lines }) => lines);
+    const linesAt = (position: LessonPosition) => player.replay(position).steps.flatMap(({ lines }) => lines);
     const isViolation = ({ text }: OutputLine) => text.startsWith('!!');
     const isDifference = ({ is }: OutputLine) => is !== 'same';
     const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
@@ -80,11 +80,11 @@ describe('the lessons', () => {
     expect(linesAt(player.stepBack(position)).some(isConsequence)).toBe(false);
   });
 
-  const nodesAt = (position: Position) => player.buildBoardState(player.replay(position).transcript).nodes;
+  const nodesAt = (position: LessonPosition) => player.buildBoardState(player.replay(position).transcript).nodes;
 
   it('show two leaders in one term when the line of lesson 1 is deleted', () => {
     const position = player.withLineDeleted(player.fromUrlHash('#1'));
-    const leadersAt = (at: Position) =>
+    const leadersAt = (at: LessonPosition) =>
       nodesAt(at).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
     expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
     expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);

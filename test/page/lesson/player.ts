@@ -6,25 +6,25 @@ import { playerOptions } from '../../../scripts/page.js';
 import type { BoardState } from '../../../src/page/lesson/board-state.ts';
 import type { Lesson } from '../../../src/page/lesson/lessons.ts';
 import type { Narration } from '../../../src/page/lesson/narration.ts';
-import type { Run } from '../../../src/page/lesson/play.ts';
-import type { Position } from '../../../src/page/lesson/position.ts';
+import type { SimulationRun } from '../../../src/page/lesson/play.ts';
+import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { changed, root } from '../../sim/mutants/patched.ts';
 
 /** The logic of the lessons page, without the rendering. */
 export interface Player {
   readonly lessons: readonly Lesson[];
   replayTranscript(text: string): string;
-  play(commands: readonly string[], deletedLesson: number): Run;
+  play(commands: readonly string[], deletedLesson: number): SimulationRun;
   describeCommand(command: string): string;
-  fromUrlHash(hash: string): Position;
-  toUrlHash(position: Position): string;
-  stepForward(position: Position): Position;
-  stepBack(position: Position): Position;
-  enterFreePlay(position: Position): Position;
-  withLineDeleted(position: Position): Position;
-  replay(position: Position): Run;
-  buildBoardState(transcript: Run['transcript']): BoardState;
-  buildNarration(position: Position): Narration;
+  fromUrlHash(hash: string): LessonPosition;
+  toUrlHash(position: LessonPosition): string;
+  stepForward(position: LessonPosition): LessonPosition;
+  stepBack(position: LessonPosition): LessonPosition;
+  enterFreePlay(position: LessonPosition): LessonPosition;
+  withLineDeleted(position: LessonPosition): LessonPosition;
+  replay(position: LessonPosition): SimulationRun;
+  buildBoardState(transcript: SimulationRun['transcript']): BoardState;
+  buildNarration(position: LessonPosition): Narration;
 }
 
 const MODULES = [

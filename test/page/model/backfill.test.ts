@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { backfillHistory, recordPasts } from '../../../src/page/model/backfill.ts';
+import { backfillHistory, recordNodeHistories } from '../../../src/page/model/backfill.ts';
 import { EMPTY_HISTORY, recordView } from '../../../src/page/model/history.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
@@ -20,10 +20,10 @@ const nodeWithPast = (newestMs: number, ...points: Past['points']): TestNode => 
 /** Returns the chart points of a page that received these views. */
 function pointsOf(...views: readonly ClusterView[]) {
   let history = EMPTY_HISTORY;
-  let pasts: ReturnType<typeof recordPasts> = new Map();
+  let pasts: ReturnType<typeof recordNodeHistories> = new Map();
   for (const view of views) {
     history = recordView(history, view);
-    const updatedPasts = recordPasts(pasts, view);
+    const updatedPasts = recordNodeHistories(pasts, view);
     if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
     pasts = updatedPasts;
   }

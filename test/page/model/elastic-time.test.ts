@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { elasticScale } from '../../../src/page/model/elastic-time.ts';
+import { nonlinearTimeScale } from '../../../src/page/model/elastic-time.ts';
 
 it('preserves the order of events, and keeps a short step visible next to a long wait', () => {
   const moments = [0, 300, 300.3, 302, 304];
-  const place = elasticScale(moments);
+  const place = nonlinearTimeScale(moments);
   const places = moments.map(place);
   expect([places[0], places.at(-1)]).toEqual([0, 1]);
   const steps = places.slice(1).map((end, i) => end - (places[i] ?? 0));
@@ -13,6 +13,6 @@ it('preserves the order of events, and keeps a short step visible next to a long
 });
 
 it('maps every time to a position, even with a single event', () => {
-  expect([-1, 0, 5, 11].map(elasticScale([0, 10]))).toEqual([0, 0, expect.closeTo(0.5), 1]);
-  expect([3, 4].map(elasticScale([3]))).toEqual([0, 1]);
+  expect([-1, 0, 5, 11].map(nonlinearTimeScale([0, 10]))).toEqual([0, 0, expect.closeTo(0.5), 1]);
+  expect([3, 4].map(nonlinearTimeScale([3]))).toEqual([0, 1]);
 });

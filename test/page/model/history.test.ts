@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { EMPTY_HISTORY, HISTORY_MS, type History, recordView } from '../../../src/page/model/history.ts';
+import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, recordView } from '../../../src/page/model/history.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { type TestNode, viewWith } from '../views.ts';
@@ -69,10 +69,10 @@ describe('the history', () => {
   it('drops points older than ten minutes, and all points if the clock jumps backward', () => {
     const nodes = [{ sample: sampleWithCounts(0) }];
     const times = (history: History) => history.points.map(({ atMs }) => atMs);
-    const long = historyOf(viewAt(0, nodes), viewAt(3_000, nodes), viewAt(HISTORY_MS + 1_000, nodes));
-    expect(times(long)).toEqual([3_000, 3_001, HISTORY_MS + 1_000]);
+    const long = historyOf(viewAt(0, nodes), viewAt(3_000, nodes), viewAt(HISTORY_WINDOW_MS + 1_000, nodes));
+    expect(times(long)).toEqual([3_000, 3_001, HISTORY_WINDOW_MS + 1_000]);
     expect(times(recordView(long, viewAt(500, nodes)))).toEqual([500]);
-    expect(recordView(long, viewAt(HISTORY_MS + 990, nodes))).toBe(long);
+    expect(recordView(long, viewAt(HISTORY_WINDOW_MS + 990, nodes))).toBe(long);
   });
 
   it('computes quantiles over the last five seconds, separately for reads and writes', () => {

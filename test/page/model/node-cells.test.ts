@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { COLUMNS, cellsOf, roleText } from '../../../src/page/model/node-cells.ts';
+import { buildNodeCells, COLUMNS, roleText } from '../../../src/page/model/node-cells.ts';
 import type { ClusterView } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { viewWith } from '../views.ts';
@@ -13,7 +13,7 @@ const view = viewWith({}, [
 ]);
 
 function textsOf({ nodes }: ClusterView, i: number): Record<string, string> {
-  const cells = nodes[i] === undefined ? [] : cellsOf(nodes[i], view);
+  const cells = nodes[i] === undefined ? [] : buildNodeCells(nodes[i], view);
   return Object.fromEntries(
     COLUMNS.map(({ name }, column) => [name, `${cells[column]?.text} ${cells[column]?.detail}`]),
   );
@@ -38,7 +38,7 @@ it("formats each node's statistics, with the lag reported by the leader", () => 
 
 it('only cells with a limit have a meter', () => {
   const [node] = view.nodes;
-  const shares = node === undefined ? [] : cellsOf(node, view).map(({ fillRatio }) => fillRatio);
+  const shares = node === undefined ? [] : buildNodeCells(node, view).map(({ fillRatio }) => fillRatio);
   expect(shares.filter((fillRatio) => fillRatio !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
 });
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { CatchUp } from '../../../src/raft/state/catch-up.ts';
+import { CatchUpTracker } from '../../../src/raft/state/catch-up.ts';
 
 const TIMEOUT = 10;
 
 describe('catch-up tracking', () => {
   it('reports caught up when a phase finishes in less than an election timeout', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     catchUp.tick(0, 3, 50, TIMEOUT);
     expect(catchUp.isCaughtUp).toBe(false);
     catchUp.tick(9, 49, 60, TIMEOUT);
@@ -15,7 +15,7 @@ describe('catch-up tracking', () => {
   });
 
   it('reports not caught up after a phase that takes an election timeout, until a faster phase', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     catchUp.tick(0, 3, 50, TIMEOUT);
     catchUp.tick(10, 50, 60, TIMEOUT);
     expect(catchUp.isCaughtUp).toBe(false);
@@ -24,7 +24,7 @@ describe('catch-up tracking', () => {
   });
 
   it('reports not caught up while a later phase is unfinished', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     catchUp.tick(0, 50, 50, TIMEOUT);
     catchUp.tick(1, 50, 90, TIMEOUT);
     expect(catchUp.isCaughtUp).toBe(true);
@@ -33,7 +33,7 @@ describe('catch-up tracking', () => {
   });
 
   it('retains the log from the snapshot offer until the follower has caught up', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     expect(catchUp.retainsLog).toBe(false);
     catchUp.startSnapshot(100);
     catchUp.tick(130, 20, 50, TIMEOUT);
@@ -44,7 +44,7 @@ describe('catch-up tracking', () => {
   });
 
   it('stops retaining the log when a phase takes longer than the previous one', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     catchUp.startSnapshot(100);
     catchUp.tick(130, 20, 50, TIMEOUT);
     catchUp.tick(160, 49, 80, TIMEOUT);
@@ -54,7 +54,7 @@ describe('catch-up tracking', () => {
   });
 
   it('starts from scratch after a reset', () => {
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     catchUp.startSnapshot(0);
     catchUp.reset();
     expect([catchUp.retainsLog, catchUp.isCaughtUp]).toEqual([false, false]);

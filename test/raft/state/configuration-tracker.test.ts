@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 
-const A = configurationOf([1, 2, 3]);
-const B = configurationOf([1, 2, 3, 4]);
-const C = configurationOf([1, 2, 4]);
+const A = createVoterConfiguration([1, 2, 3]);
+const B = createVoterConfiguration([1, 2, 3, 4]);
+const C = createVoterConfiguration([1, 2, 4]);
 
 function trackerOf(...indexes: number[]): ConfigurationTracker {
   const entries = [A, B, C]

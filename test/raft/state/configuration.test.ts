@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
-  configurationOf,
+  createVoterConfiguration,
   decodeConfiguration,
   EMPTY_CONFIGURATION,
   encodeConfiguration,
@@ -11,7 +11,7 @@ import {
   MEMBERS_MAX,
   members,
   simpleChange,
-  withDetail,
+  withMemberDetail,
 } from '../../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
 import { configurationWith, detailWith } from '../../../src/scenario/configurations.ts';
@@ -24,14 +24,14 @@ const stepArbitrary = fc.record({ op: fc.constantFrom('voter', 'learner', 'remov
 const configurationArbitrary = fc
   .tuple(fc.uniqueArray(idArbitrary, { minLength: 1 }), fc.array(fc.array(stepArbitrary)), fc.boolean())
   .map(([voters, changes, endsJoint]) => {
-    let configuration = configurationOf(voters);
+    let configuration = createVoterConfiguration(voters);
     for (const steps of changes)
       configuration = attempt(() => leaveJoint(enterJoint(configuration, steps)), configuration);
     if (endsJoint) configuration = enterJoint(configuration, [{ op: 'voter', id: 12 }]);
     const first = configuration.details[0];
     return first === undefined
       ? configuration
-      : withDetail(configuration, { ...first, address: ADDRESS, directoryId: 2 ** 47, joins: true, replaces: 3 });
+      : withMemberDetail(configuration, { ...first, address: ADDRESS, directoryId: 2 ** 47, joins: true, replaces: 3 });
   });
 
 function attempt(change: () => Configuration, otherwise: Configuration): Configuration {
@@ -64,14 +64,14 @@ describe('a configuration', () => {
   });
 
   it('keeps a demoted voter in the outgoing half while joint', () => {
-    const joint = enterJoint(configurationOf([1, 2, 3]), [{ op: 'learner', id: 3 }]);
+    const joint = enterJoint(createVoterConfiguration([1, 2, 3]), [{ op: 'learner', id: 3 }]);
     expect(joint).toMatchObject({ voters: [1, 2], votersOutgoing: [1, 2, 3], learners: [], learnersNext: [3] });
     expect(isVoter(joint, 3)).toBe(true);
     expect(leaveJoint(joint)).toMatchObject({ voters: [1, 2], votersOutgoing: [], learners: [3], learnersNext: [] });
   });
 
   it('lists a bounded number of removed members, newest last', () => {
-    let configuration = configurationOf([1]);
+    let configuration = createVoterConfiguration([1]);
     for (let id = 2; id < 100; id++) {
       configuration = simpleChange(simpleChange(configuration, [{ op: 'learner', id }]), [{ op: 'remove', id }]);
     }
@@ -81,7 +81,7 @@ describe('a configuration', () => {
   });
 
   it('fails to decode from invalid input', () => {
-    const good = configurationOf([1, 2, 3]);
+    const good = createVoterConfiguration([1, 2, 3]);
     const detail = detailWith({ id: 1 });
     const bad: unknown[] = [
       null,
@@ -99,11 +99,11 @@ describe('a configuration', () => {
       { ...good, removed: [1] },
       { ...good, details: good.details.slice(1) },
       { ...good, details: [...good.details].reverse() },
-      { ...configurationOf([1]), details: [{ ...detail, directoryId: -1 }] },
-      { ...configurationOf([1]), details: [{ ...detail, directoryId: 2 ** 48 }] },
-      { ...configurationOf([1]), details: [{ ...detail, joins: 1 }] },
-      { ...configurationOf([1]), details: [{ ...detail, address: { ...ADDRESS, host: '' } }] },
-      { ...configurationOf([1]), details: [{ ...detail, address: { ...ADDRESS, peerPort: 65_536 } }] },
+      { ...createVoterConfiguration([1]), details: [{ ...detail, directoryId: -1 }] },
+      { ...createVoterConfiguration([1]), details: [{ ...detail, directoryId: 2 ** 48 }] },
+      { ...createVoterConfiguration([1]), details: [{ ...detail, joins: 1 }] },
+      { ...createVoterConfiguration([1]), details: [{ ...detail, address: { ...ADDRESS, host: '' } }] },
+      { ...createVoterConfiguration([1]), details: [{ ...detail, address: { ...ADDRESS, peerPort: 65_536 } }] },
       { ...configurationWith({ voters: Array.from({ length: 3 * MEMBERS_MAX }, (_, i) => i + 1) }) },
       EMPTY_CONFIGURATION,
     ];

@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { digestOf, NO_DIGEST, sealEntry } from '../../../src/raft/state/entry.ts';
-import { entryCost, RaftLog } from '../../../src/raft/state/log.ts';
-import { batchOf } from '../../../src/scenario/cluster-node.ts';
+import { entryMemoryBytes, RaftLog } from '../../../src/raft/state/log.ts';
+import { createProposal } from '../../../src/scenario/cluster-node.ts';
 import { bufferBytesBefore, collectGarbage } from '../../support/garbage.ts';
 import { sampleOf } from '../../support/sweep.ts';
 
 const entryOf = (term: number, index: number, payload = `${index}@${term}`) =>
-  sealEntry(batchOf(payload), 'data', term, index);
+  sealEntry(createProposal(payload), 'data', term, index);
 
 function logOf(terms: readonly number[], cacheBytesMax = 1_000_000, snapshotIndex = 0, snapshotTerm = 0): RaftLog {
   const log = new RaftLog({ snapshotIndex, snapshotTerm, cacheBytesMax });
@@ -80,7 +80,7 @@ describe('RaftLog', () => {
             }
             case 'persist':
               persisted = Math.max(persisted, last - step.back);
-              log.persistedTo(persisted);
+              log.markPersistedTo(persisted);
               break;
             case 'commit':
               commit = Math.max(commit, last - step.back);
@@ -112,10 +112,10 @@ describe('RaftLog', () => {
           expect(log.firstCachedIndex).toBeGreaterThan(base);
           let unpersistedBytes = 0;
           for (let index = persisted + 1; index <= last; index++)
-            unpersistedBytes += entryCost(log.cached(index)?.bytes ?? Buffer.alloc(0));
+            unpersistedBytes += entryMemoryBytes(log.cachedEntryAt(index)?.bytes ?? Buffer.alloc(0));
           expect(log.unpersistedBytes).toBe(unpersistedBytes);
           for (let index = 0; index <= last + 1; index++) {
-            const held = log.cached(index);
+            const held = log.cachedEntryAt(index);
             expect(log.termAt(index)).toBe(plain.get(index) ?? -1);
             const inMemory = index >= log.firstCachedIndex && index <= last;
             expect(held && `${held.index}@${held.term}`).toBe(inMemory ? `${index}@${plain.get(index)}` : undefined);
@@ -130,9 +130,9 @@ describe('RaftLog', () => {
     const log = logOf([1, 1, 1]);
     log.commitIndex = 3;
     log.appliedIndex = 3;
-    log.persistedTo(1);
+    log.markPersistedTo(1);
     expect(() => log.compactTo(2)).toThrow(/on disk up to 1/);
-    log.persistedTo(3);
+    log.markPersistedTo(3);
     log.appliedIndex = 1;
     expect(() => log.compactTo(2)).toThrow(/applied up to 1/);
     log.compactTo(1);
@@ -151,14 +151,14 @@ describe('RaftLog', () => {
     const size = entryOf(1, 10).bytes.length + 160;
     const log = logOf([1, 1, 1, 1], 3 * size);
     log.commitIndex = log.appliedIndex = 4;
-    log.persistedTo(4);
+    log.markPersistedTo(4);
     log.compactTo(2);
     log.append(entryOf(1, 5));
-    log.persistedTo(log.persistedIndex);
+    log.markPersistedTo(log.persistedIndex);
     expect(log.firstCachedIndex).toBe(3);
     log.restore(9, 2, NO_DIGEST);
     for (const index of [10, 11, 12]) log.append(entryOf(2, index));
-    log.persistedTo(12);
+    log.markPersistedTo(12);
     expect(log.firstCachedIndex).toBe(10);
   });
 
@@ -166,14 +166,14 @@ describe('RaftLog', () => {
     const log = new RaftLog({ snapshotIndex: 3, snapshotTerm: 1, snapshotDigest: 33, cacheBytesMax: 0 });
     expect(log.digestAt(3)).toBe(33);
     const entries = [4, 5, 6].map((index) => {
-      const entry = sealEntry(batchOf(`${index}`), 'data', 1, index, log.digestAt(index - 1));
+      const entry = sealEntry(createProposal(`${index}`), 'data', 1, index, log.digestAt(index - 1));
       log.append(entry);
       return entry;
     });
     const digests = entries.map(digestOf);
     expect([3, 4, 5, 6].map((index) => log.digestAt(index))).toEqual([33, ...digests]);
-    log.persistedTo(6);
-    expect(log.cached(6)).toBe(undefined);
+    log.markPersistedTo(6);
+    expect(log.cachedEntryAt(6)).toBe(undefined);
     expect([5, 6].map((index) => log.digestAt(index))).toEqual([NO_DIGEST, digests[2]]);
     log.commitIndex = log.appliedIndex = 6;
     log.compactTo(6);
@@ -185,7 +185,8 @@ describe('RaftLog', () => {
   it('keeps the digest of its last entry after a truncation, unless the entry was evicted', () => {
     const chained = () => {
       const log = logOf([], 0);
-      for (const index of [1, 2, 3]) log.append(sealEntry(batchOf('x'), 'data', 1, index, log.digestAt(index - 1)));
+      for (const index of [1, 2, 3])
+        log.append(sealEntry(createProposal('x'), 'data', 1, index, log.digestAt(index - 1)));
       return log;
     };
     const kept = chained();
@@ -193,7 +194,7 @@ describe('RaftLog', () => {
     kept.truncateFrom(3);
     expect(kept.digestAt(2)).toBe(digest);
     const evicted = chained();
-    evicted.persistedTo(3);
+    evicted.markPersistedTo(3);
     evicted.truncateFrom(3);
     expect(evicted.digestAt(2)).toBe(NO_DIGEST);
   });
@@ -213,18 +214,18 @@ describe('RaftLog', () => {
 
   it('keeps unpersisted entries in memory, even above the cache limit', () => {
     const log = logOf([1, 1, 1, 1], 0);
-    log.persistedTo(log.persistedIndex);
+    log.markPersistedTo(log.persistedIndex);
     expect(log.firstCachedIndex).toBe(1);
-    log.persistedTo(3);
+    log.markPersistedTo(3);
     expect(log.firstCachedIndex).toBe(4);
-    expect(log.cached(4)?.index).toBe(4);
+    expect(log.cachedEntryAt(4)?.index).toBe(4);
   });
 
   it('caches entries that a follower, the disk or the state machine still needs, and few others', () => {
     const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax: 100_000_000 });
     for (let index = 1; index <= 9; index++) log.append(entryOf(1, index, 'x'.repeat(400_000)));
     const firstWith = (heldByFollowers: number, persisted: number, applied: number) => {
-      log.persistedTo(persisted);
+      log.markPersistedTo(persisted);
       log.commitIndex = log.appliedIndex = applied;
       log.evictReplicated(heldByFollowers);
       return log.firstCachedIndex;
@@ -244,11 +245,11 @@ describe('RaftLog', () => {
     };
     const evicted = appendWatched();
     log.append(entryOf(1, 2));
-    log.persistedTo(1);
+    log.markPersistedTo(1);
     return new Promise((resolve) => setImmediate(resolve)).then(() => {
       collectGarbage();
       expect(evicted.deref()).toBeUndefined();
-      expect(log.cached(2)?.index).toBe(2);
+      expect(log.cachedEntryAt(2)?.index).toBe(2);
     });
   });
 
@@ -260,7 +261,7 @@ describe('RaftLog', () => {
     for (let index = 1; index <= 12_000; index++) {
       // Avoids `sealEntry`: after other tests retain its objects, V8 allocates them directly in the old generation.
       log.append({ term: 1, index, kind: 'data', bytes: Buffer.allocUnsafeSlow(16 * 1024) });
-      log.persistedTo(index);
+      log.markPersistedTo(index);
       if (index % 64 > 0) continue;
       collectGarbage({ type: 'minor' });
       mostBytes = Math.max(mostBytes, process.memoryUsage().arrayBuffers - bytesBefore);
@@ -273,8 +274,8 @@ describe('RaftLog', () => {
     const log = logOf([], 1000);
     for (let index = 1; index <= 5000; index++) {
       log.append(entryOf(1, index));
-      log.persistedTo(index);
-      expect(log.cached(index)?.index).toBe(index);
+      log.markPersistedTo(index);
+      expect(log.cachedEntryAt(index)?.index).toBe(index);
     }
     const { firstCachedIndex } = log;
     expect(firstCachedIndex).toBeGreaterThan(4990);
@@ -314,7 +315,7 @@ describe('RaftLog', () => {
           const log = logOf(terms);
           const base = Math.min(compactTo, terms.length);
           log.commitIndex = log.appliedIndex = base;
-          log.persistedTo(base);
+          log.markPersistedTo(base);
           log.compactTo(base);
           let naive = Math.min(index, terms.length);
           while (naive >= Math.max(base, 1) && (terms[naive - 1] as number) > term) naive--;

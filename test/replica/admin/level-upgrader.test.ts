@@ -4,7 +4,7 @@ import { playProgram } from '../../support/program.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
 // Simulate a release whose newest version introduced a new rule for applying the log.
-beforeEach(() => playProgram({ oldestSpoken: 5, newestSpoken: 6, logLevels: [4, 6] }));
+beforeEach(() => playProgram({ protocolMin: 5, protocolMax: 6, logLevels: [4, 6] }));
 
 const DELAY_MS = 20_000;
 
@@ -14,7 +14,7 @@ const nextOf = (cluster: Cluster) => cluster.replica(cluster.leader()).status().
 /** A cluster in which node 3 runs an older version. */
 async function startMixed(): Promise<Cluster> {
   const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
-  cluster.network.newestSpoken.set(3, 5);
+  cluster.network.protocolMax.set(3, 5);
   for (const id of cluster.ids) await cluster.startEmpty(id);
   await cluster.run(3 * ELECTION_MS);
   expect(cluster.leader()).not.toBe(0);
@@ -23,7 +23,7 @@ async function startMixed(): Promise<Cluster> {
 
 async function upgrade(cluster: Cluster, id: number): Promise<void> {
   await cluster.stop(id);
-  cluster.network.newestSpoken.delete(id);
+  cluster.network.protocolMax.delete(id);
   await cluster.restart(id);
   await cluster.run(2 * ELECTION_MS);
 }
@@ -113,7 +113,7 @@ describe('the cluster level', () => {
   });
 
   it('cannot be raised by a leader that runs an older version than the others', async () => {
-    playProgram({ oldestSpoken: 5, newestSpoken: 5, logLevels: [4] });
+    playProgram({ protocolMin: 5, protocolMax: 5, logLevels: [4] });
     const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
     for (const id of cluster.ids) await cluster.startEmpty(id);
     await cluster.run(3 * ELECTION_MS);
@@ -122,7 +122,7 @@ describe('the cluster level', () => {
     const obstacles: unknown[] = [];
     for (const id of cluster.ids.filter((each) => each !== leader)) {
       await cluster.stop(id);
-      cluster.network.newestSpoken.set(id, 6);
+      cluster.network.protocolMax.set(id, 6);
       await cluster.restart(id);
       await cluster.run(2 * ELECTION_MS);
       obstacles.push(nextOf(cluster)?.obstacle);

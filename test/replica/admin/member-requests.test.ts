@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { type ChangeRefusal, type Input, type MemberChange, NO_NODE } from '../../../src/raft/state/types.ts';
@@ -49,7 +49,7 @@ describe('membership requests', () => {
   }
 
   async function told(): Promise<string[]> {
-    loop.pendingRequests.settle();
+    loop.pendingRequests.pollAll();
     await microtasks();
     return outcomes.splice(0);
   }
@@ -59,7 +59,7 @@ describe('membership requests', () => {
     stepped.push(input);
     if (changeRefused !== null) return { ...emptyEffects(), changeRefused };
     const index = core.log.lastIndex + 1;
-    core.configurations.append(index, configurationOf([1, 2]));
+    core.configurations.append(index, createVoterConfiguration([1, 2]));
     core.log.append(sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'configuration', core.term, index));
     return emptyEffects();
   }
@@ -114,7 +114,7 @@ describe('membership requests', () => {
   it('are rejected by a non-leader, which names the leader and its address', async () => {
     const address = { host: '10.0.0.1', clientPort: 1, peerPort: 2, adminPort: 3 };
     const details = [{ id: 1, address, directoryId: 0, joins: false, replaces: NO_NODE }];
-    core.configurations.append(1, configurationOf([1, 2, 3], details));
+    core.configurations.append(1, createVoterConfiguration([1, 2, 3], details));
     const refusals: unknown[] = [];
     for (const leader of [1, 3, NO_NODE]) {
       core.leader = leader;
@@ -136,7 +136,7 @@ describe('membership requests', () => {
     expect(await told()).toEqual([]);
     await ask();
     expect(await told()).toEqual(['BUSY']);
-    loop.pendingRequests.end();
+    loop.pendingRequests.abortAll();
     expect(await told()).toEqual(Array(64).fill('STOPPING'));
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
 import { compareDigests } from '../../../src/replica/admin/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
@@ -303,7 +303,7 @@ describe('a consistency check', () => {
 
 const of = (voters: number[], digests: Record<number, string>, changes = {}) =>
   compareDigests(
-    { ...configurationOf(voters), ...changes },
+    { ...createVoterConfiguration(voters), ...changes },
     new Map(Object.entries(digests).map(([id, d]) => [Number(id), d])),
   );
 
@@ -350,7 +350,7 @@ describe('comparing the digests of a checkpoint', () => {
 /** Flips a bit in the last entry of the in-memory log. */
 function flipEntry(cluster: Cluster, id: number): void {
   const { log } = cluster.replica(id).core;
-  const entry = log.cached(log.lastIndex);
+  const entry = log.cachedEntryAt(log.lastIndex);
   if (entry === undefined) throw new Error(`node ${id} has no last entry in memory`);
   const bytes = Buffer.from(entry.bytes);
   bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1);

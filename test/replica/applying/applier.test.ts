@@ -1,5 +1,10 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { checkpointBatch, clockBatch, registrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
+import {
+  createCheckpointBatch,
+  createClockBatch,
+  createRegistrationBatch,
+  stampBatchTime,
+} from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
@@ -79,9 +84,9 @@ describe('the applier', () => {
     proposed = [];
     writes = new WritePath(context, loop);
     proposer = new Proposer(context, loop, writes.batches, { add: (_, { bytes }) => proposed.push(bytes) });
-    proposer.snapshotInstalled();
+    proposer.onSnapshotInstalled();
     applier = new Applier(context, loop, proposer, {
-      checkpointApplied: (index) => checkpoints.push(index),
+      onCheckpointApplied: (index) => checkpoints.push(index),
     });
   }
 
@@ -102,7 +107,7 @@ describe('the applier', () => {
     const entry = sealEntry(batch, kind, 1, log.lastIndex + 1);
     log.append(entry);
     wal.append({ reset: null, hardState: null, firstIndex: entry.index, entries: [entry.bytes], done: () => {} });
-    log.persistedTo(entry.index);
+    log.markPersistedTo(entry.index);
   }
 
   function appendSets(count: number, valueBytes = 10): void {
@@ -172,7 +177,7 @@ describe('the applier', () => {
     expect([metrics.applies.count, metrics.applies.sum]).toEqual([2, 0.002]);
     expect([metrics.commits.count, metrics.commits.sum]).toEqual([1, 0.007]);
     expect([metrics.writes.count, metrics.writes.sum]).toEqual([1, 0.008]);
-    expect([metrics.batchWrites.sum, metrics.batchBytes.sum]).toEqual([1, log.cached(2)?.bytes.length]);
+    expect([metrics.batchWrites.sum, metrics.batchBytes.sum]).toEqual([1, log.cachedEntryAt(2)?.bytes.length]);
   });
 
   it('applies a duplicated batch only once', () => {
@@ -209,12 +214,12 @@ describe('the applier', () => {
   });
 
   it('makes the proposer adopt only registrations of this node that start a session', () => {
-    append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION));
-    append(registrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
+    append(createRegistrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION));
+    append(createRegistrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
     commit();
     applier.applyCommitted();
     expect(writes.batches.sessionId).toBe(SESSION);
-    append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
+    append(createRegistrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
     commit();
     applier.applyCommitted();
     expect(writes.batches.sessionId).toBeNull();
@@ -222,8 +227,8 @@ describe('the applier', () => {
   });
 
   it('reports a checkpoint before applying any later entry', () => {
-    append(clockBatch(ENTRY_HEADER_BYTES));
-    append(checkpointBatch(ENTRY_HEADER_BYTES));
+    append(createClockBatch(ENTRY_HEADER_BYTES));
+    append(createCheckpointBatch(ENTRY_HEADER_BYTES));
     commit();
     applier.applyCommitted();
     expect(checkpoints).toEqual([2]);
@@ -260,7 +265,7 @@ describe('the applier', () => {
   });
 
   it('advances cluster time on a clock entry', () => {
-    const batch = clockBatch(ENTRY_HEADER_BYTES);
+    const batch = createClockBatch(ENTRY_HEADER_BYTES);
     stampBatchTime(batch, ENTRY_HEADER_BYTES, 777);
     append(batch);
     commit();
@@ -327,7 +332,7 @@ describe('the applier', () => {
       other.apply(batchOf('k', 'v', { proposer: SELF, sessionId: SESSION }), ENTRY_HEADER_BYTES, 1, null);
       other.appliedIndex = 1;
       applier.install(other);
-      proposer.snapshotInstalled();
+      proposer.onSnapshotInstalled();
       expect(stateMachine.appliedIndex).toBe(1);
       expect(metrics.writesOvertaken).toBe(requests.length - done);
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: overtaken')));
@@ -337,7 +342,7 @@ describe('the applier', () => {
 
     it('fails the remaining commands when the node stops', () => {
       const done = completed();
-      writes.replicaStopped('stopping');
+      writes.onReplicaStopped('stopping');
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: stopping')));
     });
   });

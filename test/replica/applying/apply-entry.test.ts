@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { checkpointBatch } from '../../../src/kv/operations/batch.ts';
+import { createCheckpointBatch } from '../../../src/kv/operations/batch.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { ENTRY_HEADER_BYTES, levelPayload, sealEntry } from '../../../src/raft/state/entry.ts';
+import { ENTRY_HEADER_BYTES, encodeLevelPayload, sealEntry } from '../../../src/raft/state/entry.ts';
 import { applyEntry } from '../../../src/replica/applying/apply-entry.ts';
 import { batchOf, beginSession } from '../support.ts';
 
@@ -23,12 +23,12 @@ describe('applying an entry', () => {
 
   it('returns the outcome of other kinds of entries', () => {
     expect(applyEntry(machine, sealEntry(batchOf('a', 'x', { sequence: 5 }), 'data', 1, 2))).toBe('gap');
-    expect(applyEntry(machine, sealEntry(checkpointBatch(ENTRY_HEADER_BYTES), 'data', 1, 3))).toBe('checkpoint');
+    expect(applyEntry(machine, sealEntry(createCheckpointBatch(ENTRY_HEADER_BYTES), 'data', 1, 3))).toBe('checkpoint');
   });
 
   it('can raise the cluster level', () => {
     const level = machine.level + 1;
-    expect(applyEntry(machine, sealEntry(levelPayload(level), 'level', 1, 2))).toBe('applied');
+    expect(applyEntry(machine, sealEntry(encodeLevelPayload(level), 'level', 1, 2))).toBe('applied');
     expect(machine.level).toBe(level);
   });
 });

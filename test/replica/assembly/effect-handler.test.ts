@@ -25,7 +25,11 @@ describe('the effects of a step', () => {
       transfers: { afterStep() {} },
       early: { deadlineMs: () => 5 },
       late: { deadlineMs: () => 7 },
-      other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },
+      other: {
+        onSnapshotInstalled: says('installed'),
+        onEntriesApplied: says('applied'),
+        onLeaderChanged: says('leader'),
+      },
     } as unknown as Components;
     stateMachine = new StateMachine();
     const loop = loopOf(raftOf(2).core, {

@@ -170,14 +170,14 @@ describe('writes', () => {
     const { replica } = cluster.node(3);
     cluster.isolate(3);
     const writes: Request[] = [];
-    while (replica.accepting()) {
+    while (replica.canAcceptWrites()) {
       writes.push(cluster.set(3, `k${writes.length}`, 'v'.repeat(1000)));
       if (writes.length % 3 === 0) await cluster.waitUntilIdle();
     }
     expect(writes.length).toBeGreaterThan(5);
     expect(writes.length).toBeLessThanOrEqual(10);
     let calls = 0;
-    replica.onceAccepting(() => calls++);
+    replica.whenAcceptingWrites(() => calls++);
     // Applying other nodes' writes frees no capacity.
     cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.proposal;
     cluster.rejoin(3);
@@ -185,10 +185,10 @@ describe('writes', () => {
     cluster.set(1, 'theirs', 'v');
     await cluster.run(100);
     expect(cluster.value(3, 'theirs')).toBe('v');
-    expect([calls, replica.accepting()]).toEqual([0, false]);
+    expect([calls, replica.canAcceptWrites()]).toEqual([0, false]);
     cluster.network.admits = () => true;
     await cluster.run(ELECTION_MS);
-    expect([calls, replica.accepting()]).toEqual([1, true]);
+    expect([calls, replica.canAcceptWrites()]).toEqual([1, true]);
     expect(writes.flatMap(({ outcomes }) => outcomes)).toEqual(writes.map(() => 'stored'));
     cluster.set(3, 'k', 'v');
     await cluster.waitUntilIdle();
@@ -369,7 +369,7 @@ describe('the core', () => {
     const apply = stateMachine.apply.bind(stateMachine);
     stateMachine.apply = (...args) => {
       events.push('begins');
-      replica.diskFull(true);
+      replica.setDiskFull(true);
       const outcome = apply(...args);
       events.push('applied');
       return outcome;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { thisProgram } from '../../../src/base/versions.ts';
+import { supportedVersions } from '../../../src/base/versions.ts';
 import { encodeMessage } from '../../../src/replica/peers/wire.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND, TIMING } from '../cluster.ts';
 import { batchOf, type Request } from '../support.ts';
@@ -292,12 +292,12 @@ describe('a stopping replica', () => {
     await cluster.waitUntilIdle();
     const { replica } = cluster.node(2);
     let goesOn = false;
-    replica.onceAccepting(() => {
+    replica.whenAcceptingWrites(() => {
       goesOn = true;
     });
-    expect([replica.accepting(), goesOn]).toEqual([false, false]);
+    expect([replica.canAcceptWrites(), goesOn]).toEqual([false, false]);
     replica.stop();
-    expect([replica.accepting(), goesOn]).toEqual([true, true]);
+    expect([replica.canAcceptWrites(), goesOn]).toEqual([true, true]);
     const late = cluster.set(2, 'b', 'y');
     await cluster.waitUntilIdle();
     expect(late.outcomes).toEqual(['failed: stopping']);
@@ -331,7 +331,7 @@ describe('a replica whose WAL fails', () => {
     cluster.network.admits = (from) => senders.add(from).size > 0;
     const later = [cluster.set(1, 'b', 'y'), cluster.read(1, 'a')];
     await cluster.run(2 * TIMING.requestTimeoutMs);
-    replica.peerEvents.onPeerConnected(2, replica.status().clusterId, thisProgram.newestSpoken);
+    replica.peerEvents.onPeerConnected(2, replica.status().clusterId, supportedVersions.protocolMax);
     replica.stop();
     expect([fatal.length, [...senders].sort()]).toEqual([1, [2, 3]]);
     expect([write, ...later].map(({ outcomes }) => outcomes)).toEqual(Array(3).fill(['failed: stopping']));

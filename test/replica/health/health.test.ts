@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { describeHealthProblem, describeLostQuorum } from '../../../src/replica/health/health.ts';
 import { coreOf } from '../cores.ts';
 
@@ -46,12 +46,12 @@ describe('the health problem', () => {
     [[1, 2, 3], [7, 8, 9], ''],
     [[], [1], ''],
   ])('with voters %j, of which %j lost data: %s', (voters, lost, said) => {
-    const core = coreOf(1, { configuration: configurationOf(voters) });
+    const core = coreOf(1, { configuration: createVoterConfiguration(voters) });
     expect(describeLostQuorum(core, new Set(lost)).slice(0, said.length || undefined)).toBe(said);
   });
 
   it('counts both halves of a joint configuration', () => {
-    const configuration = { ...configurationOf([1, 2, 3]), votersOutgoing: [3, 4, 5] };
+    const configuration = { ...createVoterConfiguration([1, 2, 3]), votersOutgoing: [3, 4, 5] };
     const core = coreOf(1, { configuration });
     expect(describeLostQuorum(core, new Set([3]))).toBe('');
     expect(describeLostQuorum(core, new Set([4, 5]))).toMatch(/nodes 4 and 5 lost data.*among nodes 3, 4 and 5/);

@@ -1,6 +1,6 @@
 import { silentLogger } from '../../../src/base/logger.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
 import { emptyEffects } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, NO_DIGEST, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry } from '../../../src/raft/state/types.ts';
@@ -40,7 +40,7 @@ export class Past {
   async live(steps: number, cacheBytesMax: number): Promise<LogRecovery> {
     const { index } = this.base;
     const stateMachine = this.stateAt(index);
-    const configuration = configurationOf(this.votersAt(index));
+    const configuration = createVoterConfiguration(this.votersAt(index));
     const recovery = new LogRecovery(
       { ...this.base, logDigest: NO_DIGEST, configuration, stateMachine },
       cacheBytesMax,
@@ -120,7 +120,7 @@ export class Past {
 
   #entry(index: number): Entry {
     if (this.#random() < 0.3) {
-      const configuration = configurationOf([...FIRST_VOTERS, FIRST_VOTERS.length + index]);
+      const configuration = createVoterConfiguration([...FIRST_VOTERS, FIRST_VOTERS.length + index]);
       return sealEntry(encodeConfiguration(configuration, ENTRY_HEADER_BYTES), 'configuration', this.term, index);
     }
     const value = `${index}@${this.term}`.padEnd(this.#random() < 0.1 ? 4000 : 0, '.');

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, NO_DIGEST, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry } from '../../../src/raft/state/types.ts';
 import { encodeHardState } from '../../../src/replica/log/hard-state.ts';
@@ -40,12 +40,17 @@ function recoveryFrom({ index, term }: LogBase, cacheBytesMax = LIMITS.logCacheB
   beginSession(stateMachine, 1, 1);
   for (let i = 1; i <= index; i++)
     stateMachine.apply(dataEntry(i, 1, 'of the snapshot').bytes, ENTRY_HEADER_BYTES, i, null);
-  const base = { index, term, logDigest: NO_DIGEST, configuration: configurationOf([1, 2, 3]), stateMachine };
+  const base = { index, term, logDigest: NO_DIGEST, configuration: createVoterConfiguration([1, 2, 3]), stateMachine };
   return new LogRecovery(base, cacheBytesMax, () => false);
 }
 
 function configurationEntry(index: number, term: number, voters: number[]): Entry {
-  return sealEntry(encodeConfiguration(configurationOf(voters), ENTRY_HEADER_BYTES), 'configuration', term, index);
+  return sealEntry(
+    encodeConfiguration(createVoterConfiguration(voters), ENTRY_HEADER_BYTES),
+    'configuration',
+    term,
+    index,
+  );
 }
 
 describe('recovery', () => {
@@ -227,7 +232,7 @@ describe('recovery from a snapshot', () => {
     expect([log.snapshotIndex, log.snapshotTerm, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([
       3, 1, 8, 7, 7,
     ]);
-    expect(log.cached(4)?.index).toBe(4);
+    expect(log.cachedEntryAt(4)?.index).toBe(4);
     expect([5, 6, 7, 8].map((i) => stateMachine.get(`k${i}`)?.value)).toEqual([
       'of the snapshot',
       '6@1',

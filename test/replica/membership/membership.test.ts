@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { configurationOf, EMPTY_CONFIGURATION, enterJoint } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, EMPTY_CONFIGURATION, enterJoint } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from '../../../src/raft/state/types.ts';
@@ -44,7 +44,7 @@ const news = (
 /** Creates a first configuration with these nodes' directory ids. */
 const firstOf = (...ids: number[]): Configuration => {
   const details = ids.map((id) => ({ id, address: null, directoryId: directoryOf(id), joins: false, replaces: 0 }));
-  return configurationOf(ids, details, CLUSTER);
+  return createVoterConfiguration(ids, details, CLUSTER);
 };
 
 function fromLeader(kind: 'append' | 'heartbeat' | 'commit' | 'snapshotOffer'): Message {
@@ -115,7 +115,8 @@ describe('a node', () => {
       ownAddress = null as NodeAddress | null,
     } = {},
   ) {
-    const configuration = lifecycle === 'uninitialized' ? EMPTY_CONFIGURATION : configurationOf(initialMembers ?? []);
+    const configuration =
+      lifecycle === 'uninitialized' ? EMPTY_CONFIGURATION : createVoterConfiguration(initialMembers ?? []);
     core = coreOf(SELF, { lifecycle, term, configuration });
     core.eligibility.directoryId = lifecycle === 'uninitialized' ? directoryOf(SELF) : 0;
     const persist = (what: string) => {
@@ -184,7 +185,7 @@ describe('a node', () => {
     membership = new Membership(context, loop, { connectedPeers, peers, bootstrap, metaWriter });
     removal = new RemovalDetector(context, loop);
     health = new HealthReporter(context, loop, bootstrap, connectedPeers);
-    membership.listen();
+    membership.onPeerPortOpen();
   }
 
   function tick(nowMs: number): void {
@@ -192,14 +193,14 @@ describe('a node', () => {
     peers.onTimer(nowMs);
     membership.onTimer(nowMs);
     metaWriter.onTimer(nowMs);
-    health.report();
+    health.logNewProblems();
   }
 
   function linkUp(peer: number, clusterId: string): void {
-    health.peerConnected(peer);
-    removal.peerConnected(peer);
-    connectedPeers.peerConnected(peer, { clusterId, newestSpoken: 5 });
-    membership.peerConnected(peer);
+    health.onPeerConnected(peer);
+    removal.onPeerConnected(peer);
+    connectedPeers.onPeerConnected(peer, { clusterId, protocolMax: 5 });
+    membership.onPeerConnected(peer);
   }
 
   /** Advances time by this many election timeouts. */
@@ -301,13 +302,13 @@ describe('a node', () => {
       async (kind) => {
         begin('uninitialized');
         linkUp(1, CLUSTER);
-        expect(membership.admit(fromLeader(kind))).toBe(false);
-        expect(membership.admit(fromLeader(kind))).toBe(false);
+        expect(membership.admitRaftMessage(fromLeader(kind))).toBe(false);
+        expect(membership.admitRaftMessage(fromLeader(kind))).toBe(false);
         expect([persisted, stepped, clusterIds]).toEqual([[`recovering ${CLUSTER} ${NEW_DIRECTORY}`], [], []]);
         await written();
         expect(stepped).toEqual([{ kind: 'lifecycle', lifecycle: 'recovering', directoryId: NEW_DIRECTORY }]);
         expect([clusterIds, core.eligibility.lifecycle]).toEqual([[CLUSTER], 'recovering']);
-        expect(membership.admit(fromLeader(kind))).toBe(true);
+        expect(membership.admitRaftMessage(fromLeader(kind))).toBe(true);
         expect(persisted).toHaveLength(1);
       },
     );
@@ -316,7 +317,7 @@ describe('a node', () => {
       begin('uninitialized');
       listen();
       linkUp(1, CLUSTER);
-      membership.admit(fromLeader('heartbeat'));
+      membership.admitRaftMessage(fromLeader('heartbeat'));
       membership.receive(1, news('normal', [1, SELF, 3], { first: firstOf(1, SELF, 3) }));
       sent.splice(0);
       linkUp(3, '');
@@ -338,13 +339,21 @@ describe('a node', () => {
     it('drops Raft messages and does not join through a non-leader or a node without a cluster id', () => {
       begin('uninitialized');
       linkUp(1, '');
-      expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
+      expect(membership.admitRaftMessage(fromLeader('heartbeat'))).toBe(false);
       linkUp(1, CLUSTER);
       expect(
-        membership.admit({ kind: 'vote', from: 1, to: SELF, term: 9, transfer: false, lastIndex: 1, lastTerm: 1 }),
+        membership.admitRaftMessage({
+          kind: 'vote',
+          from: 1,
+          to: SELF,
+          term: 9,
+          transfer: false,
+          lastIndex: 1,
+          lastTerm: 1,
+        }),
       ).toBe(false);
-      connectedPeers.peerDisconnected(1);
-      expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
+      connectedPeers.onPeerDisconnected(1);
+      expect(membership.admitRaftMessage(fromLeader('heartbeat'))).toBe(false);
       expect(persisted).toEqual([]);
     });
 
@@ -352,7 +361,7 @@ describe('a node', () => {
       begin('uninitialized');
       linkUp(1, OTHER_CLUSTER);
       linkUp(3, CLUSTER);
-      membership.admit(fromLeader('heartbeat'));
+      membership.admitRaftMessage(fromLeader('heartbeat'));
       membership.receive(3, news('normal', [1, SELF, 3], { first: firstOf(1, SELF, 3) }));
       await written();
       expect([persisted, clusterIds]).toEqual([[`recovering ${OTHER_CLUSTER} ${NEW_DIRECTORY}`], [OTHER_CLUSTER]]);
@@ -430,7 +439,7 @@ describe('a node', () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
-      connectedPeers.peerDisconnected(3);
+      connectedPeers.onPeerDisconnected(3);
       linkAll(4);
       expect(persisted).toEqual([]);
     });
@@ -495,14 +504,22 @@ describe('a node', () => {
     const details = [{ id: SELF, address: known, directoryId: 0, joins: false, replaces: 0 }];
     begin('normal', { term: 3, ownAddress: { ...known, host: 'moved.example' } });
     Object.assign(core, {
-      configurations: new ConfigurationTracker([{ index: 0, configuration: configurationOf([SELF], details) }], 0, 0),
+      configurations: new ConfigurationTracker(
+        [{ index: 0, configuration: createVoterConfiguration([SELF], details) }],
+        0,
+        0,
+      ),
     });
     expect(health.problem).toMatch(/^the members know node 2 at .*, but .* moved\.example .*raftkv member update 2$/);
     core.leader = 1;
     expect(health.problem).toBe('');
     begin('normal', { term: 3, ownAddress: known });
     Object.assign(core, {
-      configurations: new ConfigurationTracker([{ index: 0, configuration: configurationOf([SELF], details) }], 0, 0),
+      configurations: new ConfigurationTracker(
+        [{ index: 0, configuration: createVoterConfiguration([SELF], details) }],
+        0,
+        0,
+      ),
     });
     expect(health.problem).toBe('');
   });
@@ -510,7 +527,7 @@ describe('a node', () => {
   describe('that is recovering', () => {
     it('may propose once a committed configuration names its directory and that is persisted', async () => {
       begin('recovering');
-      membership.recovered();
+      membership.onRecovered();
       expect([persisted, stepped]).toEqual([['normal 0'], []]);
       await written();
       expect(stepped).toEqual([{ kind: 'lifecycle', lifecycle: 'normal', directoryId: 0 }]);
@@ -550,20 +567,21 @@ describe('a node', () => {
     const { configurations } = core;
     const commit = (configuration: Configuration) => {
       configurations.append(configurations.newest.index + 1, configuration);
-      removal.entriesApplied();
+      removal.onEntriesApplied();
       configurations.commit(configurations.newest.index);
-      return () => removal.entriesApplied();
+      return () => removal.onEntriesApplied();
     };
-    const change = (id: number, op: 'remove' | 'learner') => enterJoint(configurationOf([1, SELF, 3]), [{ op, id }]);
+    const change = (id: number, op: 'remove' | 'learner') =>
+      enterJoint(createVoterConfiguration([1, SELF, 3]), [{ op, id }]);
     for (const harmless of [change(3, 'remove'), change(SELF, 'learner')]) commit(harmless)();
     const apply = commit(change(SELF, 'remove'));
     expect(leavings).toEqual([]);
     apply();
     apply();
     expect(leavings).toEqual([true]);
-    commit(configurationOf([1, 3]))();
+    commit(createVoterConfiguration([1, 3]))();
     expect(leavings).toEqual([true]);
-    commit(configurationOf([1, SELF, 3]))();
+    commit(createVoterConfiguration([1, SELF, 3]))();
     expect(leavings).toEqual([true, false]);
   });
 
@@ -581,8 +599,11 @@ describe('a node', () => {
   it('persists changes to whether it is the only voter in either half of a joint configuration', async () => {
     begin('normal', { term: 3 });
     const become = (voters: number[], votersOutgoing: number[] = []) => {
-      core.configurations.append(core.configurations.newest.index + 1, { ...configurationOf(voters), votersOutgoing });
-      membership.configurationChanged();
+      core.configurations.append(core.configurations.newest.index + 1, {
+        ...createVoterConfiguration(voters),
+        votersOutgoing,
+      });
+      membership.onConfigurationChanged();
     };
     become([1, 2], [1, 2, 3]);
     expect(onlyVoterNotes.splice(0)).toEqual([false]);
@@ -639,7 +660,7 @@ describe('a node', () => {
 
   it.each([
     ['begins a cluster', 'uninitialized', () => listen(3), 'begin'],
-    ['gets its vote', 'recovering', () => membership.recovered(), 'lifecycle'],
+    ['gets its vote', 'recovering', () => membership.onRecovered(), 'lifecycle'],
   ] as const)(
     'outlives a disk that is full when it %s, and goes on once there is room',
     async (_, from, act, input) => {
@@ -658,7 +679,7 @@ describe('a node', () => {
 
   it('does not persist whether it is the only voter while recovering, since its configuration may be outdated', () => {
     begin('recovering', { initialMembers: [SELF] });
-    membership.configurationChanged();
+    membership.onConfigurationChanged();
     expect(onlyVoterNotes).toEqual([]);
   });
 
@@ -674,7 +695,7 @@ describe('a node', () => {
     expect(health.problem).toBe('');
     membership.receive(3, news('recovering', [1, SELF, 3]));
     expect(health.problem).toContain('nodes 1 and 3 lost data');
-    connectedPeers.peerDisconnected(1);
+    connectedPeers.onPeerDisconnected(1);
     expect(health.problem).toBe('');
     membership.receive(1, news('recovering', [1, SELF, 3]));
     membership.receive(3, news('normal', [1, SELF, 3]));

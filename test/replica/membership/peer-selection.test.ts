@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
 import type { InitialMember } from '../../../src/replica/context.ts';
@@ -12,7 +12,7 @@ import { contextOf, loopOf, sendTo, TIMING } from '../support.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 const of = (ids: number[], changes: Partial<Configuration> = {}): Configuration => ({
-  ...configurationOf(ids, ids.map(detail)),
+  ...createVoterConfiguration(ids, ids.map(detail)),
   ...changes,
 });
 const addressesOf = (...ids: number[]): InitialMember[] =>
@@ -91,7 +91,7 @@ describe('the selected peers', () => {
   });
 
   it('of a new node are those in its configuration file', () => {
-    peersOf(coreOf(4, { configuration: configurationOf([]), lifecycle: 'recovering' }), addressesOf(1, 2, 4));
+    peersOf(coreOf(4, { configuration: createVoterConfiguration([]), lifecycle: 'recovering' }), addressesOf(1, 2, 4));
     expect(ids()).toEqual([1, 2]);
   });
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { COUNT_MAX } from '../../../src/base/uint64.ts';
-import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import { COUNTER_VALUE_MAX } from '../../../src/base/uint64.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { EntryKind } from '../../../src/raft/state/types.ts';
 import type { PeerMessage, Proposal } from '../../../src/replica/peers/messages.ts';
@@ -53,7 +53,7 @@ const TO_LEADER: Readonly<Record<string, Forgery>> = {
     ...speaker,
   }),
   'an answer to a round that has not begun': ({ term }) => ({
-    ...{ kind: 'heartbeatReply', from: 3, to: 1, term, round: COUNT_MAX, wallMs: 0, wantsCommits: false },
+    ...{ kind: 'heartbeatReply', from: 3, to: 1, term, round: COUNTER_VALUE_MAX, wallMs: 0, wantsCommits: false },
     ...speaker,
   }),
   'a batch of another node': ({ term }) => ({
@@ -70,7 +70,7 @@ const TO_FOLLOWER: Readonly<Record<string, Forgery>> = {
   'a configuration of another history': appendOf(
     3,
     'configuration',
-    encodeConfiguration(configurationOf([1, 2, 3], [], FOREIGN_CLUSTER_ID), 0),
+    encodeConfiguration(createVoterConfiguration([1, 2, 3], [], FOREIGN_CLUSTER_ID), 0),
   ),
   'an entry that is too long for the log file': appendOf(3, 'noop', Buffer.alloc(ENTRY_BYTES_MAX)),
   'an entry of an earlier term than the one before it': ({ term, commitIndex }) => {
@@ -80,7 +80,7 @@ const TO_FOLLOWER: Readonly<Record<string, Forgery>> = {
     ];
     return { kind: 'append', from: 1, to: 3, term, prevIndex: commitIndex - 1, prevTerm: 0, commitIndex, entries };
   },
-  'the last term of all': () => ({ ...heartbeat, term: COUNT_MAX }),
+  'the last term of all': () => ({ ...heartbeat, term: COUNTER_VALUE_MAX }),
   'a term that no elections can have reached': ({ term }) => ({ ...heartbeat, term: term + 2 ** 32 + 1 }),
   'a snapshot of more entries than can have been written': ({ term }) => ({
     ...{ kind: 'snapshotOffer', from: 1, to: 3, term, snapshotIndex: 2 ** 51, snapshotTerm: term },
@@ -89,7 +89,7 @@ const TO_FOLLOWER: Readonly<Record<string, Forgery>> = {
     ...{ kind: 'snapshotOffer', from: 1, to: 3, term, snapshotIndex: lastIndex + 9, snapshotTerm: term + 1 },
   }),
   'members of another history': () => ({
-    ...{ kind: 'membersNews', index: 1e6, configuration: configurationOf([9], [], FOREIGN_CLUSTER_ID) },
+    ...{ kind: 'membersNews', index: 1e6, configuration: createVoterConfiguration([9], [], FOREIGN_CLUSTER_ID) },
   }),
 };
 
@@ -144,7 +144,7 @@ describe('a peer message', () => {
   });
 
   it('is rejected if its sender has too many pending reads', () => {
-    const raft = raftOf(1, { configuration: configurationOf([1]) });
+    const raft = raftOf(1, { configuration: createVoterConfiguration([1]) });
     const { core } = raft;
     while (core.role !== 'candidate') raft.step({ kind: 'tick' });
     raft.step({ kind: 'persisted', term: 0, index: 0, hardState: core.emitted });

@@ -16,7 +16,7 @@ beforeEach(() => {
   told = [];
   const send = (_: number, context: readonly Buffer[]) => linkTakes && sent.push(Buffer.concat(context)) > 0;
   const context = contextOf({ transport: { send }, clock: { wallMs: () => 5100 } });
-  sender = new Sender(context, loopOf(coreOf(1)), () => true, { heartbeatSent: ({ round }) => told.push(round) });
+  sender = new Sender(context, loopOf(coreOf(1)), () => true, { onHeartbeatSent: ({ round }) => told.push(round) });
 });
 
 it('a heartbeat response carries the wall time and whether this node wants every commit notice', () => {

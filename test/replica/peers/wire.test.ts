@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { NODE_ID_MAX } from '../../../src/base/node-names.ts';
-import { COUNT_MAX, writeUint64 } from '../../../src/base/uint64.ts';
-import { configurationOf, DIRECTORY_UNKNOWN } from '../../../src/raft/state/configuration.ts';
+import { COUNTER_VALUE_MAX, writeUint64 } from '../../../src/base/uint64.ts';
+import { createVoterConfiguration, DIRECTORY_UNKNOWN } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry, EntryKind, Message } from '../../../src/raft/state/types.ts';
 import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
@@ -14,7 +14,7 @@ const TO = 3;
 
 const number = fc.oneof(
   fc.nat(),
-  fc.maxSafeNat().map((any) => any % (COUNT_MAX + 1)),
+  fc.maxSafeNat().map((any) => any % (COUNTER_VALUE_MAX + 1)),
 );
 const directoryId = fc.integer({ min: 0, max: DIRECTORY_UNKNOWN - 1 });
 const envelope = { from: fc.constant(FROM), to: fc.constant(TO), term: number };
@@ -48,7 +48,7 @@ type Arbitraries = { [Kind in PeerMessage['kind']]: fc.Arbitrary<Extract<PeerMes
 
 const configuration = fc
   .uniqueArray(fc.integer({ min: 1, max: 64 }), { minLength: 1, maxLength: 7 })
-  .map((voters) => configurationOf(voters, [], '0123456789abcdef'.repeat(2)));
+  .map((voters) => createVoterConfiguration(voters, [], '0123456789abcdef'.repeat(2)));
 
 const digest = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }).map((bits) => bits.toString(16).padStart(16, '0'));
 
@@ -224,7 +224,7 @@ describe('peer messages', () => {
   it('are rejected if a number is too large to be incremented', () => {
     const frame = frameOf({ kind: 'vote', from: FROM, to: TO, term: 1, lastIndex: 1, lastTerm: 1, transfer: false });
     for (const at of [4, 12, 20]) {
-      for (const number of [COUNT_MAX + 1, Number.MAX_SAFE_INTEGER, 2 ** 64 - 2 ** 11]) {
+      for (const number of [COUNTER_VALUE_MAX + 1, Number.MAX_SAFE_INTEGER, 2 ** 64 - 2 ** 11]) {
         const wrong = Buffer.from(frame);
         writeUint64(wrong, number, at);
         refused(wrong);
@@ -240,7 +240,7 @@ describe('peer messages', () => {
     }
     for (const nodes of [[0], [NODE_ID_MAX + 1], Array.from({ length: 129 }, () => 1)])
       refused(frameOf({ ...lifecycle, directoryId: 1, nodes }));
-    const tooHigh = configurationOf([NODE_ID_MAX + 1]);
+    const tooHigh = createVoterConfiguration([NODE_ID_MAX + 1]);
     refused(frameOf({ kind: 'membersNews', index: 1, configuration: tooHigh }));
   });
 

@@ -57,7 +57,7 @@ describe('read batches', () => {
   /** Marks the entries up to `appliedIndex` as applied. */
   function serve(appliedIndex: number): void {
     stateMachine.appliedIndex = appliedIndex;
-    reads.entriesApplied();
+    reads.onEntriesApplied();
   }
 
   const confirm = (id: number, index = 1) => reads.handleReadResults({ ...emptyEffects(), reads: [{ id, index }] });
@@ -100,7 +100,7 @@ describe('read batches', () => {
 
   it('complete each read once, even if the replica stops while they are being served', () => {
     const first = add();
-    reads.read({ readable: () => reads.replicaStopped('stopping'), readFailed() {} });
+    reads.read({ onReadReady: () => reads.onReplicaStopped('stopping'), onReadFailed() {} });
     reads.handleReadResults({ ...emptyEffects(), reads: [{ id: begin(), index: 0 }] });
     expect(first.outcomes).toHaveLength(1);
   });
@@ -205,12 +205,12 @@ describe('read batches', () => {
     expect(tick(ELECTION_TIMEOUT_MS)).toBe(0);
     reject(again);
     expect(tick(ELECTION_TIMEOUT_MS)).toBeGreaterThan(0);
-    reads.leaderChanged();
+    reads.onLeaderChanged();
     expect(tick(ELECTION_TIMEOUT_MS)).toBeGreaterThan(0);
   });
 
   it('do not retry if no request is in flight', () => {
-    reads.leaderChanged();
+    reads.onLeaderChanged();
     expect(tick(ELECTION_TIMEOUT_MS)).toBe(0);
   });
 
@@ -221,7 +221,7 @@ describe('read batches', () => {
       for (let i = 0; i < 3; i++) {
         add();
         ids.add(begin()).add(tick(ELECTION_TIMEOUT_MS));
-        reads.replicaStopped('stopping');
+        reads.onReplicaStopped('stopping');
       }
     }
     expect(ids.size).toBe(18);
@@ -234,14 +234,14 @@ describe('read batches', () => {
     requests.push(add(30), add(40));
     begin(40);
     requests.push(add(50), add(60));
-    expect(reads.pending).toBe(6);
+    expect(reads.pendingReadCount).toBe(6);
     const failedAfter = (nowMs: number) => {
       reads.onTimer(1000 + nowMs);
       return requests.filter(({ outcomes }) => outcomes.length > 0).length;
     };
     expect([9, 10, 20, 30, 49, 50, 60].map(failedAfter)).toEqual([0, 1, 2, 3, 4, 5, 6]);
     expect(requests.flatMap(({ outcomes }) => outcomes)).toEqual(Array(6).fill('failed: timeout'));
-    expect(reads.pending).toBe(0);
+    expect(reads.pendingReadCount).toBe(0);
     serve(99);
     expect(requests.every(({ outcomes }) => outcomes.length === 1)).toBe(true);
   });
@@ -268,15 +268,15 @@ describe('read batches', () => {
   it('accept a read that is retried from its own failure callback', () => {
     const failures: string[] = [];
     const again = {
-      readable: () => {},
-      readFailed: (failure: string) => {
+      onReadReady: () => {},
+      onReadFailed: (failure: string) => {
         failures.push(failure);
         reads.read(again);
       },
     };
     reads.read(again);
-    reads.replicaStopped('stopping');
+    reads.onReplicaStopped('stopping');
     expect(failures).toEqual(['stopping']);
-    expect(reads.pending).toBe(1);
+    expect(reads.pendingReadCount).toBe(1);
   });
 });

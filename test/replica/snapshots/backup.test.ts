@@ -6,6 +6,6 @@ it.each([
   ['stopping', /stopping or out of service$/],
   ['outOfService', /stopping or out of service$/],
 ] as const)('a backup whose read fails with %s says so', async (failure, message) => {
-  const confirmed = awaitReadBarrier({ read: (completion) => completion.readFailed(failure) });
+  const confirmed = awaitReadBarrier({ read: (completion) => completion.onReadFailed(failure) });
   await expect(confirmed).rejects.toMatchObject({ code: 'BACKUP_INVALID', message: expect.stringMatching(message) });
 });

@@ -2,12 +2,12 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
 import { type Core, emptyEffects, type Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { Loop } from '../../../src/replica/node-loop.ts';
 import { SnapshotFetcher } from '../../../src/replica/snapshots/fetcher.ts';
-import { decodeSnapshotMessage, type SnapshotRead } from '../../../src/replica/snapshots/snapshot-wire.ts';
+import { decodeSnapshotMessage, type SnapshotChunkRequest } from '../../../src/replica/snapshots/snapshot-wire.ts';
 import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { coreOf } from '../cores.ts';
@@ -20,7 +20,7 @@ const IN_FLIGHT = 3;
 const RETRY_MS = 300;
 
 const CLUSTER_ID = 'a'.repeat(32);
-const MEMBERS = encodeConfiguration(configurationOf([1, 2], [], CLUSTER_ID), 0);
+const MEMBERS = encodeConfiguration(createVoterConfiguration([1, 2], [], CLUSTER_ID), 0);
 
 const stores = (disk: MemoryDisk, clusterName = 'test') =>
   openSnapshots({ disk, directory: '/s', clusterName, logger: silentLogger, onDamage: async () => '/damaged' });
@@ -50,7 +50,7 @@ async function sourceFile(
 describe('fetching a snapshot', () => {
   let clock: ManualClock;
   let disk: MemoryDisk;
-  let asked: (SnapshotRead & { to: number })[];
+  let asked: (SnapshotChunkRequest & { to: number })[];
   /** Whether the fake core installs the snapshot that it is given. */
   let isNeeded: boolean;
   let loaded: string[];
@@ -174,7 +174,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     expect(heldWrites).toHaveLength(1);
     offsets();
-    fetcher.snapshotConnectionUp(LEADER);
+    fetcher.onSnapshotConnectionUp(LEADER);
     answer(PIECE_BYTES);
     const [release] = heldWrites;
     heldWrites = null;
@@ -239,9 +239,9 @@ describe('fetching a snapshot', () => {
     answer(0);
     await microtasks();
     offsets();
-    fetcher.snapshotConnectionUp(3);
+    fetcher.onSnapshotConnectionUp(3);
     expect(asked).toEqual([]);
-    fetcher.snapshotConnectionUp(LEADER);
+    fetcher.onSnapshotConnectionUp(LEADER);
     expect(offsets()).toEqual([1, 2, 3].map((piece) => piece * PIECE_BYTES));
   });
 
@@ -323,7 +323,10 @@ describe('fetching a snapshot', () => {
 
   it.each([
     ['has no members', { configuration: Buffer.from('{}') }],
-    ['is of another history', { configuration: encodeConfiguration(configurationOf([1], [], 'b'.repeat(32)), 0) }],
+    [
+      'is of another history',
+      { configuration: encodeConfiguration(createVoterConfiguration([1], [], 'b'.repeat(32)), 0) },
+    ],
     ['is of another cluster', { clusterName: 'other' }],
     ['contains no state', { chunkBytesSkipped: 1 }],
   ])('discards a file that %s, and keeps running', async (_, forgery) => {
@@ -398,7 +401,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     let stopped = false;
     Object.assign(loop, { run() {}, fail() {} });
-    fetcher.replicaStopped();
+    fetcher.onReplicaStopped();
     const stopping = loop.whenBackgroundDone().then(() => {
       stopped = true;
     });

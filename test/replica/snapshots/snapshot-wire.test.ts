@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../../src/base/errors.ts';
-import { COUNT_MAX } from '../../../src/base/uint64.ts';
+import { COUNTER_VALUE_MAX } from '../../../src/base/uint64.ts';
 import {
   decodeSnapshotMessage,
   encodeSnapshotMessage,
@@ -11,7 +11,7 @@ import {
 const FROM = 2;
 const number = fc.oneof(
   fc.nat(),
-  fc.maxSafeNat().map((any) => any % (COUNT_MAX + 1)),
+  fc.maxSafeNat().map((any) => any % (COUNTER_VALUE_MAX + 1)),
 );
 const which = { index: number, term: number };
 const bytes = fc.uint8Array({ maxLength: 80 }).map((all) => Buffer.from(all));

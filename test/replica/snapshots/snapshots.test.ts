@@ -697,7 +697,7 @@ describe('a backup', () => {
     expect(bytes).toHaveLength(taken.info.byteLength);
     const state = await loaded(bytes);
     for (let at = index + 1; at <= log.commitIndex; at++) {
-      const entry = log.cached(at);
+      const entry = log.cachedEntryAt(at);
       if (entry?.kind === 'data') state.apply(entry.bytes, ENTRY_HEADER_BYTES, at, null);
     }
     expect(state.hash()).toBe(hashOf(cluster, 2));

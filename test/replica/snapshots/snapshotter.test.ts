@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Input } from '../../../src/raft/state/types.ts';
 import type { Applier } from '../../../src/replica/applying/applier.ts';
@@ -14,7 +14,7 @@ const LAST_INDEX = 10;
 
 /** A WAL that lags the state machine has a short tail, so the first compaction retains more than intended. */
 it('compacts further once the WAL has caught up, without taking another snapshot', async () => {
-  const core = coreOf(1, { configuration: configurationOf([1]) });
+  const core = coreOf(1, { configuration: createVoterConfiguration([1]) });
   for (let index = 1; index <= LAST_INDEX; index++)
     core.log.append(sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'noop', 4, index));
   const compactions: number[] = [];
@@ -36,7 +36,7 @@ it('compacts further once the WAL has caught up, without taking another snapshot
   context.stateMachine.appliedIndex = LAST_INDEX;
   const applier = { bytesApplied: Number.POSITIVE_INFINITY } as Applier;
   const snapshotter = new Snapshotter(context, loopOf(core, { onStep }), applier, 0);
-  snapshotter.entriesApplied();
+  snapshotter.onEntriesApplied();
   while (snapshotter.isRunning) {
     await microtasks();
     clock.endTurns();

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Logger } from '../../../src/base/logger.ts';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { Core, Leadership } from '../../../src/raft/state/core.ts';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import { ClusterClock } from '../../../src/replica/time/cluster-clock.ts';
@@ -33,7 +33,7 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
     after: () => () => {},
     endOfIteration() {},
   };
-  const configurations = { current: configurationOf([...voters]) };
+  const configurations = { current: createVoterConfiguration([...voters]) };
   core = { configurations, leading: leads ? {} : null } as unknown as Core;
   const context = contextOf({
     nodeId: SELF,
@@ -43,11 +43,11 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
     stateMachine: { timeMs },
   });
   clusterClock = new ClusterClock(context, loopOf(core));
-  clusterClock.leaderChanged();
+  clusterClock.onLeaderChanged();
 }
 
 function beat(peers: readonly number[], round = 1, term = 1): void {
-  for (const to of peers) clusterClock.heartbeatSent({ to, term, round });
+  for (const to of peers) clusterClock.onHeartbeatSent({ to, term, round });
 }
 
 const reply = (from: number, wallMs: number, round = 1) => clusterClock.handleHeartbeatReply({ from, round, wallMs });
@@ -204,7 +204,7 @@ describe('the cluster time of a leader', () => {
     core.leading = {} as Leadership;
     beat([2]);
     monotonicMs += 1;
-    clusterClock.leaderChanged();
+    clusterClock.onLeaderChanged();
     reply(2, trueMs());
     expect(offMs()).toBe(0);
   });
@@ -274,7 +274,7 @@ describe('a leader that wakes from a long pause', () => {
 
   it('does not use its old samples if it is elected afterward', () => {
     suspendAll();
-    clusterClock.leaderChanged();
+    clusterClock.onLeaderChanged();
     expect(clusterClock.advance()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);

@@ -72,7 +72,7 @@ it('a leader uses the clocks of the majority during a transfer, even if its own 
     stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 },
   });
   const loop = loopOf({ leading: { transfer: {} } } as Core);
-  const outcomeAt = (timeMs: number | null) => new Expiry(context, loop, { advance: () => timeMs }).expireDue();
+  const outcomeAt = (timeMs: number | null) => new Expiry(context, loop, { advance: () => timeMs }).expireDueItems();
   expect([4999, 5000, null].map(outcomeAt)).toEqual(['done', 'blocked', 'done']);
 });
 

@@ -32,7 +32,7 @@ class History {
 
   constructor() {
     this.state.observer = {
-      changed: ({ key }) => this.writes.set(key, (this.writes.get(key) ?? 0) + 1),
+      onChange: ({ key }) => this.writes.set(key, (this.writes.get(key) ?? 0) + 1),
     };
   }
 
@@ -81,14 +81,14 @@ class Process {
     const loop = loopOf(this.#core);
     this.writes = new WritePath(context, loop);
     this.proposer = new Proposer(context, loop, this.writes.batches, { add() {} });
-    this.#applier = new Applier(context, loop, this.proposer, { checkpointApplied() {} });
+    this.#applier = new Applier(context, loop, this.proposer, { onCheckpointApplied() {} });
     this.follow();
   }
 
   /** Connects to the current leader. */
   follow(): void {
     this.#core.term = this.#history.term;
-    this.proposer.peerConnected(LEADER);
+    this.proposer.onPeerConnected(LEADER);
   }
 
   write(key: string): void {
@@ -125,7 +125,7 @@ class Process {
     this.#log = logFrom(commitIndex);
     Object.assign(this.#core, { log: this.#log });
     this.#log.commitIndex = commitIndex;
-    this.proposer.snapshotInstalled();
+    this.proposer.onSnapshotInstalled();
   }
 }
 

@@ -2,15 +2,15 @@ import { beforeEach, expect, it } from 'vitest';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
-import { OwnBatch } from '../../../src/replica/writes/proposer.ts';
+import { LocalWriteBatch } from '../../../src/replica/writes/proposer.ts';
 import { batchOf } from '../support.ts';
 
-let batch: OwnBatch;
+let batch: LocalWriteBatch;
 let bytes: Buffer;
 
 beforeEach(() => {
   bytes = batchOf('key', 'value');
-  batch = new OwnBatch(bytes, 0, []);
+  batch = new LocalWriteBatch(bytes, 0, []);
 });
 
 /** Returns the bytes that were passed to the transport. */

@@ -4,7 +4,7 @@ import type { SessionProgress } from '../../../src/kv/sessions.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core, Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
-import { entryCost } from '../../../src/raft/state/log.ts';
+import { entryMemoryBytes } from '../../../src/raft/state/log.ts';
 import { ProposalQueue } from '../../../src/replica/writes/proposal-queue.ts';
 import { coreOf } from '../cores.ts';
 import { batchOf, contextOf, loopOf } from '../support.ts';
@@ -44,12 +44,12 @@ describe('proposals to a leader', () => {
 
   function follow(leader: number, term = core.term): void {
     Object.assign(core, { role: 'follower', leader, term, leading: null });
-    queue.leaderChanged();
+    queue.onLeaderChanged();
   }
 
   function lead(term = core.term): void {
     Object.assign(core, { role: 'leader', leader: SELF, term, leading: { transfer: null } as Leadership });
-    queue.leaderChanged();
+    queue.onLeaderChanged();
   }
 
   function setRoom(inflightBytesMax: number): void {
@@ -111,9 +111,9 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([]);
     setRoom(1);
     expect(append()).toEqual([1]);
-    setRoom(entryCost(second));
+    setRoom(entryMemoryBytes(second));
     expect(append()).toEqual([2]);
-    setRoom(entryCost(second) + 1);
+    setRoom(entryMemoryBytes(second) + 1);
     expect(append()).toEqual([3]);
     expect(append()).toEqual([]);
   });
@@ -122,7 +122,7 @@ describe('proposals to a leader', () => {
     lead();
     add([1], { from: SELF });
     for (let links = 0; links < 3; links++) {
-      queue.peerConnected(PEER);
+      queue.onPeerConnected(PEER);
       add([1, 2]);
     }
     expect(append()).toEqual([1, 1, 2]);
@@ -135,7 +135,7 @@ describe('proposals to a leader', () => {
         lead();
         core.log.lastIndex = 5;
         if (what === 'its term') lead(core.term + 1);
-        else queue.peerConnected(PEER);
+        else queue.onPeerConnected(PEER);
         add([1, 2, 3]);
         core.log.lastIndex = 6;
         stateMachine.appliedIndex = 4;
@@ -150,14 +150,14 @@ describe('proposals to a leader', () => {
     it('do not delay others if a peer that proposes nothing keeps reconnecting', () => {
       lead();
       core.log.lastIndex = 5;
-      queue.peerConnected(PEER);
+      queue.onPeerConnected(PEER);
       add([1], { from: SELF });
       expect(append()).toEqual([1]);
     });
 
     it('do not wait for entries that were truncated before its term', () => {
       core.log.lastIndex = 5;
-      queue.peerConnected(PEER);
+      queue.onPeerConnected(PEER);
       core.log.lastIndex = 2;
       stateMachine.appliedIndex = 2;
       lead();

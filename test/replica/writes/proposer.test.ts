@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { readBatchHeader, registrationBatch } from '../../../src/kv/operations/batch.ts';
+import { createRegistrationBatch, readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import type { SessionProgress } from '../../../src/kv/sessions.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
@@ -84,7 +84,7 @@ function apply(sessionId: number, sequence: number, nodeId = SELF): boolean {
 
 /** Applies the entry that registers a session for an incarnation of this node. */
 function register(sessionId: number, incarnation = INCARNATION): void {
-  const entry = sealEntry(registrationBatch(ENTRY_HEADER_BYTES, SELF, incarnation), 'data', 1, sessionId);
+  const entry = sealEntry(createRegistrationBatch(ENTRY_HEADER_BYTES, SELF, incarnation), 'data', 1, sessionId);
   const own = proposer.beginApplying(entry);
   row = { sessionId, incarnation, lastSequence: 0 };
   proposer.endApplying(entry, own, 'registered');
@@ -92,7 +92,7 @@ function register(sessionId: number, incarnation = INCARNATION): void {
 
 function install(sessionId: number, incarnation = INCARNATION, lastSequence = 0): void {
   row = { sessionId, incarnation, lastSequence };
-  proposer.snapshotInstalled();
+  proposer.onSnapshotInstalled();
 }
 
 const outcomesOf = (requests: readonly Request[]) => requests.map(({ outcomes }) => outcomes.join());
@@ -119,7 +119,7 @@ describe('a proposer without a session', () => {
     onIterationEnd();
     follow(3, core.term + 1);
     expect([onIterationEnd(), sent[0]?.to]).toEqual([[REGISTRATION], 3]);
-    proposer.peerConnected(3);
+    proposer.onPeerConnected(3);
     expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
@@ -186,11 +186,11 @@ describe('a proposer with an open session', () => {
     onIterationEnd();
     follow(0);
     onIterationEnd();
-    proposer.peerConnected(3);
+    proposer.onPeerConnected(3);
     follow(1);
     expect(onIterationEnd()).toEqual([]);
     follow(0);
-    proposer.peerConnected(1);
+    proposer.onPeerConnected(1);
     follow(1);
     expect(onIterationEnd()).toEqual(['7:1', '7:2']);
   });
@@ -211,7 +211,7 @@ describe('a proposer with an open session', () => {
   });
 
   it('waits before registering again if another process ended its session, so that the two do not flood the log', () => {
-    proposer.peerConnected(1);
+    proposer.onPeerConnected(1);
     onIterationEnd();
     register(9, OTHER);
     nowMs += PAUSE_MS - 1;
@@ -256,7 +256,7 @@ describe('a proposer with an open session', () => {
     (_, incarnation, sessionId) => {
       const requests = accept();
       onIterationEnd();
-      proposer.peerConnected(1);
+      proposer.onPeerConnected(1);
       requests.push(...accept());
       install(40, incarnation);
       expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);

@@ -5,7 +5,7 @@ import { validateBatch } from '../../../src/kv/operations/batch-validation.ts';
 import { AUTHOR_LEVEL, Op } from '../../../src/kv/operations/operations.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
-import { CONNECTING_MS_MAX } from '../../../src/replica/batch-delay.ts';
+import { DELAY_WHILE_CLIENTS_CONNECT_MS_MAX } from '../../../src/replica/batch-delay.ts';
 import type { ReplicaLimits } from '../../../src/replica/limits.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { sampleOf } from '../../support/sweep.ts';
@@ -27,7 +27,7 @@ describe('the writes of a node', () => {
       contextOf({ nodeId: SELF, limits }),
       loopOf(core, { scheduleIterationEnd: () => turnsScheduled++ }),
     );
-    writes.batches.adopt({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);
+    writes.batches.handleRegisteredSession({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);
   }
 
   beforeEach(() => start());
@@ -77,8 +77,8 @@ describe('the writes of a node', () => {
     }
     const sendAt = (level: number) => {
       const sent: Buffer[] = [];
-      writes.batches.rewind();
-      writes.batches.sendNew((bytes) => sent.push(bytes) > 0, level);
+      writes.batches.markAllUnsent();
+      writes.batches.sendUnsentBatches((bytes) => sent.push(bytes) > 0, level);
       return sent.map((bytes) => ({ ...validateBatch(bytes, ENTRY_HEADER_BYTES), isNamed: bytes.includes('shop') }));
     };
     const batches = (level: number, isNamed: boolean) =>
@@ -89,7 +89,7 @@ describe('the writes of a node', () => {
 
   it('share a batch while clients keep connecting, timed from the first write', () => {
     for (const nowMs of [5, 5.1, 5.2]) {
-      writes.clientConnected();
+      writes.onClientConnected();
       add();
       turnsScheduled = 0;
       writes.closeBatchIfReady(nowMs);
@@ -102,8 +102,8 @@ describe('the writes of a node', () => {
 
   it('wait only briefly, however many clients connect', () => {
     const lengths = [0, 0.5, 1, 1.25, 2, 2.25].map((share) => {
-      writes.clientConnected();
-      addBatch(share * CONNECTING_MS_MAX);
+      writes.onClientConnected();
+      addBatch(share * DELAY_WHILE_CLIENTS_CONNECT_MS_MAX);
       return writes.batches.length;
     });
     expect(lengths).toEqual([0, 0, 1, 1, 1, 2]);
@@ -111,7 +111,7 @@ describe('the writes of a node', () => {
 
   it('do not wait if their client connected in an earlier iteration', () => {
     turnsScheduled = 0;
-    writes.clientConnected();
+    writes.onClientConnected();
     expect(turnsScheduled).toBe(1);
     writes.closeBatchIfReady(0);
     addBatch(0);
@@ -119,9 +119,9 @@ describe('the writes of a node', () => {
   });
 
   it('fail when the replica stops, even in an iteration in which a client connected', () => {
-    writes.clientConnected();
+    writes.onClientConnected();
     const request = add();
-    writes.replicaStopped('stopping');
+    writes.onReplicaStopped('stopping');
     expect(request.outcomes).toEqual(['failed: stopping']);
   });
 
@@ -208,11 +208,11 @@ describe('the writes of a node', () => {
   it('are not retained if they arrive after the node has stopped', () => {
     start({ pendingWriteBytesMax: 1000 });
     addBatch();
-    writes.replicaStopped('stopping');
+    writes.onReplicaStopped('stopping');
     for (let i = 0; i < 10; i++) {
       const late = add(500);
       expect(writes.hasCapacity).toBe(true);
-      writes.replicaStopped('outOfService');
+      writes.onReplicaStopped('outOfService');
       expect([late.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
     }
   });
@@ -267,7 +267,7 @@ describe('the writes of a node', () => {
 
   it('are accepted while others are receiving their results', () => {
     const again: Request[] = [];
-    writes.propose(commandOf(Op.delete, 'k'), { written: () => again.push(addBatch()), writeFailed() {} });
+    writes.propose(commandOf(Op.delete, 'k'), { onWriteResult: () => again.push(addBatch()), onWriteFailed() {} });
     writes.closeBatchIfReady(0);
     completeOldest();
     expect([again.map(({ outcomes }) => outcomes), writes.batches.length]).toEqual([[[]], 1]);

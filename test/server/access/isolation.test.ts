@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
-import { Command, type CommandSpec, specOf } from '../../../src/requests/commands.ts';
+import { Command, type CommandSpec, commandSpecOf } from '../../../src/requests/commands.ts';
 import { Denials } from '../../../src/server/access/denials.ts';
 import { openClientPort } from '../../../src/server/clients/client-port.ts';
 import { packet } from '../../support/binary-packets.ts';
@@ -139,7 +139,7 @@ const PROTOCOLS = ['text', 'binary', 'http'] as const;
 const ROWS = Object.entries(Command).map(([name, command]) => ({
   name: name as CommandName,
   command,
-  ...specOf(command),
+  ...commandSpecOf(command),
 }));
 
 describe.each(PROTOCOLS)('over %s', { timeout: 120_000 }, (protocol) => {
@@ -178,7 +178,7 @@ describe('the isolation test', { timeout: 60_000 }, () => {
   const protocolOf = (name: CommandName) => (name === 'transact' ? 'http' : 'text');
 
   function weaken(command: Command, permission: CommandSpec['permission']): void {
-    const spec = specOf(command);
+    const spec = commandSpecOf(command);
     const original = spec.permission;
     Object.assign(spec, { permission });
     onTestFinished(() => void Object.assign(spec, { permission: original }));

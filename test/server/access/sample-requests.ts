@@ -138,7 +138,7 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
       ],
     ),
   transact: ({ key, cas }) =>
-    Object.entries(OPERATIONS).flatMap(([op, { needs = [] }]) => {
+    Object.entries(OPERATIONS).flatMap(([op, { requiredFields: needs = [] }]) => {
       const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1 };
       const fields = Object.fromEntries(needs.map((name) => [name, values[name]]));
       return [{ key }, { keyBase64: base64(key) }].map((name): HttpSample => {

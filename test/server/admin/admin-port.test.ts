@@ -5,7 +5,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
 import { RaftkvError } from '../../../src/base/errors.ts';
 import { type Logger, silentLogger } from '../../../src/base/logger.ts';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { MemberChange, NodeAddress } from '../../../src/raft/state/types.ts';
 import { NotLeaderError, RejectedError } from '../../../src/replica/admin/leader-requests.ts';
@@ -289,7 +289,7 @@ const JSON_BODY = { 'content-type': 'application/json' };
 /** Returns a configuration tracker in which node 3 has the given address. */
 function configurationsOf(address: NodeAddress | null): ConfigurationTracker {
   const details = [{ id: 3, address, directoryId: 0, joins: false, replaces: 0 }];
-  return new ConfigurationTracker([{ index: 0, configuration: configurationOf([3], details) }], 0, 0);
+  return new ConfigurationTracker([{ index: 0, configuration: createVoterConfiguration([3], details) }], 0, 0);
 }
 
 function fakeReplica(changes: Partial<AdminReplica> = {}): AdminReplica {

@@ -1,10 +1,10 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
-import { createReader, type MeasuredComponents, type ReadingSources } from '../../../src/server/feed/reading.ts';
+import { createMetricsReader, type MeasuredComponents, type ReadingSources } from '../../../src/server/feed/reading.ts';
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
 import { newAuthority } from '../../support/certificates.ts';
@@ -35,7 +35,7 @@ describe('/metrics', () => {
     const subscribers = { clients: 3, lagBytes: 80, changesBytes: 65_536, orderBytes: 0 };
     const counters = { ...newCounters(), get_hits: 5 };
     counters.failed_writes.diskFull = 2;
-    const configuration = configurationOf([1, 2]);
+    const configuration = createVoterConfiguration([1, 2]);
     const follower = { id: 2, role: 'voter', address: null, joins: false, replaces: 0, matchIndex: 4 } as const;
     const members = (): MembersView => ({
       ...{ leader: 1, term: 1, lastIndex: 10, configuration, changing: false },
@@ -47,7 +47,7 @@ describe('/metrics', () => {
       replica,
       clients: { connections: 4, connectionsMax: 10, counters, subscribers },
     };
-    const text = await formatMetrics(createReader(parts, sourcesWith())());
+    const text = await formatMetrics(createMetricsReader(parts, sourcesWith())());
     expect(samples(text, 'raftkv_is_leader')).toEqual(['raftkv_is_leader 1']);
     expect(samples(text, 'raftkv_peer_lag')).toEqual(['raftkv_peer_lag_entries{peer="2"} 6']);
     expect(samples(text, 'raftkv_followers')).toEqual(['raftkv_followers 3', 'raftkv_followers_lag_bytes 80']);
@@ -80,7 +80,7 @@ describe('/metrics', () => {
       peersMissing,
     });
     const replica = { replica: { status, members: () => new FakeReplica().members() }, metrics: newMetrics() };
-    const text = await formatMetrics(createReader({ ...NO_PARTS, replica }, sourcesWith())());
+    const text = await formatMetrics(createMetricsReader({ ...NO_PARTS, replica }, sourcesWith())());
     expect(samples(text, 'raftkv_level')).toEqual(['raftkv_level 5']);
     expect(samples(text, 'raftkv_peer_refused')).toEqual(
       [4, 2, 3].map((peer) => `raftkv_peer_refused{peer="${peer}"} ${Number(peer === 2)}`),
@@ -93,7 +93,7 @@ describe('/metrics', () => {
     const textOf = (changes: Partial<ReplicaStatus>) => {
       const status = () => ({ ...new FakeReplica().status(), nodeId: 1, ...changes });
       const replica = { replica: { status, members: () => new FakeReplica().members() }, metrics };
-      return formatMetrics(createReader({ ...NO_PARTS, replica }, sourcesWith())());
+      return formatMetrics(createMetricsReader({ ...NO_PARTS, replica }, sourcesWith())());
     };
     const voter = await textOf({ role: 'follower', leader: 0, voters: [1, 2] });
     expect(samples(voter, 'raftkv_health_problem')).toEqual(['raftkv_health_problem 1']);
@@ -110,14 +110,14 @@ describe('/metrics', () => {
       commonName: 'a',
       validity: { notBefore: new Date(0), notAfter },
     });
-    const text = await formatMetrics(createReader({ ...NO_PARTS, identity }, sourcesWith())());
+    const text = await formatMetrics(createMetricsReader({ ...NO_PARTS, identity }, sourcesWith())());
     expect(samples(text, 'raftkv_certificate')).toEqual([
       `raftkv_certificate_expiry_timestamp_seconds ${notAfter.getTime() / 1000}`,
     ]);
   });
 
   it('omits values that are unknown while the node recovers its log', async () => {
-    const text = await formatMetrics(createReader(NO_PARTS, sourcesWith())());
+    const text = await formatMetrics(createMetricsReader(NO_PARTS, sourcesWith())());
     expect(samples(text, 'raftkv_has_leader')).toEqual(['raftkv_has_leader 0']);
     for (const name of ['raftkv_term', 'raftkv_store_bytes', 'raftkv_elections', 'raftkv_peer', 'raftkv_certificate'])
       expect(samples(text, name)).toEqual([]);
@@ -129,7 +129,7 @@ describe('/metrics', () => {
       calls++;
       return new Promise<never>(() => {});
     };
-    const read = createReader(NO_PARTS, sourcesWith({ diskSpace }));
+    const read = createMetricsReader(NO_PARTS, sourcesWith({ diskSpace }));
     for (let i = 0; i < 2; i++) expect(samples(await formatMetrics(read()), 'raftkv_disk')).toEqual([]);
     expect(calls).toBe(1);
   });
@@ -137,7 +137,7 @@ describe('/metrics', () => {
   it('reports the free disk space from the previous query', async () => {
     let freeBytes = 40;
     const diskSpace = async () => ({ sizeBytes: 100, freeBytes });
-    const read = createReader(NO_PARTS, sourcesWith({ diskSpace }));
+    const read = createMetricsReader(NO_PARTS, sourcesWith({ diskSpace }));
     await setImmediate();
     freeBytes = 30;
     for (const expected of [40, 30]) {

@@ -24,28 +24,28 @@ describe('readiness', () => {
   it('becomes ready after the first read that the cluster confirms', () => {
     const readiness = watch();
     expect(readiness.current().ready).toBe(false);
-    reads[0]?.readable();
+    reads[0]?.onReadReady();
     expect(readiness.current()).toEqual({ ready: true, reason: '' });
     expect([reads.length, served]).toEqual([1, 1]);
   });
 
   it('retries a read that timed out', () => {
     const readiness = watch();
-    reads[0]?.readFailed('timeout');
+    reads[0]?.onReadFailed('timeout');
     expect(readiness.current().ready).toBe(false);
-    reads[1]?.readable();
+    reads[1]?.onReadReady();
     expect(readiness.current().ready).toBe(true);
   });
 
   it('does not retry when the node is stopping', () => {
     watch();
-    reads[0]?.readFailed('stopping');
+    reads[0]?.onReadFailed('stopping');
     expect(reads).toHaveLength(1);
   });
 
   it('is not ready while no leader is known, and is ready again once there is one', () => {
     const readiness = watch();
-    reads[0]?.readable();
+    reads[0]?.onReadReady();
     status = { ...status, leader: 0 };
     expect(readiness.current()).toEqual({ ready: false, reason: 'no leader' });
     status = { ...status, leader: 1 };
@@ -55,31 +55,31 @@ describe('readiness', () => {
   it('is confirmed with a quorum on every call', async () => {
     const readiness = watch();
     expect(await readiness.confirm()).toMatchObject({ ready: false });
-    reads.splice(0)[0]?.readable();
+    reads.splice(0)[0]?.onReadReady();
     const confirmation = readiness.confirm();
-    reads.splice(0)[0]?.readable();
+    reads.splice(0)[0]?.onReadReady();
     expect(await confirmation).toEqual({ ready: true, reason: '' });
     const later = readiness.confirm();
-    reads.splice(0)[0]?.readFailed('timeout');
+    reads.splice(0)[0]?.onReadFailed('timeout');
     expect(await later).toMatchObject({ ready: false, reason: expect.stringContaining('no majority has confirmed') });
   });
 
   it('is not ready after a process pause until the node has caught up', async () => {
     const readiness = watch({ appliedIndex: 70, commitIndex: 90, lastLogIndex: 80 });
-    reads.splice(0)[0]?.readable();
+    reads.splice(0)[0]?.onReadReady();
     const confirmation = readiness.confirm();
     clock.advance(60_000);
     expect(await confirmation).toEqual({ ready: false, reason: 'catching up: it has applied 70 of 90 log entries' });
     // The result of the read that started before the pause proves nothing.
-    reads.splice(0)[0]?.readable();
+    reads.splice(0)[0]?.onReadReady();
     const afterPause = readiness.confirm();
-    reads.splice(0)[0]?.readable();
+    reads.splice(0)[0]?.onReadReady();
     expect(await afterPause).toEqual({ ready: true, reason: '' });
   });
 
   it('is not ready until a future voter can vote, and reports snapshot progress', () => {
     const readiness = watch({ catchingUp: 'it has received 3.5 of 30.1 MB of a snapshot' });
-    reads[0]?.readable();
+    reads[0]?.onReadReady();
     expect(readiness.current().reason).toBe('catching up: it has received 3.5 of 30.1 MB of a snapshot');
     status = { ...status, leader: 0 };
     expect(readiness.current().reason).toContain('3.5 of 30.1 MB');

@@ -22,12 +22,12 @@ it('keeps no closed connection in memory until the next full garbage collection'
   let last = connect(clients);
   for (let i = 1; i <= CLOSED; i++) {
     const next = connect(clients);
-    clients.established(next);
-    clients.closed(last);
+    clients.markEstablished(next);
+    clients.remove(last);
     last = next;
     if (i % 100 === 0) collectGarbage({ type: 'minor' });
   }
-  clients.closed(last);
+  clients.remove(last);
   collectGarbage({ type: 'minor' });
   expect([...clients]).toEqual([lasting]);
   expect(process.memoryUsage().heapUsed - before).toBeLessThan((CLOSED * HELD_BYTES) / 10);

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { type Credentials, createCredentials } from '../../../src/server/access/credentials.ts';
-import { createHost } from '../../../src/server/clients/client-port.ts';
+import { createConnectionHost } from '../../../src/server/clients/client-port.ts';
 import { Connection } from '../../../src/server/clients/connection.ts';
 import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
@@ -39,7 +39,7 @@ function connect(credentials: Credentials | null = null) {
   const replica = new FakeReplica({ clock });
   const port = { host: '', port: 0, version: '', storeBytesMax: 0, logger: silentLogger, clock, replica, credentials };
   const clients = new ConnectionSet();
-  const host = createHost(port, DEFAULT_CLIENT_LIMITS, clients);
+  const host = createConnectionHost(port, DEFAULT_CLIENT_LIMITS, clients);
   const client = new StubbornClient();
   clients.add(new Connection(client as unknown as Socket, host, host.protocols.httpPort));
   replica.hold = true;

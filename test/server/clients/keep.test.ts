@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { highestLevel } from '../../../src/base/versions.ts';
+import { highestSupportedLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
@@ -11,7 +11,7 @@ const OVERFILLS = 'x'.repeat(STORE_BYTES_MAX);
 const TOO_LARGE = 'x'.repeat(ITEM_BYTES_MAX);
 
 /** A small store that holds `k`, with the CAS value 1 and a TTL. */
-async function newStore(level = highestLevel()) {
+async function newStore(level = highestSupportedLevel()) {
   const replica = new FakeReplica({ level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const http = { host: '127.0.0.1', port: 0, ownHost: 'node-1', origins: [] };
   const { server, port } = await serveStore({ itemBytesMax: ITEM_BYTES_MAX }, replica, { http });
@@ -104,7 +104,7 @@ describe('a node that has not applied the level entry yet', () => {
     replica.hold = true;
     const response = ask(httpPort, 'PUT /items/k', { body: OVERFILLS });
     while (replica.pendingReads + replica.pendingWrites === 0) await turn();
-    replica.machine.raiseLevel(highestLevel());
+    replica.machine.raiseLevel(highestSupportedLevel());
     replica.release();
     expect((await response).status).toBe(507);
     expect(replica.get('k')?.value).toBe('old');

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { FIRST_LEVEL, highestLevel } from '../../../src/base/versions.ts';
+import { FIRST_LEVEL, highestSupportedLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
@@ -108,7 +108,7 @@ describe('the session of a client', () => {
     const client = await newClient(port);
     client.send('session\r\n');
     while (replica.pendingReads === 0) await turn();
-    replica.machine.raiseLevel(highestLevel());
+    replica.machine.raiseLevel(highestSupportedLevel());
     replica.release();
     expect(await client.reply('\r\n')).toBe('SERVER_ERROR no quorum\r\n');
     client.send('session\r\n');

@@ -60,7 +60,7 @@ function serveInTurns(seed: number) {
     if (writer.isMidValue) writer.send();
     while (random.below(4) > 0 && writer.hasCapacity()) {
       const reply = letter.repeat(random.below(random.below(2) === 0 ? 3000 : 400_000));
-      output.lasting('', Buffer.from(reply));
+      output.writeImmutableValue('', Buffer.from(reply));
       client.sent += reply;
     }
     writer.send();
@@ -97,7 +97,7 @@ it('resumes a large value when the client has read, however few bytes were buffe
   // Nothing listens for 'drain', which is not emitted for a few bytes.
   const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
   const value = Buffer.alloc(32 * 1024 * 1024, 'value');
-  output.lasting('', value);
+  output.writeImmutableValue('', value);
   writer.send();
   expect(writer.isMidValue).toBe(true);
   let received = 0;

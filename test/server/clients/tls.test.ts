@@ -5,7 +5,7 @@ import { type ConnectionOptions, connect } from 'node:tls';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
 import type { Logger } from '../../../src/base/logger.ts';
-import type { PortTls, TlsIdentity } from '../../../src/base/tls.ts';
+import type { PortTlsOptions, TlsIdentity } from '../../../src/base/tls.ts';
 import { connect as connectStore } from '../../../src/client/main.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
 import { type AdminPort, openAdminPort } from '../../../src/server/admin/admin-port.ts';
@@ -37,9 +37,12 @@ afterEach(async () => {
 
 const record = (_fields: object, message: string) => void logs.push(message);
 const logger: Logger = { debug: record, info: record, warn: record, error: record };
-const tlsOf = (clientCertificates: PortTls['clientCertificates']): PortTls => ({ identity: node, clientCertificates });
+const tlsOf = (clientCertificates: PortTlsOptions['clientCertificates']): PortTlsOptions => ({
+  identity: node,
+  clientCertificates,
+});
 
-const serve = (clientCertificates: PortTls['clientCertificates'] = 'required', clock: Clock = systemClock) =>
+const serve = (clientCertificates: PortTlsOptions['clientCertificates'] = 'required', clock: Clock = systemClock) =>
   serveStore({}, new FakeReplica({ clock }), { tls: tlsOf(clientCertificates), logger, clock });
 
 async function talk(port: number, text: string, options: ConnectionOptions = {}): Promise<string> {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { FIRST_LEVEL, highestLevel } from '../../../src/base/versions.ts';
+import { FIRST_LEVEL, highestSupportedLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -316,7 +316,7 @@ describe('begin', () => {
     const client = await newClient(port);
     client.send(`begin\r\n${PUT_A.join('\r\n')}\r\nversion\r\ncommit\r\n`);
     while (replica.pendingReads === 0) await turn();
-    replica.machine.raiseLevel(highestLevel());
+    replica.machine.raiseLevel(highestSupportedLevel());
     replica.release();
     const answer = 'OK\r\nNOT_COMMITTED 2 CLIENT_ERROR this command can not be in a transaction\r\n';
     expect(await client.reply('transaction\r\n')).toBe(answer);

@@ -231,7 +231,7 @@ describe('the buffer of a watcher', () => {
     const output = new Output();
     let left = most;
     watch.sendNext({ hasCapacity: () => left-- > 0 }, { output });
-    return output.gathered().toString();
+    return output.bufferedBytes().toString();
   };
 
   it('is bounded to the byte, and the next line that fits reports how many were dropped', () => {

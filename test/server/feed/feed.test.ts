@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { PeerMonitor } from '../../../src/replica/peers/peer-monitor.ts';
 import { ClusterFeed } from '../../../src/server/feed/feed.ts';
-import { createReader } from '../../../src/server/feed/reading.ts';
+import { createMetricsReader } from '../../../src/server/feed/reading.ts';
 import type { ClusterView } from '../../../src/server/feed/types.ts';
 import { addressOf, Cluster, ELECTION_MS, FRAME_KIND } from '../../replica/cluster.ts';
 import { contextOf, loopOf } from '../../replica/support.ts';
@@ -41,7 +41,7 @@ class WatchedCluster {
       diskSpace: async () => ({ sizeBytes: 100, freeBytes: id }),
     };
     const parts = { replica: { replica, metrics }, transport: null, clients: null, identity: null };
-    const read = createReader(parts, described);
+    const read = createMetricsReader(parts, described);
     const feed = new ClusterFeed({ clock, cluster: 'test', nodeId: id, listedNodes, read, stalls: this.stalls(id) });
     feed.connect(replica.monitor, this.cluster.tracers(id));
     this.feeds.set(id, feed);
@@ -142,12 +142,12 @@ describe('the cluster feed', () => {
     const received: string[] = [];
     const { handler } = replica.monitor;
     replica.monitor.handler = {
-      describe: () => Buffer.from('{}'),
+      encodeOwnSample: () => Buffer.from('{}'),
       receive(peer, bytes) {
         received.push(`${peer}: ${bytes}`);
         handler?.receive(peer, bytes);
       },
-      changed: () => {},
+      onClusterChange: () => {},
     };
     replica.monitor.receive(1, { kind: 'sampleReply', bytes: Buffer.from('unasked') });
     expect(received).toEqual([]);
@@ -168,12 +168,12 @@ describe('the cluster feed', () => {
     const parts = contextOf({ clock: clock.forProcess(() => true) });
     const monitor = new PeerMonitor(parts, loopOf(core));
     monitor.handler = {
-      describe() {
+      encodeOwnSample() {
         described++;
         return Buffer.alloc(0);
       },
       receive() {},
-      changed() {},
+      onClusterChange() {},
     };
     for (let i = 0; i < 10; i++) {
       for (const peer of [2, 3]) monitor.receive(peer, { kind: 'sampleRequest' });

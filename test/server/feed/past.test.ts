@@ -1,6 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { PastRecorder } from '../../../src/server/feed/past.ts';
-import { type NodeSample, nodeSampleSchema, PAST_POINTS_MAX, PAST_STEP_MS } from '../../../src/server/feed/types.ts';
+import { MetricsHistoryRecorder } from '../../../src/server/feed/past.ts';
+import {
+  HISTORY_POINTS_MAX,
+  HISTORY_STEP_MS,
+  type NodeSample,
+  nodeSampleSchema,
+} from '../../../src/server/feed/types.ts';
 import { sampleWith } from './samples.ts';
 
 const connectivity = (...up: number[]) => new Map([2, 3].map((id) => [id, up.includes(id)]));
@@ -16,10 +21,10 @@ const sampleWithCounts = (get: number, set: number, changes: Partial<NodeSample>
 
 describe("a node's recorded past", () => {
   it('has one point per completed step, plus one for the current step', () => {
-    const past = new PastRecorder();
-    past.step(sampleWithCounts(100, 10), 0);
-    past.step(sampleWithCounts(150, 10, { items: 7, storeBytes: 700 }), PAST_STEP_MS);
-    const { newestMs, points } = past.report(sampleWithCounts(155, 13), PAST_STEP_MS + 2_000);
+    const past = new MetricsHistoryRecorder();
+    past.finishStep(sampleWithCounts(100, 10), 0);
+    past.finishStep(sampleWithCounts(150, 10, { items: 7, storeBytes: 700 }), HISTORY_STEP_MS);
+    const { newestMs, points } = past.report(sampleWithCounts(155, 13), HISTORY_STEP_MS + 2_000);
     expect(newestMs).toBe(2_000);
     expect(points).toEqual([
       {
@@ -46,56 +51,56 @@ describe("a node's recorded past", () => {
   });
 
   it('lists members that were disconnected, even briefly, but not during startup', () => {
-    const past = new PastRecorder();
+    const past = new MetricsHistoryRecorder();
     const missing = (...ids: number[]) =>
       sampleWithCounts(0, 0, { peersMissing: ids.map((id) => ({ id, refused: false, problem: '' })) });
-    const step = (i: number, ...ids: number[]) => past.step(missing(...ids), i * PAST_STEP_MS);
-    past.connectivityChanged(connectivity());
+    const step = (i: number, ...ids: number[]) => past.finishStep(missing(...ids), i * HISTORY_STEP_MS);
+    past.onConnectivityChanged(connectivity());
     step(0, 2, 3);
-    past.connectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(2, 3));
     step(1);
-    past.connectivityChanged(connectivity(3));
-    past.connectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(3));
+    past.onConnectivityChanged(connectivity(2, 3));
     step(2);
-    past.connectivityChanged(connectivity(2));
+    past.onConnectivityChanged(connectivity(2));
     step(3, 3);
-    past.connectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(2, 3));
     step(4);
-    const { points } = past.report(missing(2), 4 * PAST_STEP_MS + 1);
+    const { points } = past.report(missing(2), 4 * HISTORY_STEP_MS + 1);
     expect(points.map((point) => point?.away)).toEqual([[], [2], [3], [3], [2]]);
   });
 
   it('includes the lag of reachable followers while this node is the leader', () => {
-    const past = new PastRecorder();
+    const past = new MetricsHistoryRecorder();
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },
       { id: 3, lagEntries: 900, roundTripMs: null },
     ];
-    past.step(sampleWithCounts(0, 0), 0);
+    past.finishStep(sampleWithCounts(0, 0), 0);
     expect(past.report(sampleWithCounts(0, 0, { role: 'leader', followers }), 1).points.at(-1)?.lagEntries).toBe(7);
   });
 
   it('marks steps in which the process was paused, and covers at most ten minutes', () => {
-    const past = new PastRecorder();
-    past.step(sampleWithCounts(0, 0), 0);
-    past.step(sampleWithCounts(0, 0), PAST_STEP_MS);
-    past.step(sampleWithCounts(0, 0), 4 * PAST_STEP_MS);
+    const past = new MetricsHistoryRecorder();
+    past.finishStep(sampleWithCounts(0, 0), 0);
+    past.finishStep(sampleWithCounts(0, 0), HISTORY_STEP_MS);
+    past.finishStep(sampleWithCounts(0, 0), 4 * HISTORY_STEP_MS);
     const isKnown = () => past.report(sampleWithCounts(0, 0), 0).points.map((point) => point !== null);
     expect(isKnown()).toEqual([true, false, false, true, true]);
-    past.step(sampleWithCounts(0, 0), 1_000 * PAST_STEP_MS);
-    expect(isKnown()).toHaveLength(PAST_POINTS_MAX + 1);
+    past.finishStep(sampleWithCounts(0, 0), 1_000 * HISTORY_STEP_MS);
+    expect(isKnown()).toHaveLength(HISTORY_POINTS_MAX + 1);
   });
 
   it('fits in a sample at its maximum size', () => {
-    const past = new PastRecorder();
+    const past = new MetricsHistoryRecorder();
     const counts = (count: number) => Array.from({ length: 17 }, () => count);
     const busy = (count: number) =>
       sampleWith({
         operations: { ...sampleWith().operations, get: count, set: count },
         requestDurations: { boundsMs: counts(1), reads: counts(count), writes: counts(count) },
       });
-    for (let i = 0; i <= PAST_POINTS_MAX; i++) past.step(busy(i * 1_000_000), i * PAST_STEP_MS);
-    const report = past.report(busy(PAST_POINTS_MAX * 1_000_000), PAST_POINTS_MAX * PAST_STEP_MS);
+    for (let i = 0; i <= HISTORY_POINTS_MAX; i++) past.finishStep(busy(i * 1_000_000), i * HISTORY_STEP_MS);
+    const report = past.report(busy(HISTORY_POINTS_MAX * 1_000_000), HISTORY_POINTS_MAX * HISTORY_STEP_MS);
     expect(nodeSampleSchema.safeParse({ ...sampleWith(), past: report }).success).toBe(true);
     expect(JSON.stringify(report).length).toBeLessThan(32 * 1024);
   });

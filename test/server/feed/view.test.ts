@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
 import { buildClusterView, type ViewInputs } from '../../../src/server/feed/view.ts';
@@ -11,7 +11,7 @@ const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, jo
 function buildView(changes: Partial<ViewInputs> = {}) {
   return buildClusterView({
     ...{ cluster: 'test', nodeId: 1, atMs: 0, own: sampleWith(), ownReason: '' },
-    configuration: configurationOf([1, 2], [1, 2].map(detail)),
+    configuration: createVoterConfiguration([1, 2], [1, 2].map(detail)),
     listedNodes: [{ id: 1, ...addressOf(1) }],
     hadVote: () => false,
     peerOf: () => ({ isLinked: true, silentMs: 10, sample: sampleWith(), problem: '' }),
@@ -93,7 +93,7 @@ describe('a cluster view', () => {
     (_what, voters, votersOutgoing, role) => {
       const learners = voters.includes(2) || votersOutgoing.length > 0 ? [] : [2];
       const details = [detail(1), { ...detail(2), joins: !voters.includes(2) }, detail(3)];
-      const configuration = { ...configurationOf([1, 2, 3], details), voters, votersOutgoing, learners };
+      const configuration = { ...createVoterConfiguration([1, 2, 3], details), voters, votersOutgoing, learners };
       const empty = sampleWith({ role, ready: false, reason: 'to add it: raftkv member add 2' });
       const hasAll = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
       const peerOf = (id: number) => (id === 2 ? { ...hasAll, sample: empty } : hasAll);
@@ -111,7 +111,7 @@ describe('a cluster view', () => {
   );
 
   it('describes the membership change in progress', () => {
-    const settled = configurationOf([1, 2, 3], [1, 2, 3, 4].map(detail));
+    const settled = createVoterConfiguration([1, 2, 3], [1, 2, 3, 4].map(detail));
     const joining = { ...detail(4), joins: true };
     expect(changeOf(settled)).toBe('');
     expect(changeOf({ ...settled, learners: [4] })).toBe('');

@@ -18,7 +18,7 @@ function createWriters(writes: Readonly<Record<string, number>>) {
     const writer = {
       serve() {
         while (left > 0 && largeWrites.maySubmit(writer, true)) {
-          largeWrites.began(BYTES);
+          largeWrites.onWriteProposed(BYTES);
           order.push(name);
           left--;
         }
@@ -28,7 +28,7 @@ function createWriters(writes: Readonly<Record<string, number>>) {
   });
   /** Makes the replica complete `count` writes. */
   const answer = async (count: number, failure: Failure | null = null) => {
-    for (let i = 0; i < count; i++) largeWrites.ended(BYTES, failure);
+    for (let i = 0; i < count; i++) largeWrites.onWriteCompleted(BYTES, failure);
     await turn();
   };
   return { replica, largeWrites, order, writers, answer };

@@ -50,7 +50,7 @@ function createMemory(bytesMax: number) {
 describe('the memory that a port holds for its clients', () => {
   it('is reclaimed from those that have held the most for the longest, as far as necessary', () => {
     const { memory, hold, closed } = createMemory(1000);
-    memory.chunks = 100;
+    memory.receivedChunkCount = 100;
     const large = hold(600, 99);
     const old = hold(250, 1);
     const small = hold(140, 99);

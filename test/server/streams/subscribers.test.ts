@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CHANGES_PER_STEP } from '../../../src/kv/items/mirror-cursor.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
 import type { ItemView } from '../../../src/kv/items/stored-item.ts';
-import { eventFormat } from '../../../src/server/protocols/http-pages.ts';
+import { serverSentEventsFormat } from '../../../src/server/protocols/http-pages.ts';
 import { lineFormat } from '../../../src/server/protocols/text-streams.ts';
 import { Subscribers, Subscription } from '../../../src/server/streams/subscribers.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -11,12 +11,12 @@ import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 
 const ALL = { key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
-const FORMATS = { lines: lineFormat('v'), events: eventFormat(false) };
+const FORMATS = { lines: lineFormat('v'), events: serverSentEventsFormat(false) };
 
 function newSubscribers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {
   const replica = new FakeReplica();
   const { store } = replica.machine;
-  const value = new NewValue().ofText('x'.repeat(valueLength));
+  const value = new NewValue().setToText('x'.repeat(valueLength));
   for (let i = 0; i < items; i++) {
     const key = Buffer.from(String(i).padStart(4, '0'));
     store.insert(key, 0, key.length, value, 0, Number.POSITIVE_INFINITY, 1, 0);
@@ -126,8 +126,8 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
       else store.setCas(old, 2);
     };
     const writeRound = async () => {
-      const value = new NewValue().ofText('x'.repeat(valueLength));
-      const small = new NewValue().ofText('x');
+      const value = new NewValue().setToText('x'.repeat(valueLength));
+      const small = new NewValue().setToText('x');
       for (let i = 0; i < items; i++) write(`hot${i}`, value);
       for (let i = 0; i < unrelatedWrites; i++) write('other', small);
       replica.view.onApplied?.();
@@ -176,8 +176,8 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
     for (let step = subscribers.next(subscriber); step !== null; step = subscribers.next(subscriber))
       subscribers.release(step);
     expect(isWhole(await read())).toBe(false);
-    expect(subscriber.copy.pendingBytes).toBeGreaterThan(0);
-    expect(memory.heldBytes).toBe(subscriber.copy.pendingBytes);
+    expect(subscriber.mirrorCursor.pendingBytes).toBeGreaterThan(0);
+    expect(memory.heldBytes).toBe(subscriber.mirrorCursor.pendingBytes);
     subscriber.end();
     expect(memory.heldBytes).toBe(0);
   });

@@ -15,7 +15,7 @@ export const clientMutants: readonly Mutant[] = [
     fault: 'resends a repeatable write in a new session, although the old session may have applied it',
     file: 'client/nodes/failover.ts',
     within: '#replaceSession',
-    find: 'if (this.#isInDoubt(call)) this.#fail(call, reason);',
+    find: 'if (this.#isInDoubt(call)) this.#failCall(call, reason);',
     replace: 'if (this.#isInDoubt(call)) this.#retryOrFail(call, reason);',
   },
   {
@@ -23,8 +23,8 @@ export const clientMutants: readonly Mutant[] = [
     fault: 'resends a write that has no sequence number when a health check finds that its node has failed',
     file: 'client/nodes/failover.ts',
     within: '#handleNodeFailed',
-    find: 'call.epoch === READS || call.number > 0',
-    replace: 'call.epoch >= READS',
+    find: 'call.epoch === READ_CONNECTION_EPOCH || call.number > 0',
+    replace: 'call.epoch >= READ_CONNECTION_EPOCH',
     test: 'test/client/nodes/early-failover.test.ts',
   },
   {
@@ -33,6 +33,6 @@ export const clientMutants: readonly Mutant[] = [
     file: 'client/nodes/failover.ts',
     within: '#handleNodeFailed',
     find: 'this.#dispatchAll();',
-    replace: 'this.#window.reset(); this.#dispatchAll();',
+    replace: 'this.#sessionWindow.reset(); this.#dispatchAll();',
   },
 ];

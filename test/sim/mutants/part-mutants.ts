@@ -9,8 +9,8 @@ export const partMutants: readonly Mutant[] = [
     fault: 'loses the parts of an unfinished command in a snapshot',
     file: 'kv/snapshot-iterator.ts',
     within: 'constructor',
-    find: 'this.#unfinished = state.sessions.unfinished();',
-    replace: 'this.#unfinished = [];',
+    find: 'this.#unfinishedCommands = state.sessions.unfinished();',
+    replace: 'this.#unfinishedCommands = [];',
   },
   {
     name: 'parts-survive-session',
@@ -18,7 +18,7 @@ export const partMutants: readonly Mutant[] = [
     file: 'kv/sessions.ts',
     within: 'register',
     find: 'unfinished: undefined',
-    replace: 'unfinished: this.#byProposer.get(proposer)?.unfinished',
+    replace: 'unfinished: this.#sessionsByProposer.get(proposer)?.unfinished',
     test,
   },
   {

@@ -15,8 +15,8 @@ export const raftMutants: readonly Mutant[] = [
     fault: 'commits with one replica fewer than a quorum',
     file: 'raft/state/quorum.ts',
     within: 'committedIndex',
-    find: 'return descending[majorityOf(count) - 1] ?? 0;',
-    replace: 'return descending[Math.max(0, majorityOf(count) - 2)] ?? 0;',
+    find: 'return sortedMatchIndexes[majorityOf(count) - 1] ?? 0;',
+    replace: 'return sortedMatchIndexes[Math.max(0, majorityOf(count) - 2)] ?? 0;',
   },
   {
     name: 'vote-twice',
@@ -83,9 +83,9 @@ const { lastIndex, lastTerm } = core.log;`,
     name: 'count-old-votes',
     fault: 'counts votes from an earlier term',
     file: 'raft/messages.ts',
-    within: 'RULES',
-    find: 'voteReply: { olderTerm: ignore,',
-    replace: 'voteReply: { olderTerm: (core, message) => handleVoteReply(core, { ...message, term: core.term }),',
+    within: 'MESSAGE_RULES',
+    find: 'voteReply: { onOlderTerm: ignore,',
+    replace: 'voteReply: { onOlderTerm: (core, message) => handleVoteReply(core, { ...message, term: core.term }),',
     test: 'test/raft/core-fuzz.test.ts',
   },
   {
@@ -211,10 +211,10 @@ commitTo(core, Math.min(message.commitIndex, message.index));`,
     test: 'test/raft/reads.test.ts',
     file: 'raft/reads.ts',
     within: 'readAsLeader',
-    find: `if (core.log.commitIndex < core.leading.readableFrom) {
-  core.leading.reads.push(read);
-  return;
-}`,
+    find: `if (core.log.commitIndex < core.leading.readBarrierIndex) {
+    core.leading.reads.push(read);
+    return;
+  }`,
     replace: '',
   },
   {
@@ -272,7 +272,7 @@ core.votes = new Map(core.configurations.current.details.map(({ id, directoryId 
     test: 'test/raft/transcript.test.ts',
     file: 'placement/leader-placement.ts',
     within: 'shouldTransfer',
-    find: 'const isStalled = stalledTicks > Math.max(electionTimeoutTicks, WRITE_SLOWDOWN_MAX * lastWriteTicks);',
+    find: 'const isStalled = stalledTicks > Math.max(electionTimeoutTicks, STALLED_WRITE_DURATION_FACTOR * lastWriteTicks);',
     replace: 'const isStalled = stalledTicks < 0;',
   },
   {
@@ -297,7 +297,7 @@ core.votes = new Map(core.configurations.current.details.map(({ id, directoryId 
     fault: 'leadership follows the writes back to a node that gave it up because of its slow disk',
     test: 'test/placement/write-rule.test.ts',
     file: 'placement/leader-placement.ts',
-    within: 'keepsUp',
+    within: 'isFollowerKeepingUp',
     body: 'return true;',
   },
   {
@@ -305,7 +305,7 @@ core.votes = new Map(core.configurations.current.details.map(({ id, directoryId 
     fault: 'leadership never follows a single writer on a slow network, because its window is discarded too early',
     test: 'test/placement/write-rule.test.ts',
     file: 'placement/leader-placement.ts',
-    find: 'busyTicks < ticks * BUSY_SHARE_MIN',
+    find: 'busyTicks < ticks * BUSY_TIME_SHARE_TO_EXTEND_WINDOW',
     replace: 'busyTicks <= ticks',
   },
   {
@@ -313,7 +313,7 @@ core.votes = new Map(core.configurations.current.details.map(({ id, directoryId 
     fault: 'occasional writes add up until they move leadership',
     test: 'test/placement/write-rule.test.ts',
     file: 'placement/leader-placement.ts',
-    find: 'busyTicks < ticks * BUSY_SHARE_MIN',
+    find: 'busyTicks < ticks * BUSY_TIME_SHARE_TO_EXTEND_WINDOW',
     replace: 'busyTicks < 0',
   },
   {
@@ -342,7 +342,7 @@ core.votes = new Map(core.configurations.current.details.map(({ id, directoryId 
     also: {
       file: 'placement/leader-placement.ts',
 
-      find: 'if (!blocksOthers && log.commitIndex <= log.persistedIndex) this.#caughtUpAt = now;',
+      find: 'if (!blocksOthers && log.commitIndex <= log.persistedIndex) this.#lastCaughtUpTick = now;',
       replace: '',
     },
   },

@@ -43,8 +43,8 @@ export const transactionMutants: readonly Mutant[] = [
     fault: 'accepts a transaction whose commands fit into the store individually, but not together',
     file: 'kv/transactions.ts',
     within: '#validate',
-    find: 'growthBytes += this.#classic.growthBytes;',
-    replace: 'growthBytes = this.#classic.growthBytes;',
+    find: 'growthBytes += this.#classicCommands.preparedGrowthBytes;',
+    replace: 'growthBytes = this.#classicCommands.preparedGrowthBytes;',
     test: 'test/kv/transactions.test.ts',
   },
 ];

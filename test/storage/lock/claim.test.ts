@@ -8,7 +8,7 @@ import {
   renew,
   TAKEOVER_WAIT_MS,
 } from '../../../src/storage/lock/protocol.ts';
-import { formatRecord, type Identity, type LockRecord } from '../../../src/storage/lock/record.ts';
+import { formatRecord, type LockRecord, type ProcessIdentity } from '../../../src/storage/lock/record.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { performOn } from './memory-files.ts';
 
@@ -16,7 +16,7 @@ import { performOn } from './memory-files.ts';
  * Tests every interleaving of a claim with the renewal of a holder that resumes at the same time. Either the renewal
  * fails, or the claimant sees it and waits until the lease has expired.
  */
-const identity = (id: string): Identity => ({ pid: 1, host: 'h', since: '', id, place: null, started: null });
+const identity = (id: string): ProcessIdentity => ({ pid: 1, host: 'h', since: '', id, place: null, started: null });
 const HELD: LockRecord = { state: 'held', beat: 7, holder: identity('holder') };
 const DEAD = { kind: 'dead' } as const;
 /** The claim creates, writes, lists and rereads; the renewal writes and lists. */

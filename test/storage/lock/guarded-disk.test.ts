@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type Disk, type DiskFile, writeFully } from '../../../src/storage/disk/disk.ts';
-import { guardedDisk } from '../../../src/storage/lock/lock.ts';
+import { lockGuardedDisk } from '../../../src/storage/lock/lock.ts';
 
 let calls: string[];
 let isHeld: boolean;
@@ -40,7 +40,7 @@ beforeEach(() => {
     remove: call('remove'),
     syncDirectory: call('syncDirectory'),
   };
-  disk = guardedDisk(bare, () => isHeld, '/data/node-1');
+  disk = lockGuardedDisk(bare, () => isHeld, '/data/node-1');
 });
 
 const open = () => disk.open('f', { create: true, dataSync: true });

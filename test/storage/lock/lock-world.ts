@@ -7,9 +7,9 @@ import {
   acquire,
   type LockOperation,
   type LockStep,
-  type Steps,
+  type LockSteps,
 } from '../../../src/storage/lock/protocol.ts';
-import type { Identity, LockRecord, PidScope, ProcessState } from '../../../src/storage/lock/record.ts';
+import type { LockRecord, PidScope, ProcessIdentity, ProcessState } from '../../../src/storage/lock/record.ts';
 import type { Random } from '../../support/random.ts';
 import { performOn } from './memory-files.ts';
 
@@ -131,7 +131,7 @@ let lastId = 0;
 export class LockProcess {
   readonly machine: Machine;
   readonly pid: number;
-  readonly identity: Identity;
+  readonly identity: ProcessIdentity;
   readonly clock: Clock;
   readonly #world: LockWorld;
   state: 'contending' | 'holding' | 'ended' = 'contending';
@@ -240,7 +240,7 @@ export class LockProcess {
     this.kill();
   }
 
-  #advance(steps: Steps<Acquisition>, result: unknown): void {
+  #advance(steps: LockSteps<Acquisition>, result: unknown): void {
     let next: IteratorResult<LockStep, Acquisition>;
     try {
       next = result instanceof Error ? steps.throw(result) : steps.next(result);

@@ -195,7 +195,7 @@ describe('an unresponsive disk', () => {
     const identity = { pid: 1, host: 'h', since: '', id: '', place: null, started: null };
     const onLost = (error: RaftkvError) => void lost.push(error);
     const options = { directory: 'd', files: files(fail), clock: clock.clock, logger: silentLogger, identity, onLost };
-    const lock = new HeldLock(options, { generation: 1, renewedMs: 0, renewedWallMs: 0, beat: 0 });
+    const lock = new HeldLock(options, { generation: 1, renewedAtMs: 0, renewedAtWallMs: 0, beat: 0 });
     return { clock, lock, lost };
   }
 

@@ -10,7 +10,7 @@ const contents = fc.uint8Array({ minLength: 1, maxLength: 3000 }).map((bytes) =>
 function written(sectors: SectorLayout, content: Buffer): Buffer {
   const bytes = Buffer.alloc(sectors.diskBytesOf(content.length), 0xee);
   content.copy(bytes);
-  expect(sectors.spread(bytes, content.length)).toBe(bytes.length);
+  expect(sectors.insertSectorStamps(bytes, content.length)).toBe(bytes.length);
   return bytes;
 }
 
@@ -20,8 +20,8 @@ describe('a block spread over sectors', () => {
       fc.property(stamps, contents, (stamp, content) => {
         const sectors = new SectorLayout(stamp);
         const bytes = written(sectors, content);
-        const read = sectors.contentOf(bytes, 0, bytes.length);
-        expect(read?.length).toBe(sectors.contentBytesIn(bytes.length));
+        const read = sectors.stripSectorStamps(bytes, 0, bytes.length);
+        expect(read?.length).toBe(sectors.contentCapacityOf(bytes.length));
         expect(read?.subarray(0, content.length).equals(content)).toBe(true);
         expect(read?.subarray(content.length).every((byte) => byte === 0)).toBe(true);
       }),
@@ -33,7 +33,7 @@ describe('a block spread over sectors', () => {
       fc.property(stamps, contents, fc.nat(), (stamp, content, seed) => {
         const sectors = new SectorLayout(stamp);
         const place = seed % content.length;
-        expect(written(sectors, content)[sectors.positionOf(place)]).toBe(content[place]);
+        expect(written(sectors, content)[sectors.filePositionOf(place)]).toBe(content[place]);
       }),
     );
   });
@@ -41,24 +41,29 @@ describe('a block spread over sectors', () => {
 
 describe('a sector', () => {
   it('of zeros is unwritten', () => {
-    for (const stamp of [0, 7]) expect(new SectorLayout(stamp).isUnwritten(Buffer.alloc(SECTOR_BYTES), 0)).toBe(true);
+    for (const stamp of [0, 7])
+      expect(new SectorLayout(stamp).isSectorUnwritten(Buffer.alloc(SECTOR_BYTES), 0)).toBe(true);
   });
 
   it('without a stamp is written if a single byte is not zero', () => {
     const sectors = new SectorLayout(0);
     const bytes = Buffer.alloc(3 * SECTOR_BYTES);
     bytes[2 * SECTOR_BYTES - 1] = 1;
-    expect([0, 1, 2].map((sector) => sectors.isUnwritten(bytes, sector * SECTOR_BYTES))).toEqual([true, false, true]);
-    expect(sectors.countUnwritten(bytes, 0, bytes.length)).toBe(2);
+    expect([0, 1, 2].map((sector) => sectors.isSectorUnwritten(bytes, sector * SECTOR_BYTES))).toEqual([
+      true,
+      false,
+      true,
+    ]);
+    expect(sectors.countUnwrittenSectors(bytes, 0, bytes.length)).toBe(2);
   });
 
   it('with a stamp counts as unwritten for later segments only', () => {
     const bytes = written(new SectorLayout(5), Buffer.alloc(900));
     const counts = [4, 5, 6, 0xffff_ffff].map((stamp) =>
-      new SectorLayout(stamp).countUnwritten(bytes, 0, bytes.length),
+      new SectorLayout(stamp).countUnwrittenSectors(bytes, 0, bytes.length),
     );
     expect(counts).toEqual([0, 0, 2, 2]);
-    expect(new SectorLayout(6).contentOf(bytes, 0, bytes.length)).toBeNull();
+    expect(new SectorLayout(6).stripSectorStamps(bytes, 0, bytes.length)).toBeNull();
   });
 
   it('whose stamp has a flipped bit is neither unwritten nor part of a block', () => {
@@ -66,8 +71,8 @@ describe('a sector', () => {
     for (let bit = 504 * 8; bit < SECTOR_BYTES * 8; bit++) {
       const bytes = written(sectors, Buffer.alloc(SECTOR_BYTES / 2, 1));
       bytes.writeUInt8(bytes.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
-      expect(sectors.isUnwritten(bytes, 0), `bit ${bit}`).toBe(false);
-      expect(sectors.contentOf(bytes, 0, SECTOR_BYTES), `bit ${bit}`).toBeNull();
+      expect(sectors.isSectorUnwritten(bytes, 0), `bit ${bit}`).toBe(false);
+      expect(sectors.stripSectorStamps(bytes, 0, SECTOR_BYTES), `bit ${bit}`).toBeNull();
     }
   });
 });

@@ -25,7 +25,7 @@ it('the buffer of a very large block is released when the next block starts', as
   const bytesMax = (await bufferBytesBefore()) + 1024 * 1024;
   const staging = new BlockBuilder(7);
   staging.begin();
-  staging.put(RECORD_ENTRY, 1, Buffer.alloc(16 * 1024 * 1024));
+  staging.appendRecord(RECORD_ENTRY, 1, Buffer.alloc(16 * 1024 * 1024));
   staging.finish({ number: 3, saltCrc: 4, sectors: new SectorLayout(3) }, 512, 9, false);
   staging.begin();
   expect(await bufferBytesAtMost(bytesMax)).toBeLessThanOrEqual(bytesMax);
@@ -48,25 +48,25 @@ it.each([0, 3])('a block has its records back to back in sectors with stamp %i',
         staging.begin();
         const bodies = lengths.map(({ length, zeros }) => Buffer.alloc(length, 1).fill(0, 0, Math.min(zeros, length)));
         const bytes = bodies.reduce((sum, { length }) => sum + RECORD_HEADER_BYTES + length, BLOCK_HEADER_BYTES);
-        const expected = Buffer.alloc(sectors.contentBytesIn(sectors.diskBytesOf(bytes)));
+        const expected = Buffer.alloc(sectors.contentCapacityOf(sectors.diskBytesOf(bytes)));
         const chainBefore = chain;
         let end = BLOCK_HEADER_BYTES;
         for (const [at, each] of bodies.entries()) {
           expect(staging.end).toBe(end);
-          staging.put(RECORD_ENTRY, at + 1, each);
+          staging.appendRecord(RECORD_ENTRY, at + 1, each);
           each.copy(expected, end + RECORD_HEADER_BYTES);
           chain = encodeRecordHeader(expected, end, RECORD_ENTRY, at + 1, each, chain);
           end += RECORD_HEADER_BYTES + each.length;
         }
         const block = staging.finish(segment, 512, 9, false);
-        const content = sectors.contentOf(block, 0, block.length);
+        const content = sectors.stripSectorStamps(block, 0, block.length);
         expect(content?.subarray(BLOCK_HEADER_BYTES).equals(expected.subarray(BLOCK_HEADER_BYTES))).toBe(true);
-        expect(staging.chain).toBe(chain);
+        expect(staging.lastRecordCrc).toBe(chain);
         expect(readBlockHeader(block, 0, segment.saltCrc, segment.number, 512)).toEqual({
           sequence: 9,
           byteLength: bytes,
           records: bodies.length,
-          blankSectors: sectors.countUnwritten(block, SECTOR_BYTES, block.length),
+          blankSectors: sectors.countUnwrittenSectors(block, SECTOR_BYTES, block.length),
           chainBefore,
           seal: false,
         });

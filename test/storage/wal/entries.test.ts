@@ -8,7 +8,7 @@ describe('entry locations', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 1e6 }), fc.array(step, { maxLength: 12 }), (start, steps) => {
         const locations = new EntryLocations();
-        locations.restart(start - 1);
+        locations.resetAfter(start - 1);
         let first = start;
         // For each live entry, the number of the write that produced it, which determines its location.
         const model: number[] = [];
@@ -51,7 +51,7 @@ describe('entry locations', () => {
   it('can be reset to any index', () => {
     const locations = new EntryLocations();
     for (let index = 1; index <= 10_000; index++) locations.put(index, 1, index * 512, 30, 0);
-    locations.restart(70);
+    locations.resetAfter(70);
     expect(locations).toMatchObject({ isEmpty: true, firstIndex: 71, lastIndex: 70 });
     expect(locations.get(71)).toBeNull();
     expect(locations.indexBeforeTail(0)).toBe(70);
