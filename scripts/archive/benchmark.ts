@@ -13,13 +13,16 @@ import { startArchiver } from './archiver-process.ts';
  *
  * Measures what the archiver costs a three-node cluster, and whether it keeps up. Rounds alternate between running and
  * not running it. On one machine it competes with the nodes for CPU, so the nodes' CPU time per write is the figure
- * that predicts the cost of an archiver that runs elsewhere. Linux only.
+ * that predicts the cost of an archiver that runs elsewhere. The values of `raftkv bench` compress almost completely,
+ * so bytes per write is the archive's overhead; add the compressed size of your values. Linux only.
  */
 const { values } = parseArgs({
   options: { seconds: { type: 'string', default: '4' }, rounds: { type: 'string', default: '3' } },
 });
 const CLOCK_TICK_US = 10_000;
 const LAG_SAMPLE_MS = 300;
+/** Pipelined, so that a slow disk does not keep the load below the rate. */
+const FIXED_RATE = ['--rate', '10000', '--pipeline', '32'];
 
 const cluster = await startCluster();
 const block = await reservePorts(1);
@@ -60,6 +63,7 @@ async function totals(archiverPid: number | undefined) {
 
 /** Measures `seconds` in the middle of a run, which leaves out the start and the cleanup of `raftkv bench`. */
 async function measure(load: readonly string[], isArchiving: boolean) {
+  console.error(`measuring ${isArchiving ? 'with' : 'without'} the archiver ${load.join(' ')}`);
   const archiver = isArchiving ? startArchiver(cluster.file, settings) : null;
   if (isArchiving) await catchUpMs();
   const idleWrites = (await totals(undefined)).writes;
@@ -98,8 +102,8 @@ try {
     archived.push(await measure([], true));
   }
   rows.push(rowOf('unlimited, no archiver', without), rowOf('unlimited, archiver', archived));
-  rows.push(rowOf('10,000/s, no archiver', [await measure(['--rate', '10000'], false)]));
-  rows.push(rowOf('10,000/s, archiver', [await measure(['--rate', '10000'], true)]));
+  rows.push(rowOf('10,000/s, no archiver', [await measure(FIXED_RATE, false)]));
+  rows.push(rowOf('10,000/s, archiver', [await measure(FIXED_RATE, true)]));
   console.log(formatTable(rows, 1));
 } finally {
   block.release();

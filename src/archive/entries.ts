@@ -7,6 +7,10 @@ import { ENTRY_HEADER_BYTES, NO_DIGEST } from '../raft/state/entry.ts';
  * so an archiver can store the entries of a newer cluster.
  */
 
+const INDEX_OFFSET = 8;
+const LENGTH_OFFSET = 20;
+const DIGEST_OFFSET = 24;
+
 /** A point in the log: an entry's index and digest, and the cluster time after it. */
 export interface Position {
   readonly index: number;
@@ -25,16 +29,11 @@ export function* splitEntries(run: Buffer): Generator<Buffer> {
 }
 
 function encodedLength(bytes: Buffer, at: number): number {
-  return ENTRY_HEADER_BYTES + bytes.readUInt32LE(at + 20);
+  return ENTRY_HEADER_BYTES + bytes.readUInt32LE(at + LENGTH_OFFSET);
 }
 
 export function digestsConflict(a: number, b: number): boolean {
   return a !== b && a !== NO_DIGEST && b !== NO_DIGEST;
-}
-
-/** Returns the digest that the first entry of `run` records for its predecessor. */
-export function digestBeforeRun(run: Buffer): number {
-  return run.readUInt32LE(24);
 }
 
 /**
@@ -46,8 +45,8 @@ export function advance(position: Position, run: Buffer, timeMs: number): Positi
   for (const entry of splitEntries(run)) {
     if (entry.length < ENTRY_HEADER_BYTES || entry.length !== encodedLength(entry, 0))
       return `the entry after entry ${index} is truncated`;
-    if (readUint64(entry, 8) !== index + 1) return `entry ${readUint64(entry, 8)} follows entry ${index}`;
-    if (digestsConflict(digestBeforeRun(entry), digest))
+    if (readUint64(entry, INDEX_OFFSET) !== index + 1) return `entry ${readUint64(entry, INDEX_OFFSET)} follows entry ${index}`;
+    if (digestsConflict(entry.readUInt32LE(DIGEST_OFFSET), digest))
       return `entry ${index + 1} does not match the digest of entry ${index}`;
     index++;
     digest = crc32(entry);

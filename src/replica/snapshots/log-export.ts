@@ -23,7 +23,7 @@ export interface LogExport {
   storedSnapshot(): Backup | null;
 }
 
-export interface LogBounds {
+interface LogBounds {
   readonly clusterId: ClusterId;
   readonly firstIndex: number;
   /** The last entry that is both applied and durable on this node. */
