@@ -1,4 +1,5 @@
 import { deepStrictEqual, ok } from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -27,8 +28,10 @@ const WRITE_PAUSE_MS = 4;
 const FAULT_PAUSE_MS = 1_500;
 /** How far cluster time may differ from this process's clock. */
 const CLOCK_TOLERANCE_MS = 100;
+/** Incompressible filler, written every second, makes the archive grow at a known minimum rate on any machine. */
+const FILLER_BYTES = 100_000;
 /** Sizes `bytesMax` so that a run adds a few bases and prunes little. */
-const ARCHIVE_BYTES_PER_SECOND = 80_000;
+const ARCHIVE_BYTES_PER_SECOND = 2 * FILLER_BYTES;
 const SPARE_ID = 4;
 
 /** One writer's writes are sequential, and no other writer uses its keys. */
@@ -60,7 +63,8 @@ export async function runWithFaults({ seconds, moments, seed }: FaultRunOptions)
     const faults = injectFaults(cluster, restartArchiver, new Random(seed), startMs + seconds * 1000);
     let isDone = false;
     const writers = Array.from({ length: WRITERS }, (_, i) => write(client, i, new Random(seed, i + 1), () => isDone));
-    const [faultCount, ...models] = await Promise.all([faults.finally(() => (isDone = true)), ...writers]);
+    const filler = writeFiller(client, () => isDone);
+    const [faultCount, , ...models] = await Promise.all([faults.finally(() => (isDone = true)), filler, ...writers]);
     const report = await verify(cluster, directory);
     await archiver.kill('SIGTERM');
     // Restores must work without the cluster.
@@ -95,6 +99,10 @@ async function write(client: Client, writer: number, random: Random, isDone: () 
     await pause(WRITE_PAUSE_MS);
   }
   return writes;
+}
+
+async function writeFiller(client: Client, isDone: () => boolean): Promise<void> {
+  while (!isDone()) await Promise.all([client.set('filler', randomBytes(FILLER_BYTES)), pause(1_000)]);
 }
 
 /** Injects each kind of fault at least once, and continues until `endMs`. Returns the number of faults. */
@@ -157,7 +165,7 @@ async function checkMoments(cluster: Cluster, directory: string, models: Write[]
     const time = new Date(timeMs).toISOString();
     await run(cluster, 'snapshot', 'save', file, '--at', time, '--archive', directory);
     const { state } = await readBackup(file);
-    const strayKeys = [...state.entries()].filter(([key]) => !key.startsWith('writer-'));
+    const strayKeys = [...state.entries()].filter(([key]) => !/^(writer-|filler$)/.test(key));
     deepStrictEqual(strayKeys, []);
     for (const [writer, writes] of models.entries())
       ok(matchesModel(state, keysOf(writer), writes, timeMs), `writer ${writer} does not match the model at ${time}`);

@@ -45,7 +45,8 @@ export function advance(position: Position, run: Buffer, timeMs: number): Positi
   for (const entry of splitEntries(run)) {
     if (entry.length < ENTRY_HEADER_BYTES || entry.length !== encodedLength(entry, 0))
       return `the entry after entry ${index} is truncated`;
-    if (readUint64(entry, INDEX_OFFSET) !== index + 1) return `entry ${readUint64(entry, INDEX_OFFSET)} follows entry ${index}`;
+    if (readUint64(entry, INDEX_OFFSET) !== index + 1)
+      return `entry ${readUint64(entry, INDEX_OFFSET)} follows entry ${index}`;
     if (digestsConflict(entry.readUInt32LE(DIGEST_OFFSET), digest))
       return `entry ${index + 1} does not match the digest of entry ${index}`;
     index++;
