@@ -249,7 +249,8 @@ export interface Client {
   followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Copy<Type>>;
   /**
    * Calls `onChange` for each write that a node applies, until `signal` is aborted or the client is closed. It is meant
-   * for debugging: a slow watcher misses writes, and the call rejects with `WATCH_ENDED` if the node fails.
+   * for debugging: a slow watcher misses writes, and the call rejects with `WATCH_ENDED` if the node fails. If
+   * `onChange` throws, the watch ends and the call rejects with that error.
    */
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void>;
   /** Adds an event listener. */

@@ -10,6 +10,7 @@ import {
   type OptionRules,
   SIGNAL_RULE,
 } from './arguments.ts';
+import { markApplicationError } from './calls.ts';
 import { createJsonDecoder, createMirrorView } from './copy-view.ts';
 import { subscribe } from './follow.ts';
 import type { NodePool } from './nodes/pool.ts';
@@ -44,7 +45,13 @@ export class Subscriptions {
     const encodedPrefix = percentEncode(this.#keyPrefix);
     const onLine = (line: string) => {
       const change = parseChange(line, encodedPrefix);
-      if (change !== null) onChange(change);
+      if (change === null) return;
+      try {
+        onChange(change);
+      } catch (error) {
+        markApplicationError(error);
+        throw error;
+      }
     };
     return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closingSignal, signal]);
   }

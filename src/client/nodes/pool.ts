@@ -51,7 +51,7 @@ export function createNodePool(settings: ClientSettings): NodePool {
 export class NodePool {
   readonly settings: ClientSettings;
   readonly endpoints: Endpoints;
-  readonly clusterCheck: ClusterCheck;
+  readonly #clusterCheck: ClusterCheck;
   readonly #states = new WeakMap<Endpoint, NodeState>();
   readonly #nodesInBackoff = new Set<NodeState>();
   readonly #listeners = new Set<PoolListener>();
@@ -61,7 +61,7 @@ export class NodePool {
   constructor(settings: ClientSettings) {
     this.settings = settings;
     this.endpoints = new Endpoints(settings);
-    this.clusterCheck = new ClusterCheck(this.endpoints, settings, (error) => {
+    this.#clusterCheck = new ClusterCheck(this.endpoints, settings, (error) => {
       this.#notifyObserver((observer) => observer.onError(error));
       for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
     });
@@ -73,7 +73,7 @@ export class NodePool {
     return () => {
       this.#listeners.delete(listener);
       if (this.#listeners.size > 0) return;
-      this.clusterCheck.stop();
+      this.#clusterCheck.stop();
       for (const state of this.#nodesInBackoff) this.#setStatus(state, 'retryable');
     };
   }
@@ -84,7 +84,7 @@ export class NodePool {
     return status === 'up' || status === 'retryable';
   }
 
-  /** Opens a connection, and tracks the node's health through it. */
+  /** Opens a connection, and tracks the node's health through it. `onReady` waits for the cluster id check. */
   connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
     const state = this.#stateOf(node);
     const isTrial = state.status === 'retryable';
@@ -95,7 +95,9 @@ export class NodePool {
       onReady: (clusterId) => {
         isReady = true;
         this.#handleConnected(node);
-        events.onReady(clusterId);
+        this.#clusterCheck.verify(node, clusterId, () => {
+          if (connection.isOpen) events.onReady(clusterId);
+        });
       },
       onSlowChange: (isSlow) => this.#handleSlowChange(node, connection, isSlow),
       onClosed: (info) => {

@@ -73,14 +73,8 @@ export class NodeSelector {
     return node;
   }
 
-  /** Opens a connection whose `onReady` also waits for the check of the cluster id. */
   connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
-    const onReady = (clusterId: string) =>
-      this.#pool.clusterCheck.verify(node, clusterId, () => {
-        if (connection.isOpen) events.onReady(clusterId);
-      });
-    const connection = this.#pool.connect(node, { ...events, onReady }, responseTimeoutMs);
-    return connection;
+    return this.#pool.connect(node, events, responseTimeoutMs);
   }
 
   recordSuccess(): void {

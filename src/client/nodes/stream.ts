@@ -9,13 +9,16 @@ interface StreamAttemptResult extends CloseInfo {
   readonly hasStarted: boolean;
   /** The node's response if it was not `OK`; otherwise empty. */
   readonly refusal: string;
+  /** Set if the watch must fail instead of trying another node. It is wrapped because a callback can throw anything. */
+  readonly fatal: { readonly error: unknown } | null;
 }
 
 /**
  * Sends `request` to each node in turn until one answers `OK`, and then calls `onLine` for each line. Resolves when
- * any of `signals` is aborted.
+ * any of `signals` is aborted, and rejects with anything that `onLine` throws.
  * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if the user may not read all keys or any node
- * refused the login, otherwise NOT_DONE; WATCH_ENDED if the stream ends
+ * refused the login, otherwise NOT_DONE; WATCH_ENDED if the stream ends; CONFIG_INVALID if the nodes belong to
+ * different clusters
  */
 export async function watchStream(
   pool: NodePool,
@@ -28,10 +31,13 @@ export async function watchStream(
   let error = notDoneError('no node has answered yet');
   while (!isAborted()) {
     // Resolving a host name can add endpoints.
-    const node = pool.endpoints.all.find((each) => !tried.has(each));
+    const untried = pool.endpoints.all.filter((each) => !tried.has(each));
+    // Nodes in backoff come last. They are not skipped, because each node gets only one attempt.
+    const node = untried.find((each) => pool.isAvailable(each)) ?? untried[0];
     if (node === undefined) throw error;
     tried.add(node);
-    const { hasStarted, refusal, cause, reason } = await streamFromNode(pool, node, request, onLine, signals);
+    const { hasStarted, refusal, fatal, cause, reason } = await streamFromNode(pool, node, request, onLine, signals);
+    if (fatal !== null) throw fatal.error;
     if (isAborted()) return;
     if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${reason}`, 'Watch again.');
     if (isDenial(refusal)) throw permissionDeniedError(refusal);
@@ -51,7 +57,12 @@ function streamFromNode(
   return new Promise((resolve) => {
     let hasStarted = false;
     let refusal = '';
+    let fatal: StreamAttemptResult['fatal'] = null;
     const abort = () => connection.destroy();
+    const failWith = (error: unknown) => {
+      fatal ??= { error };
+      connection.destroy();
+    };
     // Once it has started, the stream is silent for as long as nothing changes.
     const giveUpUnlessStarted = () => {
       if (!hasStarted) connection.fail('the node does not answer');
@@ -60,7 +71,11 @@ function streamFromNode(
       onReady: () => connection.send('', request),
       hasMoreLines(_, { line }) {
         if (hasStarted) {
-          onLine(line);
+          try {
+            onLine(line);
+          } catch (error) {
+            failWith(error);
+          }
         } else if (line === 'OK') {
           hasStarted = true;
           connection.markStreamIdle();
@@ -74,13 +89,14 @@ function streamFromNode(
       onClosed(info) {
         removeListener();
         for (const signal of signals) signal.removeEventListener('abort', abort);
-        resolve({ ...info, hasStarted, refusal });
+        resolve({ ...info, hasStarted, refusal, fatal });
       },
     });
     const removeListener = pool.addListener({
       onNodeFailed(failed) {
         if (failed === node) giveUpUnlessStarted();
       },
+      onClusterMismatch: failWith,
     });
     for (const signal of signals) signal.addEventListener('abort', abort);
   });
