@@ -3,7 +3,7 @@ import { tracingChannel } from 'node:diagnostics_channel';
 import { type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
-import { ClientClosed } from './nodes/outcomes.ts';
+import { ClientClosed, TransactionsUnsupported } from './nodes/outcomes.ts';
 
 /** Runs `work` as the call `operation`. `key` is undefined if the call has no single key or prefix. */
 export type RunCall = <Result>(
@@ -51,6 +51,7 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCa
 function describeFailure(error: RaftkvError, call: string): RaftkvError {
   const message = `${call}: ${error.message}`;
   if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
+  if (error instanceof TransactionsUnsupported) return new TransactionsUnsupported(message);
   return new RaftkvError(error.code, message, error.remedy, error.cause);
 }
 

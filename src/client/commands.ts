@@ -4,6 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { BAD_LINE, upgradeRequired } from '../memcached/reply-texts.ts';
 import type { IncrOptions, Item, SetOptions, WriteOptions } from './api.ts';
 import {
   checkCasValue,
@@ -49,10 +50,7 @@ const META_CONDITION_FAILED = ['EX', 'NF'];
 /** A command line with the exptime `keep`. */
 const KEEPS_TTL = /^(set|cas) [^ ]+ \d+ keep /;
 /** How such a line is rejected below cluster level 6: by a node of this version, and by an older one. */
-const KEEP_TTL_UNSUPPORTED = [
-  'SERVER_ERROR cannot keep the TTL: an upgrade is not finished',
-  'CLIENT_ERROR bad command line format',
-];
+const KEEP_TTL_UNSUPPORTED = [upgradeRequired('keep the TTL'), BAD_LINE];
 
 /** All keys that are passed to or returned from this class are the application's, without the key prefix. */
 export class Commands {

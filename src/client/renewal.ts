@@ -1,8 +1,7 @@
 /** Extends the TTL of an item without changing it, for locks, holds and web sessions. */
-import { RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
 import { isUnwrapped } from './lifecycle.ts';
-import { transactionsUnsupportedError } from './nodes/outcomes.ts';
+import { isTransactionsUnsupported } from './nodes/outcomes.ts';
 
 /** Four renewals per TTL leave time for retries. */
 export const renewalIntervalMs = (ttlSeconds: number) => (ttlSeconds * 1000) / 4;
@@ -24,7 +23,7 @@ export async function renewItem(
     try {
       return (await client.touch(key, ttlSeconds, item.unique)) ? item.unique : null;
     } catch (error) {
-      if (!lacksTransactions(error)) throw error;
+      if (!isTransactionsUnsupported(error)) throw error;
     }
   }
   const [isStored, current] = await Promise.all([
@@ -32,9 +31,4 @@ export async function renewItem(
     client.getItem(key),
   ]);
   return isStored && current?.value.equals(item.value) ? current.unique : null;
-}
-
-/** The error's code is the general NOT_DONE, so only its remedy identifies it. */
-function lacksTransactions(error: unknown): boolean {
-  return error instanceof RaftkvError && error.remedy === transactionsUnsupportedError('').remedy;
 }

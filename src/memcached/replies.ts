@@ -1,4 +1,5 @@
 /** The constant replies, encoded once. */
+import * as texts from './reply-texts.ts';
 
 const encodeReplyLine = (text: string) => Buffer.from(`${text}\r\n`, 'latin1');
 
@@ -24,7 +25,7 @@ export const VERSION = encodeReplyLine(`VERSION ${PROTOCOL_VERSION}`);
 export const META_NOOP = encodeReplyLine('MN');
 
 export const ERROR = encodeReplyLine('ERROR');
-export const BAD_LINE = encodeReplyLine('CLIENT_ERROR bad command line format');
+export const BAD_LINE = encodeReplyLine(texts.BAD_LINE);
 export const BAD_DELETE = encodeReplyLine('CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]');
 export const BAD_DATA_CHUNK = encodeReplyLine('CLIENT_ERROR bad data chunk');
 export const BAD_DELTA = encodeReplyLine('CLIENT_ERROR invalid numeric delta argument');
@@ -32,7 +33,7 @@ export const BAD_EXPTIME = encodeReplyLine('CLIENT_ERROR invalid exptime argumen
 export const NON_NUMERIC = encodeReplyLine('CLIENT_ERROR cannot increment or decrement non-numeric value');
 export const FLUSH_NOT_ALLOWED = encodeReplyLine('CLIENT_ERROR flush_all not allowed');
 export const BAD_STATS_DETAIL = encodeReplyLine('CLIENT_ERROR usage: stats detail on|off|dump');
-export const UNAUTHENTICATED = encodeReplyLine('CLIENT_ERROR unauthenticated');
+export const UNAUTHENTICATED = encodeReplyLine(texts.UNAUTHENTICATED);
 export const AUTHENTICATION_FAILURE = encodeReplyLine('CLIENT_ERROR authentication failure');
 export const BAD_TOKEN_FORMAT = encodeReplyLine('CLIENT_ERROR bad authentication token format');
 export const BAD_TERMINATION = encodeReplyLine('CLIENT_ERROR bad command line termination');
@@ -65,29 +66,31 @@ export const NO_SESSION = encodeReplyLine('CLIENT_ERROR a number needs a session
 export const SESSIONS_NOT_READY = encodeReplyLine(
   'SERVER_ERROR no sessions now: an upgrade is not finished, or the disks are full',
 );
-export const SESSION_ENDED = encodeReplyLine('SERVER_ERROR session ended: nothing was changed');
-export const SESSION_MOVED = encodeReplyLine('SERVER_ERROR session moved: nothing was changed');
-export const OUT_OF_ORDER = encodeReplyLine('SERVER_ERROR out of order: nothing was changed');
+export const SESSION_ENDED = encodeReplyLine(texts.SESSION_ENDED);
+export const SESSION_MOVED = encodeReplyLine(texts.SESSION_MOVED);
+export const OUT_OF_ORDER = encodeReplyLine(texts.OUT_OF_ORDER);
 export const TOO_MANY_SESSIONS = encodeReplyLine('SERVER_ERROR too many sessions');
 export const NO_TRANSACTION = encodeReplyLine('CLIENT_ERROR begin a transaction first: nothing was changed');
 export const TRANSACTIONS_NOT_READY = encodeReplyLine('SERVER_ERROR no transactions now: an upgrade is not finished');
 export const NOT_IN_TRANSACTION = encodeReplyLine('CLIENT_ERROR this command can not be in a transaction');
 export const TRANSACTION_TOO_LARGE = encodeReplyLine('CLIENT_ERROR the transaction is too large');
 export const KEY_WRITTEN_TWICE = encodeReplyLine('CLIENT_ERROR the transaction writes this item twice');
-export const READ_TIMED_OUT = encodeReplyLine('SERVER_ERROR no quorum');
-export const WRITE_TIMED_OUT = encodeReplyLine('SERVER_ERROR no quorum: outcome unknown');
-export const READ_NODE_STOPPING = encodeReplyLine('SERVER_ERROR node is stopping');
+export const READ_TIMED_OUT = encodeReplyLine(texts.READ_TIMED_OUT);
+export const WRITE_TIMED_OUT = encodeReplyLine(`SERVER_ERROR no quorum${texts.OUTCOME_UNKNOWN_SUFFIX}`);
+export const READ_NODE_STOPPING = encodeReplyLine(texts.READ_NODE_STOPPING);
 /** The shutdown notice. It differs from READ_NODE_STOPPING, after which later requests may still have been executed. */
-export const NODE_HAS_STOPPED = encodeReplyLine('SERVER_ERROR node has stopped');
-export const WRITE_NODE_STOPPING = encodeReplyLine('SERVER_ERROR node is stopping: outcome unknown');
+export const NODE_HAS_STOPPED = encodeReplyLine(texts.NODE_HAS_STOPPED);
+export const WRITE_NODE_STOPPING = encodeReplyLine(`SERVER_ERROR node is stopping${texts.OUTCOME_UNKNOWN_SUFFIX}`);
 /** The node's state has diverged from that of the other replicas. */
-export const READ_OUT_OF_SERVICE = encodeReplyLine('SERVER_ERROR node is out of service');
-export const WRITE_OUT_OF_SERVICE = encodeReplyLine('SERVER_ERROR node is out of service: outcome unknown');
+export const READ_OUT_OF_SERVICE = encodeReplyLine(texts.READ_OUT_OF_SERVICE);
+export const WRITE_OUT_OF_SERVICE = encodeReplyLine(
+  `SERVER_ERROR node is out of service${texts.OUTCOME_UNKNOWN_SUFFIX}`,
+);
 /** The node installed a snapshot instead of applying the entry that contains the write's result. */
-export const WRITE_OVERTAKEN = encodeReplyLine('SERVER_ERROR node was behind: outcome unknown');
-export const WRITE_REFUSED_DISK_FULL = encodeReplyLine('SERVER_ERROR disk full: nothing was changed');
+export const WRITE_OVERTAKEN = encodeReplyLine(`SERVER_ERROR node was behind${texts.OUTCOME_UNKNOWN_SUFFIX}`);
+export const WRITE_REFUSED_DISK_FULL = encodeReplyLine(texts.WRITE_REFUSED_DISK_FULL);
 
 /** The reply to a command that needs a higher cluster level. */
 export function upgradeRequiredReply(action: string): Buffer {
-  return encodeReplyLine(`SERVER_ERROR cannot ${action}: an upgrade is not finished`);
+  return encodeReplyLine(texts.upgradeRequired(action));
 }

@@ -6,7 +6,7 @@ import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'n
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import type { Clock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
-import { NODE_STOPPED } from './outcomes.ts';
+import { NODE_HAS_STOPPED, UNAUTHENTICATED } from '../../memcached/reply-texts.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 import { IdleTimer } from './timers.ts';
 
@@ -87,11 +87,6 @@ const GREETING = 'mn notice\r\n';
 /** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
 const LOGIN_GREETING = 'mn notice login\r\n';
 const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
-/**
- * The reply to the greeting from a node that requires a login. The password is sent only after this reply: a login is
- * a `set`, so any other node would store the password as an item.
- */
-const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 
 /**
  * Requests must wait until the node has answered the greeting. A node at its connection limit accepts a connection and
@@ -251,7 +246,8 @@ export class Connection<Request> {
 
   #handleGreetingReply(line: string): void {
     const login = this.#login;
-    if (line === LOGIN_REQUIRED && login !== null && this.#state === 'greeting') {
+    // The password is sent only on request: a login is a `set`, so any other node would store it as an item.
+    if (line === UNAUTHENTICATED && login !== null && this.#state === 'greeting') {
       this.#state = 'logging-in';
       this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
       return;
@@ -268,7 +264,8 @@ export class Connection<Request> {
   }
 
   #handleReply(reply: Reply): void {
-    if (reply.line === NODE_STOPPED) {
+    // The last line from a node that shuts down. It has executed none of the requests that are still unanswered.
+    if (reply.line === NODE_HAS_STOPPED) {
       const unprocessed = this.#requests.slice(this.#firstPendingIndex);
       this.#requests = [];
       this.#firstPendingIndex = 0;

@@ -1,16 +1,28 @@
 /** Classifies a node's error responses, and creates the errors that tell the application what happened to a call. */
 import { RaftkvError } from '../../base/errors.ts';
+import * as texts from '../../memcached/reply-texts.ts';
 
 export function notDoneError(reason: string): RaftkvError {
   return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, 'Try again.');
 }
 
+/** In the global registry, because a lock from the ES module build may use a client from the CommonJS build. */
+const TRANSACTIONS_UNSUPPORTED_BRAND = Symbol.for('raftkv.TransactionsUnsupported');
+
+/** The NOT_DONE of a server without transactions. Recognize it with `isTransactionsUnsupported`. */
+export class TransactionsUnsupported extends RaftkvError {
+  constructor(message: string) {
+    super('NOT_DONE', message, 'Finish the upgrade of the cluster. memcached has no transactions.');
+    Object.defineProperty(this, TRANSACTIONS_UNSUPPORTED_BRAND, { value: true });
+  }
+}
+
 export function transactionsUnsupportedError(reason: string): RaftkvError {
-  return new RaftkvError(
-    'NOT_DONE',
-    `nothing was changed: ${reason}`,
-    'Finish the upgrade of the cluster. memcached has no transactions.',
-  );
+  return new TransactionsUnsupported(`nothing was changed: ${reason}`);
+}
+
+export function isTransactionsUnsupported(error: unknown): boolean {
+  return TRANSACTIONS_UNSUPPORTED_BRAND in Object(error);
 }
 
 export function outcomeUnknownError(reason: string): RaftkvError {
@@ -22,15 +34,17 @@ export function accessRefusedError(reason: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', reason, 'Check the user and the password.');
 }
 
+const DENIAL = new RegExp(`^(NOT_COMMITTED \\d+ )?CLIENT_ERROR ${texts.PERMISSION_DENIED_PREFIX}`);
+
 /** Whether a node has rejected a request, or a command of a transaction, because the user lacks a permission. */
 export function isDenial(line: string): boolean {
-  return /^(NOT_COMMITTED \d+ )?CLIENT_ERROR permission denied: /.test(line);
+  return DENIAL.test(line);
 }
 
 /** @param line a response for which `isDenial` is true */
 export function permissionDeniedError(line: string): RaftkvError {
   const remedy = "Connect as another user, or grant the permission in the cluster's permissionsFile.";
-  return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf('permission denied')), remedy);
+  return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf(texts.PERMISSION_DENIED_PREFIX)), remedy);
 }
 
 export function unreachableError(reason: string): RaftkvError {
@@ -49,25 +63,17 @@ export class ClientClosed extends RaftkvError {
   }
 }
 
-/** The last line from a node that shuts down. It has executed none of the requests that are still unanswered. */
-export const NODE_STOPPED = 'SERVER_ERROR node has stopped';
 /** The node did not execute the request, but another node may. */
 const NODE_UNAVAILABLE_REPLIES = [
-  'SERVER_ERROR no quorum',
-  'SERVER_ERROR node is stopping',
-  NODE_STOPPED,
-  'SERVER_ERROR node is out of service',
+  texts.READ_TIMED_OUT,
+  texts.READ_NODE_STOPPING,
+  texts.NODE_HAS_STOPPED,
+  texts.READ_OUT_OF_SERVICE,
 ];
-/** No node can execute the request at the moment. */
-const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
-const OUTCOME_UNKNOWN = /^SERVER_ERROR .*: outcome unknown$/;
+const OUTCOME_UNKNOWN = new RegExp(`^SERVER_ERROR .*${texts.OUTCOME_UNKNOWN_SUFFIX}$`);
 export const ERROR_REPLY = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 /** The write has changed nothing, but will be accepted once the session has been resumed on this connection. */
-const OUT_OF_SEQUENCE = [
-  'SERVER_ERROR session ended: nothing was changed',
-  'SERVER_ERROR out of order: nothing was changed',
-  'SERVER_ERROR session moved: nothing was changed',
-];
+const OUT_OF_SEQUENCE = [texts.SESSION_ENDED, texts.OUT_OF_ORDER, texts.SESSION_MOVED];
 
 type ReplyKind = 'success' | 'out-of-sequence' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'denied' | 'refused';
 
@@ -78,7 +84,7 @@ export function classifyReply(line: string): ReplyKind {
   if (OUT_OF_SEQUENCE.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
   if (NODE_UNAVAILABLE_REPLIES.includes(line)) return 'unavailable';
-  return line === DISK_FULL ? 'disk-full' : 'refused';
+  return line === texts.WRITE_REFUSED_DISK_FULL ? 'disk-full' : 'refused';
 }
 
 /** Whether the response shows that this node can't serve requests, although another one might. */

@@ -1,0 +1,26 @@
+/**
+ * The error replies that the client library acts on, without their line breaks. `replies.ts` encodes them for the
+ * server. They must never change, because clients and servers of different versions work together. This file imports
+ * nothing, so that the library's bundle does not include the server's side of the protocol.
+ */
+
+export const BAD_LINE = 'CLIENT_ERROR bad command line format';
+export const UNAUTHENTICATED = 'CLIENT_ERROR unauthenticated';
+export const SESSION_ENDED = 'SERVER_ERROR session ended: nothing was changed';
+export const SESSION_MOVED = 'SERVER_ERROR session moved: nothing was changed';
+export const OUT_OF_ORDER = 'SERVER_ERROR out of order: nothing was changed';
+export const READ_TIMED_OUT = 'SERVER_ERROR no quorum';
+export const READ_NODE_STOPPING = 'SERVER_ERROR node is stopping';
+export const NODE_HAS_STOPPED = 'SERVER_ERROR node has stopped';
+export const READ_OUT_OF_SERVICE = 'SERVER_ERROR node is out of service';
+export const WRITE_REFUSED_DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
+
+/** Ends the `SERVER_ERROR` for a write that may have taken effect. */
+export const OUTCOME_UNKNOWN_SUFFIX = ': outcome unknown';
+/** Starts the message of the `CLIENT_ERROR` for a request that the user may not make. */
+export const PERMISSION_DENIED_PREFIX = 'permission denied: ';
+
+/** The reply to a command that needs a higher cluster level. */
+export function upgradeRequired(action: string): string {
+  return `SERVER_ERROR cannot ${action}: an upgrade is not finished`;
+}
