@@ -37,6 +37,17 @@ interface PipelineOwner extends Job {
  * at the head of the queue, after its own confirmation and after all earlier writes. If a write follows reads that have
  * not been executed, the reads are proposed ahead of it (`PendingReads`). Where that is impossible, because they are
  * large or the cluster level is too low, the write waits in the input buffer.
+ *
+ * Commands with connection state are handled in these places:
+ *
+ * - Sessions (`session.ts`): `#startWrite` submits `session` and numbered writes; `#finishSessionChange` applies the
+ *   result of `session`.
+ * - Transactions (`transaction.ts`): `submit` collects the commands, `#startWrite` proposes them on `commit`, and
+ *   `#applyOutcome` finishes `begin`.
+ * - Streams (`../streams/`): `#startLocal` creates one for `watch` and `#subscribe` for `follow`. `#openStream` starts
+ *   it, and `restrictToSync` limits the requests that may follow.
+ * - `session` and `begin` also block later requests (`#barrierSlot`), and may run as reads (`#deny`, `isReadOnly`).
+ * - `reauthorize`, `heldBytes` and `abandon` cover an open transaction or stream.
  */
 export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client, ReadCompletion {
   /** Whether the client has sent `mn notice`. */
@@ -384,9 +395,11 @@ function restrictToSync(parser: Request): ConnectionReplyStatus | null {
 }
 
 /** Whether a failed request is certain to have changed nothing. */
-function isReadOnly({ command, found }: Slot): boolean {
+function isReadOnly({ command, found, ownsReadConfirmation }: Slot): boolean {
   // Once in the log, an `mg` with N may create the item, and one with R may win the right to refresh it.
   if (command === Command.metaRefresh && found !== null) return false;
+  // With the verdict `catchUp`, `session` runs as a read and is never proposed.
+  if (command === Command.session) return ownsReadConfirmation;
   // `begin` only checks whether the cluster supports transactions.
   return commandKindOf(command) === 'read' || command === Command.begin;
 }
