@@ -122,7 +122,7 @@ export function openSocket({ address, tls }: Pick<ServerAccess, 'address' | 'tls
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
-function serverNameOf({ host }: NodeAddress): Pick<ConnectionOptions, 'servername'> {
+export function serverNameOf({ host }: NodeAddress): Pick<ConnectionOptions, 'servername'> {
   return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
 }
 

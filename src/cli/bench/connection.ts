@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { holdUntilVerified } from '../admin/cluster-check.ts';
-import { LOGIN_REQUIRED, loginProbe, loginRequest, type ServerAccess } from '../admin/text-connection.ts';
+import { LOGIN_REQUIRED, loginProbe, loginRequest, type ServerAccess, serverNameOf } from '../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** A low-overhead memcached text protocol connection for the load generator. */
@@ -76,7 +76,8 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     return true;
   };
   const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: readBuffer, callback: read } };
-  const socket: Socket = tls === null ? connectTcp(options) : connectTls({ ...tls, ...options });
+  const socket: Socket =
+    tls === null ? connectTcp(options) : connectTls({ ...serverNameOf(address), ...tls, ...options });
   holdUntilVerified(socket, access);
   socket.on('error', (error) => {
     reason = error.message;
