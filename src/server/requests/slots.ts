@@ -12,8 +12,11 @@ import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import { bytesSharedWithStore, type PageChunk } from './page.ts';
 
-/** The estimated memory of a pending request: its slot, one key, and its entry in the replica's queue. */
-const SLOT_OVERHEAD_BYTES = 512;
+/**
+ * The estimated memory of a pending request: about 600 bytes for its slot, including the trace, and the rest for one
+ * key and its entry in the replica's queue.
+ */
+const SLOT_OVERHEAD_BYTES = 896;
 const NO_FLAGS = new MetaFlags();
 
 /** The pipeline that a slot belongs to. */

@@ -7,7 +7,7 @@ import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
 /** A memory limit that is reached by the tenth small pending request. */
-const TEN_REQUESTS_BYTES = 5000;
+const TEN_REQUESTS_BYTES = 8500;
 
 const get = (key: string, opcode: number = Opcode.get) => packet(opcode, { key });
 const set = (key: string, value: string) => storage(Opcode.set, key, value);

@@ -8,7 +8,7 @@ import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, type TextClient, turn } from '../../support/text-client.ts';
 
 /** A memory limit that is reached by the tenth small pending request. */
-const TEN_REQUESTS_BYTES = 5000;
+const TEN_REQUESTS_BYTES = 8500;
 
 const set = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
 
