@@ -156,7 +156,7 @@ async function expectEveryWriteOnce(running: Writers): Promise<void> {
 }
 
 it.each(runs)(
-  'a cluster of the previous release is upgraded node by node, rolled back, and upgraded for good (run %i)',
+  'a cluster on the previous release is upgraded node by node, rolled back, and upgraded permanently (run %i)',
   async () => {
     await startAll('previous');
     await untilLevel(PREVIOUS.level);
@@ -228,7 +228,7 @@ it('a cluster with logins can be rolled back until the level rises, and then rec
 });
 
 it.each(runs)(
-  'nodes go to the next release one after the other, and back until the upgrade is finished (run %i)',
+  'nodes upgrade to the next release one by one, and can roll back until the upgrade is finished (run %i)',
   async () => {
     await startAll('this');
     writers = await startWriters(cluster);
@@ -275,7 +275,7 @@ async function expectNoWayBack(id: number): Promise<void> {
 }
 
 it.each(runs)(
-  'the first release is stopped as a whole, and can come back until the upgrade is finished (run %i)',
+  'the first release is upgraded with a full stop, and can be rolled back to until the upgrade is finished (run %i)',
   async () => {
     await startAll('first');
     writers = await startWriters(cluster);
@@ -301,7 +301,7 @@ it.each(runs)(
   },
 );
 
-it('a node of the first release that is left running is refused, and harms nothing', async () => {
+it('a node left running the first release is rejected and does no harm', async () => {
   await startAll('first');
   const from = cluster.lines().length;
   await change([1, 2], 'this');

@@ -154,9 +154,9 @@ export function comparesBinaryWithMemcached(streams: number): void {
     for (const what of AVOIDED) console.log(`  not asked: ${what}`);
   });
 
-  describe.skipIf(version === null)('the same binary requests, to this server and to memcached', () => {
+  describe.skipIf(version === null)('identical binary requests sent to raftkv and memcached', () => {
     const seeds = Array.from({ length: streams }, (_, i) => 7000 + i);
-    it.each(seeds)('have the same responses (seed %i)', async (seed) => {
+    it.each(seeds)('get the same replies (seed %i)', async (seed) => {
       memcached ??= await startMemcached();
       const generator = new BinaryGenerator(seededRandom(seed));
       const { port } = await serveStore();

@@ -94,9 +94,9 @@ export function comparesWithMemcached(streams: number): void {
     for (const what of AVOIDED) console.log(`  not asked: ${what}`);
   });
 
-  describe.skipIf(version === null)('the same stream, to this server and to memcached', () => {
+  describe.skipIf(version === null)('an identical request stream sent to raftkv and memcached', () => {
     const seeds = Array.from({ length: streams }, (_, i) => 5000 + i);
-    it.each(seeds)('has the same replies but for the differences that are meant (seed %i)', async (seed) => {
+    it.each(seeds)('gets the same replies, apart from intentional differences (seed %i)', async (seed) => {
       memcached ??= await startMemcached();
       const generator = new Generator(seededRandom(seed), DIALECT);
       const { port } = await serveStore();

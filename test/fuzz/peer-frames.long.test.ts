@@ -31,7 +31,7 @@ type Dial = (port: number) => Socket;
 it.each([
   ['plain', false],
   ['with TLS', true],
-])('forged frames end no process, and leave the state as it was: %s', { timeout: 900_000 }, async (_, secure) => {
+])('forged frames neither crash a process nor change the state: %s', { timeout: 900_000 }, async (_, secure) => {
   console.log(`RAFTKV_SEED=${SEED}`);
   const cluster = await startCluster({ secure });
   onTestFinished(() => cluster.stop());

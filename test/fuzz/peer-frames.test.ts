@@ -29,7 +29,7 @@ function takes(frame: Buffer, receive: () => void): boolean {
   }
 }
 
-it(`forged frames are of every kind, and some of each are well-formed (RAFTKV_SEED=${SEED})`, () => {
+it(`forged frames cover every frame type, with well-formed samples of each (RAFTKV_SEED=${SEED})`, () => {
   const frames = new PeerFrames(new Random(SEED));
   const target = { term: 5, lastIndex: 9, commitIndex: 8, clusterId: '', isFromLeader: false };
   const kinds = new Set<string>();
@@ -44,7 +44,7 @@ it(`forged frames are of every kind, and some of each are well-formed (RAFTKV_SE
   expect([...kinds].sort()).toEqual(all);
 });
 
-it(`forged frames of peers end no node, and change no state (RAFTKV_SEED=${SEED})`, async () => {
+it(`forged peer frames neither crash a node nor change the state (RAFTKV_SEED=${SEED})`, async () => {
   const cluster = await Cluster.start();
   const random = new Random(SEED);
   const frames = new PeerFrames(random);

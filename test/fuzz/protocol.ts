@@ -70,9 +70,9 @@ const DIALECT: Dialect = {
 const clock: Clock = { ...systemClock, wallMs: () => NOW_MS };
 
 export function comparesWithModel(streams: number): void {
-  describe('a stream of requests, split anywhere', () => {
+  describe('a request stream split at arbitrary offsets', () => {
     it.each(Array.from({ length: streams }, (_, i) => 1000 + i))(
-      'gets the replies that the model gives (seed %i)',
+      'gets the replies that the model predicts (seed %i)',
       async (seed) => {
         const random = seededRandom(seed);
         const generator = new Generator(random, DIALECT);

@@ -21,11 +21,11 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-it('every name of a release is still there for the operators of a cluster', async () => {
+it('every released name that cluster operators use still exists', async () => {
   expect(lostSinceReleases('cluster', await namesOfCluster(cluster))).toEqual([]);
 });
 
-it.each(releases)('a program that uses all that the package exported at %s compiles', (release) => {
+it.each(releases)('an application that uses every export of %s still compiles', (release) => {
   const program = join(import.meta.dirname, release, 'program.ts');
   const { stdout } = spawnSync(COMPILER, [...OPTIONS, program], { cwd: root, encoding: 'utf8' });
   const lines = readFileSync(program, 'utf8').split('\n');

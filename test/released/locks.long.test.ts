@@ -14,7 +14,7 @@ const TTL = { ttlSeconds: 60 };
 /** A build takes minutes on a busy machine. */
 const BUILD_TIMEOUT_MS = 600_000;
 
-describe.each(releases)('with the library and the nodes of %s', (release) => {
+describe.each(releases)('with the client library and nodes of %s', (release) => {
   let folder: string;
   let cluster: Cluster;
   let released: typeof current;

@@ -14,23 +14,23 @@ import { namesOfSettings } from './setting-names.ts';
 
 const SCHEMA = resolve(import.meta.dirname, '../../cluster.schema.json');
 
-describe('every name of a release is still there', () => {
+describe('every released name still exists', () => {
   it('on the command line, in cluster.json and in the environment', () => {
     const settings = namesOfSettings(JSON.parse(readFileSync(SCHEMA, 'utf8')), ENV_VARIABLES);
     const names = { ...namesOfCommands(createProgram()), 'cluster.json': settings };
     expect(lostSinceReleases('commands', names)).toEqual([]);
   });
 
-  it('in the protocol of clients', async () => {
+  it('in the client protocol', async () => {
     expect(lostSinceReleases('protocol', await namesOfProtocol())).toEqual([]);
   });
 });
 
-describe('a comparison with a release', () => {
+describe('comparing names with a release', () => {
   const sentences = (then: Names, now: Names) => lostNames('1.0', then, now).map(({ sentence }) => sentence);
   const facts = (then: readonly string[], now: readonly string[]) => sentences({ a: { b: then } }, { a: { b: now } });
 
-  it('names what is gone, and accepts what was added', () => {
+  it('reports removed names and accepts added ones', () => {
     const then = { 'GET /status': { term: ['number'] }, 'raftkv top': {} };
     expect(sentences(then, { ...then, 'GET /status': { term: ['number'], level: ['number'] }, more: {} })).toEqual([]);
     expect(sentences(then, { 'GET /status': { level: ['number'] } })).toEqual([
@@ -39,7 +39,7 @@ describe('a comparison with a release', () => {
     ]);
   });
 
-  it('shows what no longer holds', () => {
+  it('reports properties that no longer hold', () => {
     expect(facts(['string', 'says leader'], ['string', 'says leader', 'says learner'])).toEqual([]);
     expect(facts(['string', 'says leader'], ['string', 'says boss'])).toEqual([
       '`b` of `a` was "says leader" in 1.0, and is "says boss" now.',
@@ -50,19 +50,19 @@ describe('a comparison with a release', () => {
     expect(facts(['number'], ['null or number'])).toHaveLength(1);
   });
 
-  it('lets a range become wider, not narrower', () => {
+  it('allows a range to widen but not to narrow', () => {
     expect(facts(['from 1 to 5'], ['from 0 to Infinity'])).toEqual([]);
     expect(facts(['from 1 to 5'], ['from 2 to 5'])).toHaveLength(1);
     expect(facts(['from 1 to 5'], ['from 1 to 4'])).toHaveLength(1);
     expect(facts(['from 1 to 5'], ['number'])).toHaveLength(1);
   });
 
-  it('lets less be needed, not more', () => {
+  it('allows requirements to be dropped but not added', () => {
     expect(facts(['needs --id'], [])).toEqual([]);
     expect(facts([], ['needs --id'])).toEqual(['`b` of `a` is "needs --id" now, which it was not in 1.0.']);
   });
 
-  it('knows the fields of JSON with their types, and the words among them', () => {
+  it('extracts JSON fields with their types and enum values', () => {
     const nodes = [
       { role: 'leader', term: 1 },
       { role: 'follower', term: null, code: 'NOT_LEADER' },

@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { writeNextRelease } from './next.ts';
 
 /** Whether it is valid TypeScript is in the long test. */
-it('the next release fits the present source', () => {
+it('the patches for the simulated next release apply to the current source', () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-next-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   expect(() => writeNextRelease(folder)).not.toThrow();

@@ -7,7 +7,7 @@ import { writeMixedProject } from './mixed-project.ts';
 /** A few; `npm run sim -- --mixed` runs as many as there is time for. */
 const SEEDS = Array.from({ length: 15 }, (_, i) => 1 + i);
 
-it('finds every promise kept in clusters whose nodes run two programs', async () => {
+it('finds no invariant violation in mixed-version clusters', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-mixed-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   writeMixedProject(folder);

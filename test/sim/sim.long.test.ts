@@ -6,7 +6,7 @@ import { SUSTAINED_FAULT_KINDS } from './sustained-fault-kinds.ts';
 
 /** Each kind of fault takes place and is survived, however seldom plans have it. `npm run sim` runs seeds by number. */
 describe('the simulator', () => {
-  it('comes to the same trace hash when a seed is run again', async () => {
+  it('produces the same trace hash when a seed is rerun', async () => {
     for (const seed of [1, 5, 7]) {
       const [once, again] = [await runKept(seed), await runKept(seed)];
       expect(again.traceHash, `seed ${seed}`).toBe(once.traceHash);
@@ -14,20 +14,23 @@ describe('the simulator', () => {
     }
   });
 
-  it('sees sessions protected from other users after the cluster level has risen amid faults', async () => {
+  it('verifies that sessions are protected from other users after the cluster level is raised during faults', async () => {
     const has = ({ authorsFromMs, faults }: Plan) => authorsFromMs > 0 && faults.includes('kill');
     await runUntilHappened('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
   });
 
-  it.each(SUSTAINED_FAULT_KINDS)('sees the others serve while one node is %s', async (kind) => {
-    await runUntilHappened(`sustained fault: ${kind}`, ({ sustainedFault }) => sustainedFault === kind);
-  });
+  it.each(SUSTAINED_FAULT_KINDS)(
+    'verifies that the cluster keeps serving during the sustained fault %s',
+    async (kind) => {
+      await runUntilHappened(`sustained fault: ${kind}`, ({ sustainedFault }) => sustainedFault === kind);
+    },
+  );
 
-  it.each(SCENARIO_KINDS)('sees a cluster come through the scenario %s', async (kind) => {
+  it.each(SCENARIO_KINDS)('verifies that a cluster survives the scenario %s', async (kind) => {
     await runUntilHappened(`scenario: ${kind}`, ({ scenario }) => scenario === kind);
   });
 
-  it.each(['wipe', 'rot', 'swapBack'] as const)('sees a cluster heal from the fault %s', async (kind) => {
+  it.each(['wipe', 'rot', 'swapBack'] as const)('verifies that a cluster recovers from the fault %s', async (kind) => {
     const has = ({ sustainedFault, nodeIds, faults }: Plan) =>
       sustainedFault === null && nodeIds.length > 1 && faults.includes(kind);
     // A damaged snapshot takes no rights away.
@@ -35,7 +38,7 @@ describe('the simulator', () => {
   });
 
   it.each(['addMember', 'removeMember', 'replaceMember', 'promoteMember'] as const)(
-    'sees %s carried out',
+    'verifies that %s completes',
     async (kind) => {
       const has = ({ sustainedFault, faults }: Plan) => sustainedFault === null && faults.includes(kind);
       const { counts } = await runUntilHappened(kind, has);

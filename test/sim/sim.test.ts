@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { runKept } from './seeds.ts';
 
 /** `npm run sim` runs as many seeds as there is time for. */
-it('the simulator finds every promise kept, and comes to the same trace hash when a seed is run again', async () => {
+it('the simulator finds no invariant violation, and produces the same trace hash when a seed is rerun', async () => {
   const [once, again, other] = [await runKept(2), await runKept(2), await runKept(3)];
   expect(again.traceHash).toBe(once.traceHash);
   expect(again.events).toBe(once.events);

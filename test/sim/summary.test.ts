@@ -5,7 +5,7 @@ import { NEVER_HAPPENED_PLANS_MIN, Summary } from './summary.ts';
 const run = (faults: RunResult['faults']) =>
   ({ violation: null, simulatedMs: 1, cpuMs: 1, undecided: false, counts: {}, faults }) as unknown as RunResult;
 
-it('a summary names the kinds of faults that were planned often and never happened, over all runs', () => {
+it('a summary lists the fault kinds that were often planned but never injected in any run', () => {
   const summary = new Summary();
   const half = NEVER_HAPPENED_PLANS_MIN / 2;
   summary.add(run({ often: { planned: half, happened: 0 }, once: { planned: half, happened: 1 } }));

@@ -17,8 +17,8 @@ const OUTCOMES = [
   { outcome: 'nothing', random: () => 1 },
 ];
 
-describe.each(OUTCOMES)('power loss that keeps $outcome of what was not synced', ({ random }) => {
-  it('brings nothing back to a disk that was wiped, be it a name whose removal was not durable', async () => {
+describe.each(OUTCOMES)('a power loss that keeps $outcome of the unsynced changes', ({ random }) => {
+  it('restores nothing on a wiped disk, not even a file whose removal was not durable', async () => {
     const disk = new MemoryDisk();
     await create(disk, A);
     await disk.syncDirectory(FOLDER);
@@ -47,7 +47,7 @@ describe.each(OUTCOMES)('power loss that keeps $outcome of what was not synced',
     expect(disk.paths()).not.toContain(B);
   });
 
-  it('keeps what was put in the place of a file whose name was not durable', async () => {
+  it('keeps the replacement of a file whose name was not durable', async () => {
     const disk = new MemoryDisk();
     await create(disk, A);
     disk.plant(A, Buffer.from('planted'));

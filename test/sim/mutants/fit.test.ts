@@ -9,7 +9,7 @@ import { changed, root } from './patched.ts';
  * `npm run sim:mutants` takes long; this test shows within a second that a change of `src` needs a change of a mutant.
  */
 describe('mutants', () => {
-  it('have names of their own', () => {
+  it('have unique names', () => {
     const names = allMutants.map(({ name }) => name);
     expect(new Set(names).size).toBe(names.length);
   });

@@ -37,17 +37,17 @@ export function flush(path: string): void {
 const whole: Range = { from: 0, to: SOURCE.length };
 const textOf = ({ from, to }: Range) => SOURCE.slice(from, to);
 
-describe('the places where mutants change the source', () => {
-  it('are found whatever their white space, comments and trailing commas', () => {
+describe('source locations that mutants patch', () => {
+  it('are found regardless of white space, comments and trailing commas', () => {
     const places = occurrencesOf(`await write(path, 'x'); this.sync(path);`, SOURCE, whole);
     expect(places.map(textOf)).toEqual([`await write(\n      path,\n      'x',\n    );\n    this.sync(path);`]);
   });
 
-  it('consist of whole words', () => {
+  it('match whole words only', () => {
     expect(occurrencesOf('lush(path)', SOURCE, whole)).toEqual([]);
   });
 
-  it('are searched for in one function', () => {
+  it('can be limited to one function', () => {
     const guard = `if (path === '') return;`;
     expect(occurrencesOf(guard, SOURCE, whole)).toHaveLength(2);
     expect(occurrencesOf(guard, SOURCE, declarationOf('sync', SOURCE))).toHaveLength(1);
@@ -71,7 +71,7 @@ describe('the places where mutants change the source', () => {
     expect(textOf(bodyOf(declarationOf('open', SOURCE), SOURCE)).trim()).toMatch(/^\/\/ The file[\s\S]*sync\(path\);$/);
   });
 
-  it('are not guessed', () => {
+  it('must be unambiguous', () => {
     expect(() => declarationOf('close', SOURCE)).toThrow('close is declared 0 times');
     const twice = `${SOURCE}${SOURCE}`;
     expect(() => declarationOf('sync', twice)).toThrow('sync is declared 2 times');

@@ -41,11 +41,11 @@ describe('linearizability checker', () => {
     }
   });
 
-  it('refuses a stale read after the write has returned', () => {
+  it('rejects a stale read after the write has returned', () => {
     expect(verdictOf(op(write(1), true, 0, 1), op(write(2), true, 2, 3), op(read, 1, 4, 5))).toBe('not-linearizable');
   });
 
-  it('refuses two reads that see a write come and go', () => {
+  it('rejects a read of the old value after a read of the new value', () => {
     const history = [op(write(1), true, 0, 1), op(write(2), true, 2, 9), op(read, 2, 3, 4), op(read, 1, 5, 6)];
     expect(verdictOf(...history)).toBe('not-linearizable');
   });
@@ -59,7 +59,7 @@ describe('linearizability checker', () => {
     expect(verdictOf(unknown, ...twice)).toBe('not-linearizable');
   });
 
-  it('lets only one cas from the same value win', () => {
+  it('allows only one cas on the same value to succeed', () => {
     const cas = (to: number): RegisterInput => ({ kind: 'cas', from: 1, to });
     const first = op(write(1), true, 0, 1);
     expect(verdictOf(first, op(cas(2), true, 2, 5), op(cas(3), false, 2, 5))).toBe('linearizable');
@@ -67,20 +67,20 @@ describe('linearizability checker', () => {
     expect(verdictOf(first, op(cas(2), false, 2, 5))).toBe('not-linearizable');
   });
 
-  it('names what could not be ordered', () => {
+  it('reports the operations that could not be ordered', () => {
     const impossible = op(read, 3, 4, 5);
     const result = check(registerModel, [op(write(1), true, 0, 1), op(write(2), true, 2, 3), impossible], LIMITS);
     expect(result.stuck).toEqual([impossible]);
     expect(result.longest).toHaveLength(2);
   });
 
-  it('gives up, saying so, when its time is over', () => {
+  it('reports that it gave up when its time limit is reached', () => {
     const history = Array.from({ length: 40 }, (_, i) => op(write(i), true, 0, 100));
     history.push(op(read, 99, 101, 102));
     expect(check(registerModel, history, { timeLimitMs: 100 }).verdict).toBe('unknown');
   });
 
-  it('gives up after its steps, over all keys', () => {
+  it('gives up at its step limit, which is shared by all keys', () => {
     const hard = Array.from({ length: 40 }, (_, i) => op(write(i), true, 0, 100));
     hard.push(op(read, 99, 101, 102));
     const isEasy = (input: RegisterInput) => input.kind === 'write' && input.value >= 40;
@@ -91,7 +91,7 @@ describe('linearizability checker', () => {
     expect(result.steps).toBe(limits.stepsMax);
   });
 
-  it('agrees with trying every order', () => {
+  it('agrees with a brute-force search of all orders', () => {
     const valueArbitrary = fc.nat({ max: 1 });
     const inputArbitrary = fc.oneof(
       fc.constant(read),
@@ -138,7 +138,7 @@ describe('memcached model', () => {
     expect(checkPartitioned(memcachedModel, history, (input) => input.key, LIMITS).verdict).toBe('linearizable');
   });
 
-  it('notices one wrong answer among thousands', () => {
+  it('detects one wrong reply among thousands', () => {
     const history = perfectHistory({ count: 1000, clients: 10, outcomesPerLostOne: 200, seed: 2 });
     const at = history.findIndex((o, i) => i > 500 && o.input.kind === 'get' && o.output?.kind === 'value');
     const wrong = history.with(at, {
@@ -148,7 +148,7 @@ describe('memcached model', () => {
     expect(check(memcachedModel, wrong, LIMITS).verdict).toBe('not-linearizable');
   });
 
-  it('notices a lost acknowledged increment', () => {
+  it('detects a lost acknowledged increment', () => {
     const incr = (text: string, call: number): MemcachedOperation => ({
       client: 1,
       input: { kind: 'incr', key: 'k', delta: 1 },
@@ -168,7 +168,7 @@ describe('memcached model', () => {
     expect(check(memcachedModel, [set, incr('1', 2), incr('3', 4)], LIMITS).verdict).toBe('not-linearizable');
   });
 
-  it('holds a cas to the unique that was read', () => {
+  it('checks a cas against the CAS value that was read', () => {
     const reply = (text: string): MemcachedOutput => ({ kind: 'reply', text });
     const sequence = (...steps: [MemcachedInput, MemcachedOutput][]) =>
       check(
