@@ -4,12 +4,13 @@ import { NO_NODE } from '../../src/raft/state/types.ts';
 import type { World } from './world.ts';
 
 /**
- * Each batch stands in the log once, and behind the one before it (replica/writes/proposal-queue.ts). The session table
- * would skip copies, but they could fill the log; and it would skip whatever comes behind a gap.
+ * Checks that each write batch appears in the log exactly once, and after its predecessor
+ * (replica/writes/proposal-queue.ts). The session table would skip duplicates, but they could fill the log; it would
+ * also skip every batch after a gap.
  */
 export class BatchChecks {
   readonly #world: World;
-  /** The entry of each batch, by proposer, session and sequence. */
+  /** The log index of each batch, by proposer, session and sequence number. */
   readonly #places = new Map<string, number>();
 
   constructor(world: World) {

@@ -2,12 +2,12 @@ import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
 
-/** What modules that are not ES modules use. */
+/** Provides `require` to the bundled CommonJS modules. */
 const REQUIRE = "import * as nodeModule from 'node:module'; const require = nodeModule.createRequire(import.meta.url);";
 
 /**
- * Makes one file in `folder` of all that a worker of the simulator of `project` consists of, and returns its path. It
- * starts in a fraction of the time that hundreds of modules take, each of which has to be found and transformed.
+ * Bundles the simulator worker of `project` into one file in `folder`, and returns its path. The bundle starts much
+ * faster than hundreds of modules that each have to be resolved and transformed.
  */
 export async function bundleSimulator(project: string, folder: string): Promise<string> {
   const outfile = join(folder, 'simulator.mjs');
@@ -22,7 +22,7 @@ export async function bundleSimulator(project: string, folder: string): Promise<
     banner: { js: REQUIRE },
     logLevel: 'error',
   });
-  // A node looks for its version there.
+  // A node reads its version from package.json.
   if (project !== folder) copyFileSync(join(project, 'package.json'), join(folder, 'package.json'));
   return outfile;
 }

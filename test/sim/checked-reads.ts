@@ -14,7 +14,10 @@ import type { StoreView } from '../../src/replica/store-view.ts';
 import type { Incarnation } from './incarnation.ts';
 import type { World } from './world.ts';
 
-/** A replica as the client port sees it, with a check: a read sees every entry that was committed when it came. */
+/**
+ * Wraps the replica that the client port uses, and checks that a read sees every entry that was committed when the read
+ * arrived.
+ */
 export class CheckedReads implements Replica {
   readonly #replica: Replica;
   readonly #incarnation: Incarnation;
@@ -32,7 +35,7 @@ export class CheckedReads implements Replica {
   read(completion: ReadCompletion): void {
     const committed = this.#lastCommitted();
     const readable = () => {
-      // The whole status takes long to put together.
+      // Building the full status would be too slow.
       const appliedIndex = this.#replica.view.index ?? this.#replica.status().appliedIndex;
       if (this.#incarnation.alive && appliedIndex < committed) {
         const { nodeId } = this.#incarnation;

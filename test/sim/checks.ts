@@ -32,22 +32,24 @@ import { TimeChecks } from './time-checks.ts';
 import type { World } from './world.ts';
 
 /**
- * What must be true at every moment, of one core and of all of them together. Each replica tells its observer
- * (observed-replica.ts) what it does, and that is compared with all that was seen before, on any node, in any
+ * Invariants that must hold at all times, for each Raft core and for the cluster. Each replica reports its steps to an
+ * observer (observed-replica.ts), and they are compared with everything seen before, on any node and in any
  * incarnation.
  *
- * - Election safety: one leader a term.                          - Log matching: index and term name one entry.
- * - Leader completeness: a leader holds all that is committed.   - Commitment is for ever, and the same everywhere.
- * - State-machine safety: after the same entry, the same state.
+ * - Election safety: there is at most one leader per term.
+ * - Log matching: an index and a term identify one entry.
+ * - Leader completeness: a leader has every committed entry.
+ * - A committed entry stays committed, and is the same on all nodes.
+ * - State machine safety: all nodes have the same state after the same entry.
  *
- * What concerns members is in member-checks.ts, batches in batch-checks.ts, levels in level-checks.ts, snapshots in
- * snapshot-checks.ts, disks in durability.ts, time in time-checks.ts, copies that clients have in copy-checks.ts, reads
- * in read-checks.ts (at the leader) and checked-reads.ts (for clients).
+ * Other checks cover membership (member-checks.ts), write batches (batch-checks.ts), cluster levels (level-checks.ts),
+ * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors (copy-checks.ts),
+ * and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
  */
 
 /**
- * Told of every step of a core that is alive, for targeted faults and
- * the trace. `truncated`: the step truncated the log.
+ * Called for every step of a live Raft core, for targeted faults and the trace. `truncated` is whether the step
+ * truncated the log.
  */
 export type StepListener = (
   incarnation: Incarnation,
@@ -57,7 +59,7 @@ export type StepListener = (
   truncated: boolean,
 ) => void;
 
-/** What a step is compared with. */
+/** The core's state before a step, for comparison afterwards. */
 export interface StateBefore {
   readonly summary: CoreSummary;
   /** See `RaftLog`. */
@@ -66,7 +68,7 @@ export interface StateBefore {
   readonly rounds: ReadonlyMap<PendingRead, number>;
   readonly withoutRights: boolean;
   readonly lifecycle: LifecycleStatus;
-  /** The log holds the entry with which a snapshot ends that has been received. */
+  /** Whether the log contains the last entry of the received snapshot. */
   readonly agrees: boolean;
 }
 
@@ -77,11 +79,11 @@ interface SeenEntry {
 
 export class ClusterChecks {
   elections = 0;
-  /** How often a leader left its disk because it stood still or was slow. */
+  /** How often a leader transferred leadership because its disk was stalled or slow. */
   handovers = 0;
   entriesCommitted = 0;
   truncations = 0;
-  /** The node in whose memory a scenario changed an entry last. */
+  /** The node whose in-memory log a scenario corrupted most recently. */
   flippedNode: NodeId = NO_NODE;
   onStep: StepListener = () => {};
   readonly members: MemberChecks;
@@ -100,9 +102,9 @@ export class ClusterChecks {
   readonly #entries: Map<number, SeenEntry>[] = [];
   /** The term of the committed entry, by index. */
   readonly #committed: number[] = [];
-  /** The term of the core that was first seen to commit it, by index. */
+  /** The term of the first core that was seen to commit the entry, by index. */
   readonly #committedIn: number[] = [];
-  /** The cluster's time at each node, as of the last entry that it applied. */
+  /** The cluster time on each node, as of its last applied entry. */
   readonly #timesMs = new WeakMap<Incarnation, number>();
   /** The state after each entry, by index. */
   readonly #states: (string | undefined)[] = [];
@@ -125,7 +127,10 @@ export class ClusterChecks {
     return Math.max(0, this.#committed.length - 1);
   }
 
-  /** A replica is there, and has done nothing yet. `isJudged`: whether its state must be that of the other nodes. */
+  /**
+   * Called when a replica has opened, before its first step. `isJudged` is whether its state must match that of the
+   * other nodes.
+   */
   opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isJudged: boolean): void {
     this.#guard('invariants of a core', () => checkCore(core));
     this.#checkCommitted(core, 0);
@@ -139,7 +144,7 @@ export class ClusterChecks {
     this.#checkRecovered(incarnation, core, stateMachine);
   }
 
-  /** To be called before each step; `stepped` wants to know. */
+  /** Must be called before each step. Pass the result to `stepped`. */
   stepping(core: Core, input: Input): StateBefore {
     this.#reads.hear(core, input);
     return {
@@ -153,7 +158,7 @@ export class ClusterChecks {
     };
   }
 
-  /** Before any effect of the step is carried out. */
+  /** Must be called after each step, before any of its effects is carried out. */
   stepped(
     incarnation: Incarnation,
     disk: SimDisk,
@@ -190,7 +195,7 @@ export class ClusterChecks {
     this.onStep(incarnation, core, input, effects, truncated > 0);
   }
 
-  /** A committed batch has been applied: all nodes have the same state after it, and the cluster's time goes on. */
+  /** Checks that after a committed batch all nodes have the same state, and that cluster time advances. */
   applied(incarnation: Incarnation, machine: StateMachine, entry: Entry): void {
     if (machine.timeMs < (this.#timesMs.get(incarnation) ?? 0)) {
       this.#world.fail('time goes on', `cluster time fell at node ${incarnation.nodeId}`);
@@ -200,13 +205,13 @@ export class ClusterChecks {
     this.#checkApplied(incarnation, machine, entry);
   }
 
-  /** What the paper and the fields of the core promise of a leader from one step to the next. */
+  /** Checks the invariants that a leader must maintain from one step to the next. */
   #checkLeading(core: Core, committedBefore: number, matchedBefore: ReadonlyMap<Progress, number>): void {
     const { log, leading, id } = core;
     if (log.commitIndex > committedBefore && log.termAt(log.commitIndex) !== core.term) {
       this.#world.fail('commits its own term only', `leader ${id} commits entry ${log.commitIndex} by counting copies`);
     }
-    // Another directory has progress of its own.
+    // A different data directory has its own progress object.
     if ([...matchedBefore].some(([progress, match]) => progress.matchIndex < match)) {
       this.#world.fail('progress does not go back', `leader ${id} forgets what a follower has acknowledged`);
     }
@@ -216,8 +221,8 @@ export class ClusterChecks {
   }
 
   /**
-   * However slow the disk of a leader is, what waits for it is bounded.
-   * Entries that the leader makes by itself are few and small.
+   * Checks that a leader's unsynced backlog is bounded, however slow its disk is. The entries that the leader creates
+   * itself are few and small.
    */
   #checkBacklog({ id, options }: Core, { append }: Effects, unpersistedBefore: number): void {
     let unpersistedBytes = unpersistedBefore;
@@ -247,8 +252,8 @@ export class ClusterChecks {
   }
 
   /**
-   * A leader leaves its disk only for a node whose disk holds more; or
-   * if only its own could read back what that node lacks.
+   * Checks that a leader with a slow disk transfers leadership only to a node that has persisted more, or that lacks
+   * entries which only the leader's disk could read back.
    */
   #checkHandover({ id, log, leading }: Core, to: NodeId): void {
     this.handovers++;
@@ -266,11 +271,12 @@ export class ClusterChecks {
       this.#world.fail('election safety', `nodes ${other} and ${id} were both elected in term ${core.term}`);
     }
     this.#leaders.set(core.term, id);
-    // An election of an earlier term may come to its end late; it need not know what later leaders committed.
+    // An election for an earlier term may finish late. Its winner need not have the entries that later leaders
+    // committed.
     let last = this.lastCommitted;
     while (last > 0 && (this.#committedIn[last] ?? 0) >= core.term) last--;
     const term = core.log.termAt(last);
-    // What a snapshot stands for was committed, and is as it was (snapshot-checks.ts).
+    // The entries covered by a snapshot are committed and unchanged (snapshot-checks.ts).
     if (last < core.log.snapshotIndex) return;
     if (last > 0 && term !== this.#committed[last]) {
       const has = term === -1 ? `ends at ${core.log.lastIndex}` : `has term ${term} there`;
@@ -344,7 +350,10 @@ export class ClusterChecks {
     return `${term} ${machine.level} ${counters} ${times} ${session?.sessionId} ${session?.lastSequence} ${hash}`;
   }
 
-  /** What a start made of its disk: entries are those that were seen, and commitment is no bolder than it was. */
+  /**
+   * Checks the state recovered from disk at startup: the entries match those seen before, and the commit index is not
+   * ahead of what was committed.
+   */
   #checkRecovered(incarnation: Incarnation, core: Core, machine: StateMachine): void {
     const { log } = core;
     for (let index = Math.max(1, log.firstCachedIndex); index <= log.lastIndex; index++) {
@@ -371,7 +380,7 @@ export class ClusterChecks {
   }
 }
 
-/** What the leader knows of its followers. */
+/** The match index that the leader has recorded for each follower. */
 function matchesOf(core: Core): ReadonlyMap<Progress, number> {
   if (core.leading === null) return NONE;
   const matches = new Map<Progress, number>();
@@ -381,7 +390,7 @@ function matchesOf(core: Core): ReadonlyMap<Progress, number> {
 
 const NONE: ReadonlyMap<Progress, number> = new Map();
 
-/** The reads that wait at a leader, and the round of each as of now. */
+/** The pending reads on a leader, each with its current heartbeat round. */
 function roundsOf(core: Core): ReadonlyMap<PendingRead, number> {
   if (core.leading === null || core.leading.reads.length === 0) return NO_READS;
   return new Map(core.leading.reads.map((read) => [read, read.round]));

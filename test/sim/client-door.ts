@@ -9,14 +9,14 @@ import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
 
-/** The client port of one node without the listening socket: shipped connections on simulated sockets. */
+/** A node's client port without the listening socket: the production connection code on simulated sockets. */
 export interface ClientDoor {
   accept(socket: NodeSocket): void;
   /** See `ClientPort`. */
   leave(isLeaving: boolean): void;
   /**
-   * Answers what has come, then closes all. `giveUp` is called if that takes too long: it must fail all that the
-   * replica was asked for.
+   * Replies to the requests already received, then closes all connections. If that takes too long, it calls `giveUp`,
+   * which must fail all of the replica's pending requests.
    */
   stop(giveUp: () => void): Promise<void>;
 }

@@ -13,8 +13,9 @@ import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
 /**
- * Clients that speak bytes, each in a closed loop: connect to a node, send a burst of requests, wait for the replies,
- * think. When a node dies or takes too long they turn to the next one. All that they saw goes into one history.
+ * Closed-loop clients that speak the wire protocol: connect to a node, send a burst of requests, wait for the replies,
+ * and pause. When a node dies or times out, they fail over to the next node. All their operations are recorded in one
+ * history.
  */
 
 interface Pending {
@@ -22,13 +23,13 @@ interface Pending {
   readonly call: number;
 }
 
-/** Of a beat, in worlds where clients are busy together. */
+/** The fraction of each `rhythmMs` period during which clients are active, in runs with synchronized bursts. */
 const BUSY_SHARE = 0.2;
 
 export class Client {
   readonly id: number;
   #finishing = false;
-  /** Requests answered by the server, and not by an error. */
+  /** The number of requests that got a reply other than an error. */
   served = 0;
   readonly #world: World;
   readonly #plan: Plan;
@@ -40,11 +41,11 @@ export class Client {
   #socket: NodeSocket | null = null;
   #reader = new ReplyReader();
   #pending: Pending[] = [];
-  /** Which burst this is: what belongs to an earlier one is over. */
+  /** The number of the current burst. Callbacks from earlier bursts are ignored. */
   #burst = 0;
   #names = 0;
   readonly #uniques = new Map<string, number>();
-  /** A key of its own, whose every reply is known in advance; a new one after each outcome that is not. */
+  /** A private key, so every reply is predictable. It is replaced after an unknown outcome. */
   #ownKey = '';
   #ownState = memcachedModel.init();
 
@@ -68,12 +69,12 @@ export class Client {
     this.#takeNewOwnKey();
   }
 
-  /** Sends nothing more; what is under way may still be answered. */
+  /** Stops sending requests. Those in flight may still get replies. */
   finish(): void {
     this.#finishing = true;
   }
 
-  /** What was not answered by now never will be, as far as the history goes. */
+  /** Records all pending requests in the history with an unknown outcome. */
   end(): void {
     this.#giveUp('ends');
   }
@@ -202,7 +203,7 @@ export class Client {
     if (input.key === this.#ownKey) this.#checkOwn(input, output);
   }
 
-  /** Its outcome stays unknown. */
+  /** Records a request whose outcome is unknown. */
   #notAnswered({ input, call }: { readonly input: MemcachedInput; readonly call: number }): void {
     if (input.key === this.#ownKey) this.#takeNewOwnKey();
     if (input.kind === 'get' || input.kind === 'gets' || input.kind === 'gat' || input.kind === 'gats') return;
@@ -218,7 +219,9 @@ export class Client {
     for (const { request: each, call } of this.#pending.splice(0)) this.#notAnswered({ input: each.input, call });
   }
 
-  /** Commands of one connection take effect in their order, and no other client uses this key: the reply is certain. */
+  /**
+   * Commands on one connection take effect in order, and no other client uses this key, so the reply is predictable.
+   */
   #checkOwn(input: MemcachedInput, output: MemcachedOutput): void {
     const after = memcachedModel.step(this.#ownState, input, output);
     if (after === undefined) {

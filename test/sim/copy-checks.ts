@@ -13,19 +13,18 @@ interface Version extends CopiedItem {
 }
 
 /**
- * The items as of each entry, for the copies that clients have: at each `EN` a copy equals the store as of its
- * position. They are taken from the first node that applies the entry. That all nodes have the same is checked
- * elsewhere.
+ * Checks that at each `EN` line a subscriber's mirror equals the store as of the mirror's position. The items as of
+ * each entry are recorded from the first node that applies it; other checks verify that all nodes agree.
  */
 export class CopyChecks {
-  /** How many ends of copies were compared. */
+  /** How many times a mirror was compared with the store. */
   compared = 0;
-  /** Nobody follows in this world. */
+  /** Whether this run has no subscribers. */
   isOff = true;
   readonly #world: World;
   /** By key, oldest first. */
   readonly #versions = new Map<string, Version[]>();
-  /** The cluster's time by index; none for entries without commands. */
+  /** The cluster time by log index; undefined for entries without commands. */
   readonly #timesMs: (number | undefined)[] = [];
 
   constructor(world: World) {
@@ -41,7 +40,7 @@ export class CopyChecks {
       this.#add(key, { index, isThere: true, value, unique: Number(cas), expiresAtMs });
     }
     for (const [key, versions] of this.#versions) {
-      // An item that is due is not shown any more, though the store may still have it.
+      // An expired item is no longer visible, although the store may still hold it.
       const isDue = (versions.at(-1)?.expiresAtMs ?? 0) <= machine.timeMs;
       if (!keys.has(key) && !isDue)
         this.#add(key, { index, isThere: false, value: '', unique: 0, expiresAtMs: Infinity });
@@ -56,7 +55,7 @@ export class CopyChecks {
     if (!isSame || last.expiresAtMs !== version.expiresAtMs) versions.push(version);
   }
 
-  /** `copy` is to have all items whose keys begin with `prefix`, as of entry `index`. */
+  /** Checks that `copy` has exactly the items whose keys start with `prefix`, as of entry `index`. */
   check(who: string, copy: ReadonlyMap<string, CopiedItem>, prefix: string, index: number): void {
     this.compared++;
     const timeMs = this.#timesMs.slice(0, index + 1).findLast((time) => time !== undefined) ?? 0;
@@ -65,7 +64,7 @@ export class CopyChecks {
       const version = this.#versions.get(key)?.findLast((each) => each.index <= index);
       const item = copy.get(key);
       const isThere = version?.isThere === true;
-      // An item that is due leaves the copy when it leaves the store.
+      // An expired item is removed from the mirror when it is removed from the store.
       if (isThere && version.expiresAtMs <= timeMs) continue;
       if (isThere ? item?.value === version.value && item.unique === version.unique : item === undefined) continue;
       const has = item === undefined ? 'nothing' : `${item.unique}: ${item.value.slice(0, 40)}`;

@@ -1,13 +1,13 @@
-/** One line of the reply to `list` or `follow`, with the value behind it. */
+/** One line of the reply to `list` or `follow`, with the value that follows it. */
 export type CopyLine =
   | { readonly kind: 'item'; readonly key: string; readonly unique: number; readonly value: string }
   | { readonly kind: 'gone'; readonly key: string }
   | { readonly kind: 'end'; readonly word: string }
   | { readonly kind: 'restart' | 'current' }
-  /** A node that runs an older program, or can't serve now. */
+  /** The node runs an older version, or is currently unavailable. */
   | { readonly kind: 'refusal'; readonly text: string };
 
-/** Takes them off a stream of bytes. */
+/** Parses `CopyLine`s from a byte stream. */
 export class CopyLineReader {
   #bytes = '';
 
@@ -15,7 +15,7 @@ export class CopyLineReader {
     this.#bytes += bytes.toString('latin1');
   }
 
-  /** The next whole line, or null if it has not all come. @throws Error for what no server may say. */
+  /** Returns the next line, or null if it is incomplete. Throws on a protocol violation. */
   next(): CopyLine | null {
     const end = this.#bytes.indexOf('\r\n');
     if (end === -1) return null;

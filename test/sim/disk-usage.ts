@@ -2,11 +2,16 @@ import type { Plan } from './plan.ts';
 import type { SimNode } from './processes.ts';
 import type { World } from './world.ts';
 
-/** The disk of a node that has been left alone for a while holds a snapshot, the log behind it, and little else. */
+/**
+ * Checks disk usage: once a node has been idle for a while, its disk holds a snapshot, the log after it, and little
+ * else.
+ */
 
-/** Batches are padded to sectors of 512 bytes; few entries are shorter than this share of one. */
+/**
+ * WAL blocks are padded to 512-byte sectors, and few entries are so small that padding multiplies their size by more.
+ */
 const PADDING_FACTOR = 12;
-/** In election timeouts: until a snapshot without readers is released, or one is tried again. */
+/** How many election timeouts to wait for an unused snapshot to be released, or for a snapshot to be retried. */
 const PATIENCE_TIMEOUTS = 25;
 const PATIENCE_MS = 30_000;
 
@@ -19,7 +24,7 @@ export function checkDiskUsage(world: World, plan: Plan, nodes: readonly SimNode
   }
 }
 
-/** What a node keeps that it should not; empty if there is nothing. */
+/** Describes what a node keeps on disk unnecessarily; empty if there is nothing. */
 function tooMuch(plan: Plan, { disk, running }: SimNode): string {
   if (running === null) return '';
   const paths = disk.memory.paths().filter((path) => !path.includes('/damaged/'));
@@ -36,6 +41,6 @@ function tooMuch(plan: Plan, { disk, running }: SimNode): string {
 function logBytesMax({ limits }: Plan, snapshotBytes: number): number {
   const { walSegmentBytes = 0, walFillAheadBytes = 0, snapshotLogBytes, logTailBytes = 0 } = limits;
   const entries = Math.max(snapshotLogBytes, snapshotBytes) + logTailBytes;
-  // The segment where the kept log begins, the active one, and spares for the room ahead.
+  // The first retained segment, the active segment, and the preallocated spares.
   return entries * PADDING_FACTOR + 3 * walSegmentBytes + walFillAheadBytes;
 }

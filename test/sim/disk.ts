@@ -5,25 +5,25 @@ import type { Incarnation } from './incarnation.ts';
 import type { World } from './world.ts';
 
 /**
- * The disk of one machine, which outlives the processes on it: test/support/memory-disk.ts keeps the bytes and forgets
- * what was not synced; this gives it time, stalls and failures.
+ * The disk of one simulated machine, which outlives the processes on it. test/support/memory-disk.ts stores the bytes
+ * and loses unsynced data; this file adds latency, stalls and failures.
  */
 export interface DiskHabits {
-  /** Of one operation that reaches the device. */
+  /** The latency of one operation that reaches the device. */
   readonly latencyMs: { readonly min: number; readonly max: number };
 }
 
 export class SimDisk {
   memory: MemoryDisk;
-  /** Failures put in on purpose and met by a process: what it then dies of is no defect. */
+  /** How many injected failures a process has hit. A crash that follows one is not a bug. */
   failuresMet = 0;
   readonly #random: Random;
   readonly #habits: DiskHabits;
   #incarnation: Incarnation | null = null;
   #stalledUntilMs = 0;
-  /** What the stall holds up. */
+  /** The operations blocked by the current stall. */
   #held: (() => void)[] = [];
-  /** Told once, when the stall holds up an operation. */
+  /** Called once, when the stall first blocks an operation. */
   #onHeld: () => void = () => {};
   /** Added to the latency of each operation that reaches the device. */
   #slownessMs = 0;
@@ -36,20 +36,20 @@ export class SimDisk {
     this.memory = new MemoryDisk({ schedule: (operation, complete) => this.#schedule(operation, complete) });
   }
 
-  /** What this machine would have after power loss, with nothing but what is durable for certain. */
+  /** Returns the disk as it would be after a power loss that keeps only the data guaranteed to be durable. */
   durable(): MemoryDisk {
     const copy = this.memory.clone();
     copy.crash(() => 1);
     return copy;
   }
 
-  /** Another disk in this one's place, as it was when somebody took it out. */
+  /** Replaces the disk with `other`, in the state in which that disk was removed. */
   exchange(other: MemoryDisk): void {
     this.memory = other.clone();
     this.memory.schedule = (operation, complete) => this.#schedule(operation, complete);
   }
 
-  /** The disk as one incarnation of a process sees it: what a dead one asks for is never done. */
+  /** Returns the disk as seen by one incarnation. Operations of a dead process never run. */
   openFor(incarnation: Incarnation): Disk {
     this.#incarnation = incarnation;
     const { memory } = this;
@@ -74,7 +74,7 @@ export class SimDisk {
     });
   }
 
-  /** No file grows any more. `onFull` is called when the first write fails. */
+  /** Simulates a full disk, on which no file can grow. `onFull` is called when the first write fails. */
   fillUp(onFull: () => void): void {
     this.memory.capacityBytes = 0;
     this.memory.onFull = () => {
@@ -90,8 +90,7 @@ export class SimDisk {
   }
 
   /**
-   * Nothing that is asked for, or under way, completes before then.
-   * `onHeld` is called when the first operation has to wait.
+   * Blocks all new and in-flight operations until `untilMs`. `onHeld` is called when the first operation has to wait.
    */
   stall(world: World, untilMs: number, onHeld: () => void): void {
     this.#onHeld = onHeld;
@@ -113,12 +112,12 @@ export class SimDisk {
     for (const release of this.#held.splice(0)) release();
   }
 
-  /** From now on what `matches` is begun and never completes, while all else goes on. */
+  /** Makes future operations that satisfy `matches` hang forever. Other operations are unaffected. */
   hangAt(matches: (operation: DiskOperation) => boolean): void {
     this.#hangsAt = matches;
   }
 
-  /** Something has come to where it hangs. */
+  /** Whether an operation is blocked by `hangAt`. */
   get hangs(): boolean {
     return this.#hung.length > 0;
   }
@@ -136,7 +135,7 @@ export class SimDisk {
     this.memory.kill(() => this.#random.next());
   }
 
-  /** Damages what is durable: turns bits over, or loses a file. False if there is nothing that could be damaged. */
+  /** Corrupts durable data by flipping bits or deleting a file. Returns false if there is nothing to corrupt. */
   rot(say: (what: string) => void): boolean {
     const paths = this.memory.paths().filter((path) => !path.includes('.tmp') && !path.includes('/damaged/'));
     if (paths.length === 0) return false;
@@ -153,13 +152,13 @@ export class SimDisk {
     return turned;
   }
 
-  /** False if the file is empty. */
+  /** Flips a bit in a file. Returns false if the file is empty. */
   #turnBit(path: string, say: (what: string) => void): boolean {
     const content = this.memory.contentOf(path);
     let end = content.length;
     while (end > 0 && content[end - 1] === 0) end--;
     if (end === 0) return false;
-    // As often as not near the end, where damage is easily taken for a torn write.
+    // Half of the time, flip a bit near the end, where corruption is easily mistaken for a torn write.
     const from = this.#random.chance(0.5) ? Math.max(0, end - 600) : 0;
     const bit = from * 8 + this.#random.below((end - from) * 8);
     say(`bit ${bit % 8} of byte ${bit >>> 3} of ${path} turns over`);
@@ -167,12 +166,14 @@ export class SimDisk {
     return true;
   }
 
-  /** The data directory is gone for good, as with a new disk: nothing of it comes back, whatever happens next. */
+  /**
+   * Deletes the data directory permanently, as if the disk had been replaced. No later crash can bring any of it back.
+   */
   wipe(): void {
     this.memory.wipeAll();
   }
 
-  /** Bytes of all files whose path `counts`. */
+  /** The total size of the files whose path satisfies `counts`. */
   bytesOf(counts: (path: string) => boolean): number {
     let bytes = 0;
     for (const path of this.memory.paths()) if (counts(path)) bytes += this.memory.contentOf(path).length;
@@ -183,11 +184,11 @@ export class SimDisk {
     const incarnation = this.#incarnation;
     if (incarnation === null) return;
     const { min, max } = this.#habits.latencyMs;
-    // Reading what is cached, opening and closing never reach the device.
+    // Cached reads, opens and closes never reach the device.
     const cheap = operation.kind !== 'sync' && operation.kind !== 'write' && operation.kind !== 'syncDirectory';
     const delayMs = cheap ? this.#random.next() * min : this.#random.skewed(min, max) + this.#slownessMs;
     const land = () => {
-      // A stall that came meanwhile holds up what is under way too.
+      // A stall that started in the meantime also blocks operations in flight.
       if (incarnation.world.nowMs < this.#stalledUntilMs) this.#hold(() => incarnation.post(delayMs, complete));
       else complete();
     };

@@ -15,34 +15,33 @@ import type { LogBase } from '../../src/storage/wal/types.ts';
 import type { World } from './world.ts';
 
 /**
- * Promises rest on disks: a vote is said, and an acknowledgement given, only once it is written; a leader leads by
- * votes that are written, its own included; and what is committed is written on a quorum. Judged by the completions
- * that the log files reported, whatever the core itself believes.
+ * Durability invariants: a vote or acknowledgment is sent only once it is durable; a leader is elected by durable
+ * votes, including its own; and a committed entry is durable on a quorum. The checks use the write completions that the
+ * WAL reported, not the core's own bookkeeping.
  *
- * Rights belong to a directory. What a directory had written is remembered under its number also when its disk is
- * wiped: what it said before may still be on its way. It counts where
- * a configuration names that directory, and nowhere else.
+ * Voting eligibility belongs to a data directory. A directory's durable state is kept under its id even after its disk
+ * is wiped, because its messages may still be in flight. It counts only in configurations that include that directory.
  */
 interface Written {
   core: Core;
   term: number;
   vote: NodeId;
-  /** The log is written up to here. */
+  /** The last index that is durable in the log. */
   index: number;
   /**
-   * A snapshot up to here was installed, and the log file does not
-   * begin behind it yet; else 0. Nothing of it is acknowledged.
+   * The index of an installed snapshot while the WAL has not yet been reset to start after it; otherwise 0. The
+   * snapshot must not be acknowledged before the reset.
    */
   installing: number;
 }
 
 export class Durability {
   readonly #world: World;
-  /** Of the directory that each node has now. */
+  /** The durable state of each node's current data directory. */
   readonly #nodes = new Map<NodeId, Written>();
-  /** Of every directory that has or had rights, by node and directory id. */
+  /** The durable state of every directory that is or was eligible to vote, by node id and directory id. */
   readonly #directories = new Map<string, Written>();
-  /** The last term that each log file was given to write. */
+  /** The last term that each core has submitted to its WAL. */
   readonly #termsGiven = new WeakMap<Core, number>();
   /** Which directories have written a vote, by term and candidate. */
   readonly #votes = new Map<string, Set<string>>();
@@ -52,8 +51,8 @@ export class Durability {
   }
 
   /**
-   * What was written is there again after a start; and what a start has read back, it has also made durable. A node
-   * whose disk was damaged may have lost some of it, but must then be another directory.
+   * Checks that durable state survives a restart. Whatever a node recovers at startup, it also makes durable. A node
+   * with a corrupt disk may have lost data, but must then have a new directory id.
    */
   started(core: Core): void {
     const written = { core, term: core.term, vote: core.vote, index: core.log.lastIndex, installing: 0 };
@@ -62,7 +61,7 @@ export class Durability {
     this.#adopt(written);
   }
 
-  /** Entries must not be on disk before the term that they belong to: a start would take part in that term again. */
+  /** Entries must not reach the disk before their term does, or a restarted node could take part in that term again. */
   writing(core: Core, reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void {
     const term = hardState?.term ?? this.#termsGiven.get(core) ?? 0;
     this.#termsGiven.set(core, term);
@@ -70,7 +69,10 @@ export class Durability {
     if (lastTerm > term) this.#fail(`node ${core.id} writes what is of term ${lastTerm}; its disk knows term ${term}`);
   }
 
-  /** From now on the directory may have rights. An uninitialized one has none, and must not have promised anything. */
+  /**
+   * From now on the directory may become eligible to vote. An uninitialized directory is not, and must not have voted
+   * or acknowledged anything.
+   */
   #adopt(written: Written): void {
     const { core } = written;
     if (core.eligibility.lifecycle === 'uninitialized') {
@@ -84,13 +86,13 @@ export class Durability {
     this.#voted(core, written.term, written.vote);
   }
 
-  /** Also of a process that has just died: what was reported to it as written is. */
+  /** Records a completed write. It is durable even if the process has just died. */
   wrote(core: Core, input: Input): void {
     const written = this.#nodes.get(core.id);
     if (written === undefined || written.core !== core || input.kind !== 'persisted') return;
     const { term, index, hardState } = input;
     if (hardState !== null) {
-      // A log file that is begun behind a snapshot says so with a hard state.
+      // A WAL reset after a snapshot always includes a hard state.
       Object.assign(written, { term: hardState.term, vote: hardState.vote, installing: 0 });
       this.#voted(core, hardState.term, hardState.vote);
     }
@@ -125,7 +127,7 @@ export class Durability {
     }
     const truncated = findTruncationIndex(before, effects);
     if (truncated > 0) written.index = Math.min(written.index, truncated - 1);
-    // The snapshot is durable, and so is what it stands for.
+    // The snapshot is durable, and so are the entries it covers.
     const { install } = effects;
     if (install !== null) {
       written.index = install.resetLog ? install.index : Math.max(written.index, install.index);
@@ -150,17 +152,18 @@ export class Durability {
 
   #compare({ core: before, term, vote, index, installing }: Written, now: Written): void {
     const { core } = now;
-    // A snapshot that was damaged before the log file began behind it leaves an empty log, as before it came.
+    // If a snapshot is corrupted before the WAL is reset to start after it, the log is empty, as it was before the
+    // snapshot arrived.
     const isForgotten = installing > 0 && core.eligibility.lifecycle === 'recovering' && core.log.lastIndex === 0;
-    // Up to where its log begins, a snapshot stands for it.
+    // A snapshot covers the entries before the start of the log.
     const termBefore = before.log.termAt(index);
     const isLost = index > core.log.snapshotIndex && termBefore !== -1 && core.log.termAt(index) !== termBefore;
     if (isLost && !isForgotten) {
       const has = `its log has term ${core.log.termAt(index)} there and ends at ${core.log.lastIndex}`;
       this.#fail(`node ${core.id} had written entry ${index} of term ${termBefore}; after its start ${has}`);
     }
-    // An initial member that was wiped before anybody heard of its first campaign begins again. It alone had voted for
-    // itself, and the candidate that asked for that vote has died with it.
+    // An initial member that was wiped before any peer learned of its first campaign starts over. Its only vote was for
+    // itself, and that candidacy ended with the wipe.
     if (vote === core.id && before.log.lastIndex === 0) return;
     if (core.term < term || (core.term === term && vote !== NO_NODE && core.vote !== vote)) {
       const has = `it starts with term ${core.term}, vote ${core.vote}`;

@@ -1,4 +1,6 @@
-/** What is to happen, by simulated time; of two things at the same moment, the one that was planned first. */
+/**
+ * A queue of events ordered by simulated time. Events with the same time run in the order in which they were scheduled.
+ */
 
 export interface Event {
   readonly atMs: number;
@@ -26,7 +28,7 @@ export class EventQueue {
     return event;
   }
 
-  /** When the next thing happens; `Infinity` where nothing will. */
+  /** The time of the next event, or `Infinity` if the queue is empty. */
   get nextAtMs(): number {
     return this.#heap[0]?.atMs ?? Number.POSITIVE_INFINITY;
   }

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../src/base/errors.ts';
 
-/** What a process may die of, and what not. */
+/** Classifies the errors that may legitimately terminate a simulated node. */
 const DAMAGE: readonly string[] = ['WAL_DAMAGED', 'META_DAMAGED', 'SNAPSHOT_DAMAGED'];
 
 export function isDamage(error: unknown): boolean {
@@ -13,7 +13,7 @@ export function isDiskFailure(error: unknown): boolean {
   return cause !== undefined && isDiskFailure(cause);
 }
 
-/** What a node is, and that it has started, must be on disk before it goes on; all else waits for room. */
+/** A full disk is fatal only while a node persists its identity and its start. All other writes wait for free space. */
 export function isFull(error: unknown): boolean {
   const { code, cause, message } = error as { code?: unknown; cause?: unknown; message?: string };
   if (code === 'ENOSPC') return message?.includes('/meta') !== true;

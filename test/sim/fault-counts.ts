@@ -1,7 +1,7 @@
-/** How often a kind of fault was tried, and how often it took place. */
+/** How often a kind of fault was planned, and how often it was injected. */
 export interface FaultCount {
   readonly planned: number;
-  /** Less than `planned` if there was no occasion: a node that is down can't be killed. */
+  /** Less than `planned` if the fault was not always possible: a node that is down can't be killed. */
   readonly happened: number;
 }
 
@@ -9,7 +9,7 @@ export interface FaultCount {
 export class FaultCounts {
   readonly byKind: Record<string, FaultCount> = {};
 
-  /** Counts a fault as planned. Returns what to call once it takes place; more than one call counts once. */
+  /** Counts a fault as planned. Returns a callback that counts it as injected, at most once. */
   plan(kind: string): () => void {
     this.#add(kind, 1, 0);
     let happened = false;

@@ -14,9 +14,9 @@ import type { Upgrades } from './upgrades.ts';
 import type { World } from './world.ts';
 
 /**
- * What goes wrong, when, and for how long. Some of it comes at any time; a targeted fault waits for a moment that hurts
- * (the leader has just appended, a vote was just given, a leader was just elected) and strikes there. Whatever is done
- * has its undoing planned with it; `end` undoes all that is left.
+ * Decides which faults are injected, when, and for how long. Some occur at random times. A targeted fault waits for a
+ * vulnerable moment, such as just after an append, a vote or an election. Every fault schedules its own recovery, and
+ * `end` reverts those that remain.
  */
 const STRIKES = [
   'kill',
@@ -31,16 +31,16 @@ const STRIKES = [
   'partitionOneWay',
   'wipe',
 ] as const;
-/** Where nodes run two programs: this one, or all, go back to the older one. */
+/** Targeted faults for mixed-version clusters: roll back this node, or all nodes, to the older version. */
 const UPGRADE_STRIKES = ['goBack', 'allGoBack'] as const;
 
-/** Lying in wait at one time. */
+/** How many targeted faults may be armed at once. */
 const TARGETED_FAULTS_MAX = 4;
 
 interface TargetedFault {
   readonly moment: Moment;
   readonly strike: (typeof STRIKES | typeof UPGRADE_STRIKES)[number];
-  /** How many such moments to let pass. */
+  /** How many matching moments to skip before injecting the fault. */
   skip: number;
   readonly happened: readonly (() => void)[];
 }
@@ -88,7 +88,7 @@ export class Faults {
     this.#planNext();
   }
 
-  /** Everything heals: links, disks, clocks' owners, processes. */
+  /** Ends the fault phase, and reverts all remaining faults. */
   end(): void {
     this.#over = true;
     this.#targetedFaults = [];
@@ -112,7 +112,10 @@ export class Faults {
     });
   }
 
-  /** For the end of a fault and what follows it. Dropped once all faults are over, because `end` has undone them. */
+  /**
+   * Schedules the end of a fault or a follow-up action. It is skipped after the fault phase, because `end` has reverted
+   * all faults.
+   */
   #later(delayMs: number, action: () => void): void {
     this.#world.after(delayMs, () => {
       if (!this.#over) action();
@@ -120,8 +123,8 @@ export class Faults {
   }
 
   /**
-   * How long a fault lasts: from a blink to several elections. Where no quorum is left it is short, for a cluster that
-   * stands still has nothing more to lose.
+   * Picks a fault's duration, from very brief to several elections. It is short if no quorum is left, because a stalled
+   * cluster exercises nothing new.
    */
   #spellMs(): number {
     const { electionTimeoutMs } = this.#plan.timing;
@@ -132,12 +135,12 @@ export class Faults {
     return electionTimeoutMs * this.#random.skewed(0.05, quorum ? 10 : 1.5);
   }
 
-  /** Long enough for the others to choose another leader, and for that one to get something done. */
+  /** Picks a duration long enough for the other nodes to elect a new leader, and for that leader to make progress. */
   #pastAnElection(): number {
     return this.#plan.timing.electionTimeoutMs * this.#random.between(1.5, 8);
   }
 
-  /** Leans towards the leader: it is where most can go wrong. */
+  /** Picks a node to fail, with a bias toward the leader, where the most can go wrong. */
   #victim(): SimNode {
     const leader = this.leader();
     if (leader !== null && this.#random.chance(0.5)) return leader;
@@ -206,8 +209,9 @@ export class Faults {
         this.#stall(victim, happened);
         return;
       case 'diskFails':
-        // A start may truncate a torn block (`storage/wal/log-scan.ts`). If the disk loses that, a later power loss
-        // brings the rest of the block back: damage, of which a cluster survives only so much.
+        // Startup may truncate a torn block (`storage/wal/log-scan.ts`). If the disk loses the truncation, a later
+        // power loss brings the rest of the block back. That is corruption, and a cluster tolerates only a limited
+        // amount of it.
         victim.disk.failNext(
           'EIO',
           this.#random.pick([['write'], ['sync'], ['syncDirectory', 'rename']]),
@@ -282,7 +286,7 @@ export class Faults {
     });
   }
 
-  /** All at once; sometimes one after the other, and they come back as they please. */
+  /** Takes all nodes down, at once or sometimes one by one. They restart independently. */
   #allDown(end: (node: SimNode) => void, happened: () => void): void {
     const spreadMs = this.#random.pick([0, 0, this.#plan.timing.electionTimeoutMs]);
     for (const node of this.#nodes) {
@@ -332,7 +336,7 @@ export class Faults {
     this.#separate((id) => side.has(id), happened, this.#spellMs());
   }
 
-  /** Partitions everything between those inside and those outside, or only one of the two directions. */
+  /** Partitions the nodes that satisfy `isInside` from the others, in both directions or in only one. */
   #separate(isInside: (id: number) => boolean, happened: () => void, spellMs: number): void {
     const directions = this.#random.pick(['both', 'both', 'both', 'in', 'out'] as const);
     for (const { id: a } of this.#nodes) {
@@ -367,7 +371,7 @@ export class Faults {
   }
 
   #rot(node: SimNode, happened: () => void): void {
-    // The only node of a cluster cannot be healed by others: it refuses to start.
+    // A single-node cluster has no peer to recover from, so the node would fail to start.
     if (this.#plan.nodeIds.length === 1 || !this.#directories.mayHarm(node)) return;
     if (node.rot()) happened();
     this.#startAgain(node, this.#spellMs());
@@ -381,7 +385,7 @@ export class Faults {
     this.#startAgain(node, this.#spellMs());
   }
 
-  /** A disk that was lost comes back, while a leader that knows of its loss is away. */
+  /** Reinstalls a node's old disk while a leader that knows of the disk's loss is unavailable. */
   #swapBack(victim: SimNode, happened: () => void): void {
     const old = this.#nodes.filter(({ hasOldDisk, ended }) => hasOldDisk && !ended);
     const node = old.length > 0 ? this.#random.pick(old) : victim;
@@ -434,13 +438,13 @@ export class Faults {
         this.#dieSoon(this.leader() ?? node, 0, happened);
         return;
       case 'powerLossSoon':
-        // While what this step writes is under way.
+        // Strike while this step's write is in flight.
         this.#later(this.#random.next() * this.#plan.disk.latencyMs.max, () =>
           this.#down(node, () => node.powerLoss(), happened),
         );
         return;
       case 'powerLossAll':
-        // In a moment: what was about to be said has been said by then, and acted upon.
+        // Wait briefly, so that the step's messages have been sent and acted on.
         this.#later(this.#random.skewed(0, 20), () => this.#allDown((each) => each.powerLoss(), happened));
         return;
       case 'isolate':

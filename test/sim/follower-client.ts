@@ -6,14 +6,14 @@ import type { SimNode } from './processes.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
-/** In the place of the index after which a client asks how far its copy is. */
+/** Placeholder for `#askedIndex` while the client is about to ask how current its mirror is. */
 const ABOUT_TO_ASK = -1;
-/** A client that has heard nothing for so long goes on at another node. */
+/** How long a subscriber waits without receiving anything before it fails over to another node. */
 const SILENCE_MS_MAX = 10_000;
 
 /**
- * A client that follows items, and goes on at another node whenever it likes or has to. Its copy is compared at each
- * end that a node tells.
+ * A subscriber that mirrors items, and switches nodes at random or after a failure. Its mirror is compared with the
+ * store at each `EN` line.
  */
 export class FollowerClient {
   readonly #id: number;
@@ -27,13 +27,13 @@ export class FollowerClient {
   #position = '';
   #socket: NodeSocket | null = null;
   #reader = new CopyLineReader();
-  /** What has come since the last end. */
+  /** The lines received since the last `EN`. */
   #news: CopyLine[] = [];
-  /** The next end must have this entry, because it was committed when the client asked. */
+  /** The next `EN` must include this index, because it was committed when the client sent its request. */
   #owedIndex = 0;
-  /** The same for the first end behind the next MN. */
+  /** Like `#owedIndex`, but for the first `EN` after the next `MN`. */
   #askedIndex = 0;
-  /** Which wait this is: what belongs to an earlier one is over. */
+  /** The number of the current timer. Earlier timers are ignored. */
   #wait = 0;
   #isOver = false;
 
@@ -143,7 +143,7 @@ export class FollowerClient {
 
   #ask(): void {
     const socket = this.#socket;
-    // Only one question at a time: the answer does not say which it is for.
+    // Only one request may be pending, because the reply does not identify its request.
     this.#askedIndex = ABOUT_TO_ASK;
     this.#world.after(this.#random.skewed(0, 500), () => {
       if (this.#socket !== socket) return;

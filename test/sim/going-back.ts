@@ -4,13 +4,13 @@ import { older } from './programs.ts';
 import { type Scene, wait } from './scene.ts';
 import type { Upgrades } from './upgrades.ts';
 
-/** How often only some of the others go back, and the level entry may be committed. */
+/** The probability that only some of the followers roll back, so that the level entry may still be committed. */
 const SOME_STAY_SHARE = 0.3;
 
 /**
- * All nodes run the newer program. At the moment at which the leader has appended the first entry of a level that the
- * older one does not know, others go back to that. It refuses the entry, so they must find another leader, who replaces
- * it. Returns whether it came to that.
+ * Starts with all nodes on the newer version, and rolls followers back just as the leader appends the first entry of a
+ * cluster level that the older version does not support. They reject the entry, so they must elect another leader,
+ * which overwrites it. Returns whether the scenario got that far.
  */
 export function goBackAtRaise(scene: Scene, upgrades: Upgrades): boolean {
   const { world, plan, random, nodes } = scene;
@@ -28,7 +28,7 @@ export function goBackAtRaise(scene: Scene, upgrades: Upgrades): boolean {
   const share = random.chance(SOME_STAY_SHARE) ? 0.5 : 1;
   for (const node of nodes) {
     if (node === leader || !random.chance(share)) continue;
-    // Some have the entry by then, and don't start with the older program.
+    // Some nodes have the entry by then, and fail to start with the older version.
     const delayMs = random.pick([0, 0, random.skewed(0, 4 * plan.network.delayMs.max)]);
     world.after(delayMs, () => upgrades.restart(node, older));
   }

@@ -8,19 +8,20 @@ import {
 import type { World } from './world.ts';
 
 /**
- * All that the clients saw, and the keys that they share. A key on which too many outcomes are unknown, or too much has
- * happened, is left for a fresh one of its kind: the time that a verdict takes grows with the first steeply.
+ * The history of client operations, and the keys that clients share. A key with too many operations or unknown outcomes
+ * is replaced by a new key of the same kind, because the cost of the linearizability check grows steeply with unknown
+ * outcomes.
  */
 
-/** What is done with a key: `n` numbers up and down, `s` strings, `t` with expiry, `x` counted up only. */
+/** How a key is used: `n` for incr and decr, `s` for strings, `t` for items with a TTL, `x` for incr only. */
 export type KeyKind = 'n' | 's' | 't' | 'x';
 const KINDS: readonly KeyKind[] = ['n', 's', 't', 'x'];
 
 const UNKNOWN_PER_KEY_MAX = 5;
 const OPERATIONS_PER_KEY_MAX = 120;
 /**
- * Of the search for an order, for one history: about two seconds.
- * Nearly all need a few thousand, none was seen to need a tenth.
+ * The step limit of the linearizability search for one history (about two seconds). Nearly all histories need only a
+ * few thousand steps.
  */
 const STEPS_MAX = 500_000;
 
@@ -28,7 +29,7 @@ interface KeyUse {
   readonly name: string;
   operations: number;
   unknown: number;
-  /** For `x`: what was acknowledged, and what may have been counted besides. */
+  /** For `x` keys: the sum of acknowledged increments, and of those with an unknown outcome. */
   counted: number;
   countedPerhaps: number;
 }
@@ -36,9 +37,9 @@ interface KeyUse {
 export class History {
   replies = 0;
   unknown = 0;
-  /** Writes that were refused because no disk had room. */
+  /** The number of writes rejected because all disks were full. */
   refused = 0;
-  /** The store was emptied: what was counted is gone. */
+  /** Whether the store was flushed, which invalidates the counter totals. */
   flushed = false;
   readonly #world: World;
   readonly #operations: MemcachedOperation[] = [];
@@ -55,7 +56,7 @@ export class History {
     return this.#operations.length;
   }
 
-  /** The name that the key of this place has now. */
+  /** Returns the current name of the shared key identified by `place`. */
   keyNamed(place: string): string {
     return this.#current.get(place)?.name ?? place;
   }
@@ -65,7 +66,7 @@ export class History {
     return [...this.#keys.keys()];
   }
 
-  /** An operation is over; without an output its outcome is unknown. */
+  /** Records a finished operation. If it has no output, its outcome is unknown. */
   record(client: number, input: MemcachedInput, output: MemcachedOutput | undefined, call: number): void {
     const operation = { client, input, output, call, return: this.#world.nextMoment() };
     if (output === undefined) this.unknown++;
@@ -86,12 +87,15 @@ export class History {
     if (this.keyNamed(place) === input.key) this.#renew(place);
   }
 
-  /** The item that holds this value may vanish at any time from `call` on. */
+  /** Records that the item with this value may expire at any time from `call` on. */
   mayExpire(client: number, key: string, value: string, call: number): void {
     this.#operations.push({ client, input: { kind: 'expire', key, value }, output: undefined, call, return: call });
   }
 
-  /** Each counter must hold what was acknowledged, and no more than what may have been counted. */
+  /**
+   * Checks that each counter includes all acknowledged increments, and beyond those only increments with an unknown
+   * outcome.
+   */
   checkCounters(countIn: (key: string) => number): void {
     if (this.flushed) return;
     for (const { name, counted, countedPerhaps } of this.#keys.values()) {
@@ -103,9 +107,9 @@ export class History {
     }
   }
 
-  /** False if no verdict was found in time. */
+  /** Checks linearizability. Returns false if the search reached its limit without a verdict. */
   judge(): boolean {
-    // A flush is one operation on every key; each key is judged by itself.
+    // Each key is checked separately, so a flush counts as an operation on every key.
     const flushes = [...new Set(this.#operations.map(({ input }) => input.key))].flatMap((key) =>
       this.#flushes.map((flush): MemcachedOperation => ({ ...flush, input: { kind: 'flush', key } })),
     );

@@ -5,13 +5,13 @@ import type { Program } from './programs.ts';
 import { drainMicrotasks, type World } from './world.ts';
 
 /**
- * One incarnation of one process: from its start to its end, by whatever way. Everything that calls back into the
- * shipped code does so through `call`, one callback at a time as in Node's event loop: promises are resolved after
- * each, and what asked for the end of the turn comes after all that happened within it. Whatever a dead process has
- * asked for never comes, and a paused one finds it all waiting when it goes on.
+ * One incarnation of a simulated process, from start to exit. All callbacks into production code go through `call`, one
+ * at a time as in Node's event loop: microtasks are drained after each callback, and end-of-iteration callbacks run
+ * after all others of that iteration. A dead process gets no more callbacks, and a paused process gets them when it
+ * resumes.
  */
 
-/** What a process does that others may notice; between any two of these it can be made to die. */
+/** A scheduled crash. A process can be killed between any two of its externally visible effects. */
 export interface DeathWish {
   effectsLeft: number;
   readonly die: () => void;
@@ -21,19 +21,19 @@ export interface ClockHabits {
   /** How much faster than true time its clocks run: 0.001 gains a millisecond a second. */
   readonly drift: number;
   readonly random: Random;
-  /** The longest that a turn of the event loop goes on gathering what comes. */
+  /** The longest time for which one event loop iteration collects events. */
   readonly turnMs: number;
 }
 
 export class Incarnation {
   readonly world: World;
   readonly nodeId: number;
-  /** What the process runs. */
+  /** The version that the process runs. */
   readonly program: Program;
   alive = true;
   paused = false;
   deathWish: DeathWish | null = null;
-  /** Added to wall time: jumps. */
+  /** Added to the wall clock to simulate clock jumps. */
   wallOffsetMs: number;
   readonly clock: Clock;
   readonly #habits: ClockHabits;
@@ -62,7 +62,7 @@ export class Incarnation {
     };
   }
 
-  /** Plans a callback of this process. */
+  /** Schedules a callback in this process. */
   post(delayMs: number, callback: () => void, isTimer = false): Event {
     const event = this.world.after(delayMs, () => {
       if (!this.alive) return;
@@ -78,7 +78,7 @@ export class Incarnation {
     return event;
   }
 
-  /** One callback of the event loop, with all the promises that it resolves. */
+  /** Runs one event loop callback, and then the microtasks that it triggers. */
   call(callback: () => void): void {
     if (!this.alive) return;
     try {
@@ -89,7 +89,7 @@ export class Incarnation {
     }
   }
 
-  /** To be called before anything leaves the process. False if it has died before it could. */
+  /** Must be called before each externally visible effect. Returns false if the process died first. */
   effect(): boolean {
     if (!this.alive) return false;
     const wish = this.deathWish;
@@ -104,14 +104,17 @@ export class Incarnation {
     this.paused = true;
   }
 
-  /** Everything that came meanwhile comes now: timers that are due first or last, as the loop happened to stand. */
+  /**
+   * Resumes a paused process and delivers its pending callbacks. Due timers run either first or last, as they may in a
+   * real event loop.
+   */
   goOn(): void {
     if (!this.alive || !this.paused) return;
     this.paused = false;
     const held = this.#held;
     this.#held = [];
     const timersFirst = this.#habits.random.chance(0.5);
-    // Scheduled again rather than called: one of them may pause the process again, or end it.
+    // Reschedule the callbacks instead of calling them, because any of them may pause or terminate the process.
     for (const { isTimer, run } of held) if (isTimer === timersFirst) this.post(0, run, isTimer);
     for (const { isTimer, run } of held) if (isTimer !== timersFirst) this.post(0, run, isTimer);
   }

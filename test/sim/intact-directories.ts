@@ -5,31 +5,32 @@ import { committedIn } from './member-checks.ts';
 import type { SimNode } from './processes.ts';
 
 /**
- * What a cluster survives: a majority of every configuration that is in force anywhere, or soon may be, must hold an
- * intact directory. Faults and operators ask here before they take one away, as a careful operator would.
+ * Keeps faults within what a cluster can survive: in every configuration that is in effect on any node, or soon may be,
+ * a majority must have an intact data directory. Faults and the simulated operator consult this class before they
+ * destroy a directory.
  */
 export class IntactDirectories {
   readonly #nodes: readonly SimNode[];
-  /** Asked for, and perhaps not carried out yet. */
+  /** Membership changes that were requested and may not have completed yet. */
   readonly pending = new Set<MemberChange>();
 
   constructor(nodes: readonly SimNode[]) {
     this.#nodes = nodes;
   }
 
-  /** Whether all are well enough that this node's data may be damaged or wiped. */
+  /** Whether the cluster is healthy enough to survive the corruption or loss of this node's data. */
   mayHarm(victim: SimNode): boolean {
     const configurations = this.#inForce();
     if (configurations.length === 0 || victim.core === null) return false;
     const intact = this.#intact((node) => node !== victim);
-    // A joint configuration names the new directory of a voter that has lost data. That directory votes only once it
-    // has fetched the log, for which it needs a leader.
+    // A joint configuration includes the new directory of a voter that lost its data. That directory can vote only
+    // after it has fetched the log, which requires a leader.
     const voting = this.#intact((node) => node !== victim && node.core?.eligibility.lifecycle === 'normal');
     if (!configurations.every((each) => isQuorum(each, (key) => voting.has(key)))) return false;
     return configurations.every((each) => this.#possible(each).every((one) => isQuorum(one, (key) => intact.has(key))));
   }
 
-  /** Whether voters may go: while any other voter is not intact, or away, none may. */
+  /** Whether this voter may be removed. It may not while any other voter is unavailable or not intact. */
   mayLoseVoter(id: NodeId): boolean {
     const intact = this.#intact(({ running }) => running !== null);
     return this.#inForce().every(({ voters, votersOutgoing, details }) =>
@@ -42,7 +43,7 @@ export class IntactDirectories {
     );
   }
 
-  /** The directories that have kept all they promised. */
+  /** The directories that have lost none of their votes or acknowledged entries. */
   #intact(also: (node: SimNode) => boolean): ReadonlySet<string> {
     const keys = new Set<string>();
     for (const node of this.#nodes) {
@@ -53,7 +54,7 @@ export class IntactDirectories {
     return keys;
   }
 
-  /** Of every node: the newest that it knows to be committed, and all after it. */
+  /** For every node, the latest configuration that it knows to be committed, and all later ones. */
   #inForce(): readonly Configuration[] {
     const found = new Set<Configuration>();
     for (const { core, ended } of this.#nodes) {
@@ -63,7 +64,7 @@ export class IntactDirectories {
     return [...found];
   }
 
-  /** A configuration, and what promotions and changes under way may soon make of it. */
+  /** Returns a configuration and those that pending promotions and membership changes may turn it into. */
   #possible(configuration: Configuration): readonly Configuration[] {
     const changes: { readonly adds: NodeId; readonly drops: NodeId }[] = [];
     for (const { id, joins, replaces } of configuration.details) if (joins) changes.push({ adds: id, drops: replaces });
@@ -91,6 +92,6 @@ function inForceAt(core: Core): readonly Configuration[] {
 
 function changed(configuration: Configuration, adds: NodeId, drops: NodeId): Configuration {
   const voters = configuration.voters.filter((id) => id !== drops && id !== adds);
-  // One that is not known here is not known to be intact either.
+  // An unknown node can't be assumed to be intact.
   return { ...configuration, voters: adds === 0 || voters.length === 0 ? voters : [...voters, adds] };
 }

@@ -4,10 +4,10 @@ import type { Command, Item } from '../kv/harness.ts';
 import { ReferenceStore } from '../kv/reference-store.ts';
 import type { World } from './world.ts';
 
-/** One client's transaction. No other writes the items of this prefix. */
+/** One client's transaction. No other client writes keys with this prefix. */
 export interface Transaction {
   readonly client: number;
-  /** Written by it alone, so that the store tells whether it took effect. */
+  /** A key that only this transaction writes, so the store shows whether it took effect. */
   readonly receipt: string;
   readonly commands: readonly Command[];
   readonly call: number;
@@ -36,7 +36,7 @@ interface Read {
 interface State {
   readonly unique: number;
   readonly items: ReadonlyMap<string, Item>;
-  /** The last call of a transaction up to this one, and the first return of a later one. */
+  /** The latest call time of the transactions up to this one, and the earliest return time of those after it. */
   lastCall: number;
   firstReturnBehind: number;
 }
@@ -44,8 +44,9 @@ interface State {
 const NO_ROOM = 'SERVER_ERROR out of memory storing object';
 
 /**
- * All that clients saw of transactions. Each has a cas unique of its own, and these rise with the log. So their order
- * is known, and a reference model that takes them in that order must come to the same answers and to the same state.
+ * Records the transactions that clients observed. Each has its own CAS value, and CAS values increase in log order. The
+ * order of transactions is therefore known, and a reference model that applies them in that order must produce the same
+ * replies and state.
  */
 export class Ledger {
   committed = 0;
@@ -69,7 +70,7 @@ export class Ledger {
     this.#reads.push({ ...read, return: this.#world.nextMoment() });
   }
 
-  /** To be called at the end, with the state that all nodes have. */
+  /** Checks the ledger against the final state, on which all nodes agree. */
   judge(machine: StateMachine): void {
     const committed = this.#ended.flatMap((ended) => this.#committedOf(ended, machine));
     this.committed = committed.length;
@@ -120,7 +121,7 @@ export class Ledger {
     return states;
   }
 
-  /** A read shows the state after one of the transactions that could be the last one at its time. */
+  /** Checks that a read saw the state after a transaction that could have been the latest one during the read. */
   #judgeRead({ client, keys, items, call, return: returned }: Read, states: readonly State[]): void {
     const fits = (state: State) => {
       const found = keys.flatMap((key) => {
@@ -151,12 +152,12 @@ export class Ledger {
   }
 }
 
-/** The states that could be the present one at some moment between the two. */
+/** Returns the states that could have been current at some time between `call` and `returned`. */
 function possibleAt(call: number, returned: number, states: readonly State[]): readonly State[] {
   return states.filter(({ lastCall, firstReturnBehind }) => lastCall < returned && firstReturnBehind > call);
 }
 
-/** `NOT_STORED` → `notStored`, as the state machine says it. */
+/** Converts a reply to the state machine's result name: `NOT_STORED` → `notStored`. */
 function wordOf(line: string): string {
   return line.toLowerCase().replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
 }

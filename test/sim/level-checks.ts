@@ -13,15 +13,15 @@ import type { Program } from './programs.ts';
 import type { World } from './world.ts';
 
 /**
- * Two programs in one cluster (docs/internals/formats.md): a program has neither the entry of a level that it does not know, nor
- * a state of it, nor a new link to a node that has; and a leader raises the level when all members have known it for
- * long, or an operator says so.
+ * Invariants of mixed-version clusters (docs/internals/formats.md). A node never holds an entry or state of a cluster
+ * level that its version does not support, and never connects to a node that does. A leader raises the level only when
+ * all members have supported it for long enough, or an operator requests it.
  */
 
-/** What the hellos of another node have said to an incarnation. */
+/** What an incarnation has learned from another node's handshakes. */
 interface Heard {
   readonly protocolMax: number;
-  /** Since when, by its own clock. */
+  /** Since when, on the incarnation's own clock. */
   readonly sinceMs: number;
 }
 
@@ -31,13 +31,13 @@ export class LevelChecks {
   readonly #levelDelayMs: number;
   readonly #machines = new WeakMap<Incarnation, StateMachine>();
   readonly #heard = new WeakMap<Incarnation, Map<NodeId, Heard>>();
-  /** Incarnations to which a node has come back with another program. */
+  /** Incarnations that have seen a peer reconnect with a different version. */
   readonly #sawUpgrade = new WeakSet<Incarnation>();
-  /** How long the word of an operator holds, by the clock of the incarnation that got it. */
+  /** When an operator's request to raise the level expires, on the clock of the incarnation that received it. */
   readonly #askedUntilMs = new WeakMap<Incarnation, number>();
-  /** All that leaders have appended. */
+  /** The level entries that leaders have appended. */
   readonly #entries: Entry[] = [];
-  /** The highest level of which a disk of each node has ever held anything. */
+  /** The highest cluster level of any data that has ever been on each node's disk. */
   readonly #onDisk = new Map<NodeId, number>();
 
   constructor(world: World, network: Network, { levelDelayMs }: Plan) {
@@ -83,23 +83,23 @@ export class LevelChecks {
     return this.#entries.length;
   }
 
-  /** An operator has told this node to raise the level, and waits so long for that. */
+  /** Records that an operator requested this node to raise the level, with a timeout of `forMs`. */
   asked(incarnation: Incarnation, forMs: number): void {
     this.#askedUntilMs.set(incarnation, incarnation.clock.monotonicMs() + forMs);
   }
 
-  /** Whether the disk may hold something of a level that this program does not know, so that it does not start. */
+  /** Whether the node may fail to start because its disk may hold data of a level that its version does not support. */
   mayRefuse({ nodeId, program }: Incarnation): boolean {
     return (this.#onDisk.get(nodeId) ?? FIRST_LEVEL) > program.highestSupportedLevel();
   }
 
-  /** Nothing may have changed on the disk of a program that did not start because of a level. */
+  /** Checks that a node that failed to start because of an unsupported level left its disk unchanged. */
   checkUnchanged({ nodeId }: Incarnation, before: MemoryDisk, after: MemoryDisk): void {
     const changed = differences(before, after);
     if (changed.length > 0) this.#fail(`node ${nodeId} refuses to start, and has changed ${changed.join(', ')}`);
   }
 
-  /** `what` the node has is of this level. */
+  /** Checks that the node's version supports the level of the data that `what` describes. */
   #checkKnown({ nodeId, program }: Incarnation, level: number, what: string): void {
     if (level > (this.#onDisk.get(nodeId) ?? FIRST_LEVEL)) this.#onDisk.set(nodeId, level);
     if (level <= program.highestSupportedLevel()) return;
@@ -122,7 +122,7 @@ export class LevelChecks {
     heard.set(peer, { protocolMax, sinceMs: incarnation.clock.monotonicMs() });
   }
 
-  /** What a leader must know of each member when it appends a level entry. */
+  /** Checks what a leader must know about each member before it appends a level entry. */
   #checkRaise(incarnation: Incarnation, core: Core, level: number): void {
     this.#world.say(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
     const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
@@ -143,7 +143,7 @@ export class LevelChecks {
     this.#fail(`leader ${core.id} raises the level after ${nowMs - sinceMs} ms; any member could still go back`);
   }
 
-  /** An entry of an earlier term raises the level already, unless it is replaced. */
+  /** A level entry from an earlier term will raise the level, unless it is overwritten. */
   #isRising({ log }: Core, level: number): boolean {
     return this.#entries.some((entry) => {
       const isOpen = entry.index > log.appliedIndex && entry.index < log.lastIndex;
@@ -157,8 +157,8 @@ export class LevelChecks {
 }
 
 /**
- * The files that are not the same any more, but for what every start removes: files that were not finished, and all
- * snapshots but the newest.
+ * Returns the files that differ, ignoring those that every startup removes: unfinished files, and all snapshots but the
+ * newest.
  */
 function differences(before: MemoryDisk, after: MemoryDisk): readonly string[] {
   const kept = (disk: MemoryDisk) => {
@@ -170,7 +170,7 @@ function differences(before: MemoryDisk, after: MemoryDisk): readonly string[] {
   return [...paths].filter((path) => {
     if (!before.paths().includes(path) || !after.paths().includes(path)) return true;
     const [old, now] = [before.contentOf(path), after.contentOf(path)];
-    // The torn end of the log becomes zeros.
+    // Startup zeroes the torn tail of the log.
     const isTorn = path.includes('/wal/') && old.length === now.length;
     return !old.equals(now) && !(isTorn && now.every((byte, at) => byte === old[at] || byte === 0));
   });

@@ -3,29 +3,29 @@ import type { LocalIdentity, Refusal } from '../../src/transport/handshake.ts';
 import type { TransportEvents } from '../../src/transport/types.ts';
 import type { Incarnation } from './incarnation.ts';
 
-/** What the network is made of: ports of nodes, and links between two of them. */
+/** The building blocks of the simulated network: each node's port, and the peer connections between ports. */
 
-/** `bulk` is the second connection of a pair, for what is long and can wait. */
+/** `bulk` is the snapshot connection, which carries large, low-priority transfers between two nodes. */
 export type ChannelName = 'main' | 'bulk';
 
 interface Frame {
   readonly bytes: Buffer;
-  /** What the sender gave, which it must leave alone. */
+  /** The sender's buffers, which it must not modify. */
   readonly parts: readonly Buffer[];
 }
 
 export interface Chunk {
   readonly frames: Frame[];
   readonly bytes: number;
-  /** Whether its receiver relies on what links promise: it arrives once, and in order. */
+  /** Whether the receiver relies on exactly-once, in-order delivery of this frame. */
   readonly isExact: boolean;
 }
 
-/** One side of a link: what arrives here. */
+/** The receiving state of one end of a peer connection. */
 export interface Side {
   readonly port: Port;
   up: boolean;
-  /** When the last of what is under way to here arrives; later sends come later. */
+  /** The arrival time of the last data in flight to this end. Data sent later arrives after it. */
   lastArrivalMs: number;
   bytesUnderWay: number;
   readonly held: Chunk[];
@@ -52,7 +52,7 @@ export class Link {
 
 interface Channel {
   readonly links: Map<number, Link>;
-  /** What the callback that runs now has sent so far, by peer. */
+  /** The frames that the current callback has sent so far, by peer. */
   readonly open: Map<number, { readonly event: number; readonly chunk: Chunk & { bytes: number } }>;
 }
 
@@ -60,16 +60,16 @@ interface Channel {
 export class Port {
   readonly incarnation: Incarnation;
   events: TransportEvents | null = null;
-  /** Whom it keeps links with, and who is no longer a member as far as it knows. */
+  /** The peers that this node connects to, and the nodes that it knows to be removed. */
   peers: ReadonlySet<number>;
   removed: ReadonlySet<number> = new Set();
-  /** Of its data directory; empty if it has none yet. */
+  /** The cluster id in the node's data directory; empty if it has none yet. */
   clusterId: string;
-  /** Of the cluster, as the node has told. */
+  /** The cluster level, as reported by the node. */
   level = FIRST_LEVEL;
-  /** It has closed a link because of an entry that it does not know. */
+  /** Whether the node has closed a connection because of an entry that it does not support. */
   isBehindLevel = false;
-  /** Why one of the two ends refused each link when it was last tried. */
+  /** Why the last connection attempt was refused by either end, by peer. */
   readonly refusals = new Map<number, Refusal>();
   readonly main: Channel = { links: new Map(), open: new Map() };
   readonly bulk: Channel = { links: new Map(), open: new Map() };
@@ -85,8 +85,8 @@ export class Port {
   }
 
   /**
-   * Why this end refuses the link of `other`; null if it does not. Each of the two programs does its part of the
-   * handshake. The node with the higher id dials.
+   * Returns why this end refuses a connection with `other`, or null if it accepts. Each end runs the handshake code of
+   * its own version. The node with the higher id dials.
    */
   refusalOf(other: Port, channel: ChannelName): Refusal | null {
     const { checkHello, decodeHello } = this.incarnation.program;
@@ -107,7 +107,7 @@ export class Port {
     };
   }
 
-  /** Whether the link to `peer` stands, as this end sees it. */
+  /** Whether this end considers the connection to `peer` established. */
   isUp(channel: ChannelName, peer: number): boolean {
     return this[channel].links.get(peer)?.sideOf(this).up === true;
   }

@@ -7,13 +7,13 @@ import type { SimNode } from './processes.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
-/** Of the kinds of keys, those that are never lost by themselves. */
+/** The prefixes of the kinds of keys that never expire. */
 const PREFIXES = ['n', 's', 'x'] as const;
 const INTERVAL_MS = 2000;
 
 /**
- * A client that lists keys now and then, each time at another node. A page shows one moment, so for the history it is a
- * read of each key that it could have.
+ * A client that periodically lists keys, each time on a different node. A page is a consistent view, so the history
+ * records it as a read of every key that it could contain.
  */
 export class ListingClient {
   readonly #id: number;
@@ -36,7 +36,7 @@ export class ListingClient {
 
   begin(): void {
     this.#world.after(this.#random.skewed(0, INTERVAL_MS * 4), () => {
-      // What has no answer by now is given up: a read without one says nothing.
+      // Abandon a request that is still pending. A read without a reply does not constrain the history.
       this.#socket?.abort();
       this.#socket = null;
       if (this.#isOver) return;

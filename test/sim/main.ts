@@ -11,11 +11,13 @@ import { temporaryFolder } from './temporary-folder.ts';
 import { runSeeds } from './workers.ts';
 
 /**
- * npm run sim -- --seeds 1000 [--from N] [--minutes M] [--jobs J]     many seeds on all cores
- * npm run sim -- --seed S [--trace]                                   one seed again, with what happened in it
+ * The simulator's command line.
  *
- * With `--mixed`, nodes run two programs: the present source, and the next release (test/releases/next.ts). With
- * `--stop-early` it ends at the first failure; with `--json` the last line is for programs.
+ * npm run sim -- --seeds 1000 [--from N] [--minutes M] [--jobs J]     runs many seeds on all cores
+ * npm run sim -- --seed S [--trace]                                   reruns one seed, optionally with a trace
+ *
+ * With `--mixed`, nodes run two versions: the current source and the next release (test/releases/next.ts).
+ * `--stop-early` stops at the first failure, and `--json` makes the last line machine-readable.
  */
 const { values: options } = parseArgs({
   options: {
@@ -35,14 +37,14 @@ const PROGRESS_INTERVAL_MS = 5000;
 const FAILURES_SHOWN_MAX = 10;
 const folder = temporaryFolder();
 if (options.mixed) writeMixedProject(folder);
-/** Whose simulator runs. */
+/** The project whose simulator is run. */
 const project = options.mixed ? folder : root;
 
 if (options.seed === undefined) await runMany();
 else {
   const run = pathToFileURL(join(project, 'test/sim/run.ts'));
   const { runSeed } = (await import(run.href)) as typeof import('./run.ts');
-  // Not from inside a promise: the world drains microtasks itself.
+  // Run outside any promise, because the simulation drains microtasks itself.
   setImmediate(() => runOne(Number(options.seed), runSeed));
 }
 

@@ -7,32 +7,36 @@ import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { World } from './world.ts';
 
 /**
- * What must be true of members: the configuration in force is the newest in the log, changes go through joint
- * configurations one at a time, and a directory that no committed configuration names neither votes nor counts.
+ * Membership invariants: the configuration in effect is the latest one in the log, changes go through joint
+ * configurations one at a time, and a directory that is in no committed configuration neither votes nor counts toward a
+ * quorum.
  */
 interface SeenConfiguration {
   readonly configuration: Configuration;
   readonly term: number;
 }
 
-/** A catch-up phase takes less than one; the phases are looked at with heartbeats, and answers take their time. */
+/**
+ * A catch-up round takes less than one election timeout, but rounds are evaluated only on heartbeats, and responses
+ * take time.
+ */
 const CAUGHT_UP_TIMEOUTS = 3;
 
-/** Of every node, on the disk of its own machine. */
+/** The path of each node's meta file on its own disk. */
 const META_PATH = '/data/node/meta';
 
 export class MemberChecks {
   /** Configuration entries that a leader has appended. */
   changes = 0;
-  /** Directories that earned their rights. */
+  /** How many directories became eligible to vote. */
   recoveries = 0;
   readonly #world: World;
   readonly #initialMembers: readonly NodeId[];
   readonly #committedTermAt: (index: number) => number | undefined;
-  /** By index, ascending; each with those of all terms. */
+  /** The indexes of configuration entries, ascending. Each index may have entries from several terms. */
   readonly #indexes: number[] = [];
   readonly #seen = new Map<number, SeenConfiguration[]>();
-  /** How the log of each leadership grew. */
+  /** The log length over time, for each leadership. */
   readonly #lengths = new WeakMap<Leadership, { readonly tick: number; readonly lastIndex: number }[]>();
 
   constructor(world: World, initialMembers: readonly NodeId[], committedTermAt: (index: number) => number | undefined) {
@@ -54,7 +58,7 @@ export class MemberChecks {
     const expected = this.#newestIn(core);
     const actual = textOf(core.configurations.current);
     if (expected !== null ? textOf(expected) === actual : this.#isInitial(core.configurations.current)) return;
-    // Its configuration file may say something else; it decides nothing by that.
+    // The node's configuration file may differ, but is not used for decisions.
     if (expected === null && core.eligibility.lifecycle !== 'normal') return;
     const should = expected === null ? 'none' : textOf(expected);
     this.#fail(`node ${core.id} goes by ${actual}; the newest configuration in its log is ${should}`);
@@ -66,7 +70,7 @@ export class MemberChecks {
     return (voters.length === 0 || isInitial) && votersOutgoing.length + learners.length === 0;
   }
 
-  /** The newest that the log holds, or that a snapshot in its place stands for; null if that is the first. */
+  /** The latest configuration in the log or its snapshot; null if that is the initial configuration. */
   #newestIn({ log }: Core): Configuration | null {
     for (let i = this.#indexes.length - 1; i >= 0; i--) {
       const index = this.#indexes[i] as number;
@@ -78,7 +82,7 @@ export class MemberChecks {
     return null;
   }
 
-  /** Entries that come with a start or from a leader have been seen before, when that leader made them. */
+  /** Entries recovered at startup or received from a leader were already checked when the leader created them. */
   #appended(core: Core, { index, term, bytes }: Entry): void {
     const known = this.#seen.get(index) ?? [];
     if (known.some((seen) => seen.term === term)) return;
@@ -104,7 +108,10 @@ export class MemberChecks {
     if (why !== '') this.#fail(`${textOf(before.configuration)} is followed by ${textOf(configuration)}: ${why}`);
   }
 
-  /** Who becomes a voter had caught up: what it lacks was written within the last few election timeouts (§4.2.1). */
+  /**
+   * Checks that a promoted learner had caught up: the entries it lacks were written within the last few election
+   * timeouts (§4.2.1).
+   */
   #checkPromoted(core: Core, before: Configuration, after: Configuration): void {
     const { leading, id } = core;
     for (const voter of after.voters) {
@@ -117,7 +124,7 @@ export class MemberChecks {
     }
   }
 
-  /** How far the log of a leader reached so many ticks ago; 0 if it did not lead. */
+  /** The leader's last log index `ticksAgo` ticks ago; 0 if it was not the leader then. */
   #lastIndexOf({ leading, now }: Core, ticksAgo: number): number {
     if (leading === null) return 0;
     const at = (this.#lengths.get(leading) ?? []).findLast(({ tick }) => tick <= now - ticksAgo);
@@ -131,12 +138,12 @@ export class MemberChecks {
     if (lengths.at(-1)?.lastIndex !== log.lastIndex) lengths.push({ tick: now, lastIndex: log.lastIndex });
   }
 
-  /** Whether a committed configuration, joint or not, has ever been like this. */
+  /** Whether any committed configuration, joint or not, has satisfied `isSuch`. */
   wasEver(isSuch: (configuration: Configuration) => boolean): boolean {
     return this.#committed().some(isSuch);
   }
 
-  /** The newest that was committed anywhere; null if that is the first. */
+  /** The latest configuration committed on any node; null if that is the initial configuration. */
   get newestCommitted(): Configuration | null {
     return this.#committed().at(-1) ?? null;
   }
@@ -148,14 +155,14 @@ export class MemberChecks {
     });
   }
 
-  /** A process that ends because it was removed must have been. */
+  /** Checks that a node that exits as removed really was removed. */
   checkEnded(id: NodeId): void {
     const newest = this.newestCommitted;
     if (newest !== null && !newest.details.some((detail) => detail.id === id)) return;
     this.#fail(`node ${id} ends as removed, and is a member`);
   }
 
-  /** What a node says that it is must be on its disk by then. */
+  /** Checks that the voting eligibility that a node reports is already durable. */
   checkNoted({ id, eligibility }: Core, durable: MemoryDisk): void {
     const { lifecycle, directoryId } = eligibility;
     const meta = durable.paths().find((path) => path === META_PATH);
@@ -164,7 +171,7 @@ export class MemberChecks {
     this.#fail(`node ${id} takes itself for ${lifecycle}, directory ${directoryId}; its disk says: ${text}`);
   }
 
-  /** What a leader knows of another directory's log commits nothing in this one. */
+  /** Checks that a heartbeat does not commit entries based on the leader's knowledge of a different directory's log. */
   checkHeartbeat({ id, eligibility, log }: Core, input: Input, committedBefore: number): void {
     const { directoryId } = eligibility;
     if (input.kind !== 'receive' || input.message.kind !== 'heartbeat' || input.message.directoryId === directoryId)
@@ -205,10 +212,14 @@ export function committedIn({ configurations, log }: Pick<CoreView, 'configurati
   return committed?.configuration ?? configurations.current;
 }
 
-/** It may have forgotten what it promised, or its rights have passed to another directory. */
+/**
+ * Whether the directory is ineligible to vote, because it may have lost votes or entries, or another directory has
+ * replaced it.
+ */
 export function isWithoutRights(core: Core): boolean {
   if (core.eligibility.lifecycle !== 'normal') return true;
-  // A start knows little of what is committed; but what names this directory once was.
+  // A node that just started knows little about what is committed, but a configuration that includes this directory
+  // once was.
   const inForce = [committedIn(core), ...core.configurations.entries.map(({ configuration }) => configuration)];
   const own = inForce.map(({ details }) => details.find(({ id }) => id === core.id));
   return own[0] !== undefined && !own.some((detail) => detail?.directoryId === core.eligibility.directoryId);
@@ -232,7 +243,7 @@ function claimsRights(message: Message): boolean {
   }
 }
 
-/** What is wrong with going from one configuration to the next (§4.3); empty if nothing is. */
+/** Describes why the transition between two configurations is invalid (§4.3); empty if it is valid. */
 function wrongStep(before: Configuration, after: Configuration): string {
   if (before.votersOutgoing.length > 0) {
     if (after.votersOutgoing.length > 0) return 'a joint configuration is followed by another';
@@ -250,7 +261,7 @@ function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {
 
 const texts = new WeakMap<Configuration, string>();
 
-/** The same for configurations that mean the same. */
+/** Returns a canonical string, which is equal for equivalent configurations. */
 function textOf(configuration: Configuration): string {
   const known = texts.get(configuration);
   if (known !== undefined) return known;

@@ -4,27 +4,27 @@ import { nextRelease } from '../releases/next.ts';
 import type { Change } from './mutants/mutant.ts';
 import { changed, copyProject, root, writeSources } from './mutants/patched.ts';
 
-/** Deliberate faults of a mixed project. */
+/** Planted bugs for a mixed-version project. */
 interface MixedFaults {
-  /** The newer program has them, too. */
+  /** Bugs that both versions have. */
   readonly both?: readonly Change[];
   readonly newer?: readonly Change[];
 }
 
-/** The classes of the two programs are different ones for the compiler. */
+/** The compiler treats the classes of the two versions as different types. */
 const OLDER = `import * as program from '../../older/test/sim/program.ts';
 
 export const older = program as unknown as typeof import('./program.ts');
 `;
 
 /**
- * Makes a copy of this project in which the simulator runs clusters of two programs (docs/internals/formats.md):
+ * Creates a copy of this project in which the simulator runs mixed-version clusters (docs/internals/formats.md):
  *
  * ```
- *   src/              the next release. The checks use it, too, because it understands what both say
+ *   src/              the next release. The checks use it too, because it understands both versions' formats
  *   test/sim/         the simulator
- *   older/src/        the present source
- *   older/test/sim/   program.ts, through which a simulated node runs it
+ *   older/src/        the current source
+ *   older/test/sim/   program.ts, through which a simulated node runs the current source
  * ```
  */
 export function writeMixedProject(folder: string, { both = [], newer = [] }: MixedFaults = {}): void {
@@ -35,10 +35,10 @@ export function writeMixedProject(folder: string, { both = [], newer = [] }: Mix
   mkdirSync(join(older, 'test/sim'), { recursive: true });
   for (const file of ['program.ts', 'client-door.ts']) {
     const text = readFileSync(join(root, 'test/sim', file), 'utf8');
-    // Its types are those of the simulator, which knows only one program.
+    // Use the simulator's types, which describe only one version.
     writeFileSync(join(older, 'test/sim', file), `// @ts-nocheck\n${text}`);
   }
   writeFileSync(join(folder, 'test/sim/older.ts'), OLDER);
-  // So that the simulator recognizes the errors of both.
+  // Share the error classes, so that the simulator recognizes errors from both versions.
   writeFileSync(join(older, 'src/base/errors.ts'), "export * from '../../../src/base/errors.ts';\n");
 }

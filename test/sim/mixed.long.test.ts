@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeMixedProject } from './mixed-project.ts';
 
-/** A few; `npm run sim -- --mixed` runs as many as there is time for. */
+/** Only a few seeds; `npm run sim -- --mixed` runs as many as time allows. */
 const SEEDS = Array.from({ length: 15 }, (_, i) => 1 + i);
 
 it('finds no invariant violation in mixed-version clusters', async () => {

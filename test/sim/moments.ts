@@ -1,7 +1,7 @@
 import type { Core } from '../../src/raft/state/core.ts';
 import type { Effects, Input } from '../../src/raft/state/types.ts';
 
-/** Steps of a core after which a fault hurts most. */
+/** The kinds of Raft steps after which a fault is most likely to expose a bug. */
 export const MOMENTS = [
   'appended',
   'voted',
@@ -18,7 +18,7 @@ export const MOMENTS = [
   'reconfigured',
   'recovered',
 ] as const;
-/** In clusters in which nodes run two programs. */
+/** Additional moments for mixed-version clusters. */
 export const UPGRADE_MOMENTS = ['raised'] as const;
 export type Moment = (typeof MOMENTS | typeof UPGRADE_MOMENTS)[number];
 

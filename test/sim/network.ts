@@ -9,21 +9,21 @@ import { older, type Program } from './programs.ts';
 import type { World } from './world.ts';
 
 /**
- * The links between the nodes, as `Transport` promises them: frames arrive whole, once and in order, or the link
- * breaks. A partitioned direction holds what was sent until it heals or somebody loses patience, as TCP does. On a
- * lossy network links break often. It also keeps less than that promise, except to proposals, which rely on it: it
- * repeats and reorders other frames, because Raft must bear that.
+ * Simulates peer connections with the guarantees of `Transport`: frames arrive complete, once and in order, or the
+ * connection breaks. As with TCP, a partitioned direction holds the data until the partition heals or the connection
+ * times out. On a lossy network, connections break often. Such a network also duplicates and reorders frames, because
+ * Raft must tolerate that; proposals are exempt, because they rely on the guarantees.
  *
  *   send ─▶ chunk (what one callback sends) ─ delay ─▶ partitioned? held : onFrame … of the other side, in one callback
  *
- * Each pair has two links, the main one and one for bulk, which is dialed once the main one stands and comes and goes
- * by itself. Two nodes are linked while each takes the other for its peer; a node that knows the other to be removed
- * refuses the link with that reason.
+ * Each pair of nodes has a main connection and a snapshot (`bulk`) connection, which is dialed once the main one is
+ * established and can fail independently. Two nodes stay connected while each considers the other a peer. A node that
+ * knows that the other was removed refuses the connection with that reason.
  */
 
-/** Chances, with each chunk that is sent. */
+/** Failure probabilities for each chunk that is sent. */
 interface Losses {
-  /** That the link breaks, and what is under way is lost. */
+  /** The probability that the connection breaks and loses the data in flight. */
   readonly breaks: number;
   readonly repeated: number;
   readonly reordered: number;
@@ -32,21 +32,19 @@ interface Losses {
 export interface NetworkHabits extends Losses {
   readonly delayMs: { readonly min: number; readonly max: number };
   readonly redialMs: number;
-  /** Silence after which a side takes the link for lost. */
+  /** The idle time after which one end considers the connection lost. */
   readonly silenceMs: number;
-  /** With more than this under way in one direction, frames are refused. */
+  /** Frames are rejected while more than this many bytes are in flight in one direction. */
   readonly bufferBytesMax: number;
   readonly bulk: BulkHabits;
 }
 
 export interface BulkHabits extends Losses {
-  /** How much slower than the main link. */
+  /** How much slower the snapshot connection is than the main connection. */
   readonly slowness: number;
 }
 
-/**
- * How soon a node asks again for a link that was refused because it is not known (`TransportLimits.refusedRedialMs`).
- */
+/** How soon a node redials after it was refused as unknown (`TransportLimits.refusedRedialMs`). */
 const ASKS_AGAIN_MS = 800;
 
 export class Network {
@@ -58,14 +56,14 @@ export class Network {
   readonly #ports = new Map<number, Port>();
   /** Directions in which nothing gets through, as `from>to`. */
   readonly #partitions = new Set<string>();
-  /** Bulk frames delivered, and bulk links broken on purpose with something under way. */
+  /** The number of snapshot frames delivered, and of snapshot connections deliberately broken with data in flight. */
   bulkFrames = 0;
   bulkBreaks = 0;
-  /** Told of each link that is made, before it is up. */
+  /** Called for each new connection, before it is established. */
   onConnect: (one: Incarnation, other: Incarnation) => void = () => {};
-  /** Told of each main link that is up at one end. */
+  /** Called when a main connection is established at one end. */
   onUp: (incarnation: Incarnation, peer: number, program: Program) => void = () => {};
-  /** Told of each frame that is delivered, for the trace. */
+  /** Called for each delivered frame, for the trace. */
   onDelivery: (from: number, to: number, frame: Buffer, channel: ChannelName) => void = () => {};
 
   constructor(world: World, random: Random, habits: NetworkHabits) {
@@ -79,7 +77,7 @@ export class Network {
     const port = new Port(incarnation, peers, clusterId);
     return {
       start: async (events: TransportEvents) => {
-        // It may have died in the very callback in which its start goes on.
+        // The process may have died in the same callback that continues its startup.
         if (!incarnation.alive) return;
         port.events = events;
         this.#ports.set(incarnation.nodeId, port);
@@ -99,7 +97,7 @@ export class Network {
     };
   }
 
-  /** The process is gone. `quietly`: with its machine, so the other ends are not told. */
+  /** Called when a process has died. With `quietly`, its machine died too, so its peers are not notified. */
   lifeEnded(incarnation: Incarnation, quietly: boolean): void {
     const port = this.#ports.get(incarnation.nodeId);
     if (port?.incarnation === incarnation) this.#leave(port, !quietly);
@@ -118,7 +116,7 @@ export class Network {
     }
   }
 
-  /** What was sent is on its way already, and so is the news that nothing follows. */
+  /** Data that was already sent is still delivered, followed by the close. */
   #part(link: Link, port: Port): void {
     const other = link.otherThan(port);
     this.#loseAfter(link, other, Math.max(0, other.lastArrivalMs - this.#world.nowMs) + this.#delay());
@@ -139,7 +137,7 @@ export class Network {
     this.#dialAll(port);
   }
 
-  /** All links of this end are closed, and dialed again under the id. */
+  /** Closes all connections of this port, and redials them with the new cluster id. */
   #setClusterId(port: Port, clusterId: string): void {
     port.clusterId = clusterId;
     if (port.events === null) return;
@@ -147,35 +145,35 @@ export class Network {
     for (const name of CHANNELS) for (const link of port[name].links.values()) this.#end(link, port);
   }
 
-  /** The links of programs that don't speak the level are closed; the next dial tells them why. */
+  /** Closes the connections to versions that don't support the level. The next handshake gives them the reason. */
   #setLevel(port: Port, level: number): void {
     port.level = level;
     for (const link of port.main.links.values())
       if (port.refusalOf(link.otherThan(port).port, 'main') !== null) this.#end(link, port);
   }
 
-  /** This end closes the link. */
+  /** Closes the connection from this end. */
   #end(link: Link, port: Port): void {
     this.#part(link, port);
-    // Not from inside the call that asked for it.
+    // Deferred, so that the caller is not reentered.
     this.#loseAfter(link, link.sideOf(port), 0);
   }
 
-  /** What runs at the other end of the link that `from` has to `to`; null if it has none. */
+  /** The version at the other end of the connection from `from` to `to`; null if there is no connection. */
   programAt(from: number, to: number): Program | null {
     const port = this.#ports.get(from);
     if (port?.isUp('main', to) !== true) return null;
     return port.main.links.get(to)?.otherThan(port).port.incarnation.program ?? null;
   }
 
-  /** Whether another node has refused a link with this one, because one of the two programs is too old. */
+  /** Whether a peer has refused a connection with this node because one of the two versions is too old. */
   isTooOld(id: number): boolean {
     const port = this.#ports.get(id);
     if (port?.incarnation.program !== older) return false;
     return [...port.refusals].some(([peer, { code }]) => code === 'version' && !port.isUp('main', peer));
   }
 
-  /** Whether this node has closed a link because of an entry that it does not know. */
+  /** Whether this node has closed a connection because of an entry that it does not support. */
   isBehindLevel(id: number): boolean {
     return this.#ports.get(id)?.isBehindLevel === true;
   }
@@ -188,7 +186,7 @@ export class Network {
     return this.#partitions.has(`${from}>${to}`);
   }
 
-  /** From now on nothing gets from one to the other. */
+  /** Blocks all traffic from `from` to `to`. */
   partition(from: number, to: number): void {
     if (this.isPartitioned(from, to)) return;
     this.#partitions.add(`${from}>${to}`);
@@ -223,8 +221,8 @@ export class Network {
   }
 
   /**
-   * From now on nothing is partitioned, slow or lossy. What had been
-   * sent before takes its time, if somebody has the patience.
+   * Ends all partitions, delays and losses. Data already in flight keeps its delay, unless the connection times out
+   * first.
    */
   calmDown(): void {
     this.healAll();
@@ -237,7 +235,7 @@ export class Network {
     }
   }
 
-  /** A link over which a slow network still brings nothing for longer than anybody waits. */
+  /** Times out a connection on which delayed data would not arrive within the idle timeout. */
   #giveUpWhereSilent(link: Link, side: Side): void {
     const { lastArrivalMs } = side;
     if (lastArrivalMs - this.#world.nowMs <= this.#habits.silenceMs) return;
@@ -246,7 +244,10 @@ export class Network {
     });
   }
 
-  /** Breaks a link between two nodes; both notice, each in its own time, and dial again. False if there is no link. */
+  /**
+   * Breaks the connection between two nodes. Each notices independently and redials. Returns false if there is no
+   * connection.
+   */
   reset(channel: ChannelName, a: number, b: number): boolean {
     const port = this.#ports.get(a);
     const link = port?.[channel].links.get(b);
@@ -255,7 +256,7 @@ export class Network {
     return true;
   }
 
-  /** A process that hears nothing, or says nothing, for so long that its links are given up. */
+  /** Drops the connections of a process that has been unresponsive for longer than the idle timeout. */
   wasSilent(nodeId: number): void {
     const port = this.#ports.get(nodeId);
     if (port === undefined) return;
@@ -299,7 +300,7 @@ export class Network {
   #depart(link: Link, side: Side, chunk: Chunk): void {
     const { channel } = link;
     const { breaks, repeated, reordered } = channel === 'bulk' ? this.#habits.bulk : this.#habits;
-    // Nothing overtakes the handshake, nor what was sent before.
+    // A frame never overtakes the handshake or earlier frames.
     const atMs = Math.max(this.#world.nowMs + this.#delay(channel), side.lastArrivalMs);
     if (this.lossy && breaks > 0 && this.#random.chance(breaks)) {
       if (channel === 'bulk') this.bulkBreaks++;
@@ -327,7 +328,7 @@ export class Network {
     });
   }
 
-  /** What a partition held comes before what arrives later, also if the process is paused now. */
+  /** Delivers the data held by a partition before any later data, even if the process is currently paused. */
   #release(link: Link, side: Side): void {
     const { port } = side;
     const from = link.otherThan(port).port.id;
@@ -350,7 +351,7 @@ export class Network {
       this.#world.hash(bytes.length * 64 + from * 8 + to);
       this.onDelivery(from, to, bytes, channel);
       try {
-        // A copy: what the receiver keeps must not be what another receiver keeps.
+        // Copy the frame, so that receivers never share a buffer.
         if (channel === 'main') port.events.onFrame(from, Buffer.from(bytes));
         else {
           this.bulkFrames++;
@@ -376,7 +377,10 @@ export class Network {
     }
   }
 
-  /** Tries to connect two nodes after a while; whatever stands in the way then will dial again itself when it goes. */
+  /**
+   * Tries to connect two nodes after a delay. If something prevents the connection, removing that obstacle triggers
+   * another attempt.
+   */
   #dial(channel: ChannelName, a: number, b: number, inMs = this.#random.next() * this.#habits.redialMs): void {
     this.#world.after(inMs + this.#delay(), () => {
       const [one, other] = [this.#ports.get(a), this.#ports.get(b)];
@@ -390,7 +394,7 @@ export class Network {
         if (channel === 'main') this.#refused(one, other, ofOne, ofOther);
         return;
       }
-      // The main link's coming up dials the other.
+      // The snapshot connection is dialed once the main connection is established.
       if (channel === 'bulk' && !(one.isUp('main', b) && other.isUp('main', a))) return;
       for (const [port, peer] of [
         [one, b],
@@ -398,16 +402,19 @@ export class Network {
       ] as const) {
         const old = port[channel].links.get(peer);
         if (old === undefined) continue;
-        // Both still hold to a link that works: nothing to do. One that only this side holds to is replaced.
+        // Keep a working connection that both ends still hold. Replace a connection that only this end holds.
         if (!old.broken && old.otherThan(port).port[channel].links.get(port.id) === old) return;
         port.incarnation.call(() => this.#lose(old, old.sideOf(port)));
       }
-      // A process may die of the news that its old link is lost. Its next one dials again.
+      // A process may die while it handles the loss of its old connection. Its next incarnation redials.
       if (this.#ports.get(a) === one && this.#ports.get(b) === other) this.#connect(channel, one, other);
     });
   }
 
-  /** At least one of the two refuses the other, who hears why. Who wants the link tries again after a while. */
+  /**
+   * Handles a handshake that at least one end refuses. The other end learns the reason, and a node that wants the
+   * connection retries after a delay.
+   */
   #refused(one: Port, other: Port, ofOne: Refusal | null, ofOther: Refusal | null): void {
     let againMs = Infinity;
     for (const [port, refuser, refusal] of [
@@ -429,7 +436,7 @@ export class Network {
     if (againMs < Infinity) this.#dial('main', one.id, other.id, againMs);
   }
 
-  /** In a refused handshake, or as the last that comes over a link that is closed because of it. */
+  /** Notifies a node of its removal, in a refused handshake or as the last message before its connection closes. */
   #tellRemoved(port: Port, by: number, link?: Link): void {
     const arrivalMs = link === undefined ? 0 : Math.max(0, link.sideOf(port).lastArrivalMs - this.#world.nowMs);
     port.incarnation.post(arrivalMs, () => {
@@ -470,7 +477,7 @@ export class Network {
     }
   }
 
-  /** `first` notices now, the other when it is told, or by the silence. */
+  /** Breaks a connection. `first` notices immediately, and the other end when it is notified or times out. */
   #break(link: Link, first: Side): void {
     link.broken = true;
     const other = link.otherThan(first.port);
@@ -490,7 +497,7 @@ export class Network {
     if (links.get(peer) !== link) return;
     links.delete(peer);
     this.#dial(channel, port.id, peer);
-    // The bulk link stands only while the main one does.
+    // The snapshot connection exists only as long as the main connection.
     const bulk = channel === 'main' ? port.bulk.links.get(peer) : undefined;
     if (bulk !== undefined) {
       bulk.broken = true;

@@ -6,18 +6,18 @@ import type { SimDisk } from './disk.ts';
 import type { Incarnation } from './incarnation.ts';
 
 /**
- * The observer of the replica of one incarnation: tells the checks of all nodes what happens in it. A replica on a
- * directory of another history has no checks: it is judged only by what the cluster's nodes and clients make of it.
+ * Observes the replica of one incarnation, and reports its events to the cluster-wide checks. A replica on a directory
+ * from a different cluster is not checked directly, but only through its effects on the cluster's nodes and clients.
  */
 export class ObservedReplica implements ReplicaObserver {
   readonly #incarnation: Incarnation;
   readonly #disk: SimDisk;
-  /** False from when its memory was corrupted on purpose: its state is not looked at any more. */
+  /** False once the replica's memory has been deliberately corrupted, after which its state is not checked. */
   isJudged = true;
   readonly #checks: ClusterChecks | null;
   readonly #onOpened: (view: ReplicaView) => void;
   #view: ReplicaView | null = null;
-  /** Null if the process is dead: what it does is of no consequence any more. */
+  /** Null if the process is dead, because its steps no longer have any effect. */
   #before: StateBefore | null = null;
 
   constructor(

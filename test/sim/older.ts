@@ -1,2 +1,2 @@
-/** In a project that `mixed-project.ts` has made, this is the program before, which some of the nodes run. */
+/** In a project created by `mixed-project.ts`, this is the older version, which some of the nodes run. */
 export const older = null;

@@ -11,21 +11,21 @@ import { addressOf, type SimNode } from './processes.ts';
 import type { World } from './world.ts';
 
 /**
- * How often the operator looks for files that are wrong, in election
- * timeouts: operators do not hurry to what may heal itself.
+ * How often the operator checks for wrong configuration files, in election timeouts. Operators don't rush to fix what
+ * may resolve itself.
  */
 const FILES_TIMEOUTS = 5;
-/** How often a learner is added instead where there is none to promote. */
+/** The probability of adding a learner instead when there is none to promote. */
 const LEARNER_FIRST_SHARE = 0.75;
-/** How often a request is passed to the leader that a node names, which may be out of date. */
+/** How many times a request follows a redirect to the leader, which may be out of date. */
 const REDIRECTS_MAX = 3;
 
 /**
- * Somebody who changes the members of a running cluster: at any node, at any time, but never so that the cluster could
- * not survive it. Most of what is asked for is refused at one time or another; what is agreed to must be committed.
+ * A simulated operator who changes the membership of a running cluster, through any node and at any time, but never in
+ * a way that the cluster could not survive. Requests are often rejected, but an accepted request must be committed.
  */
 export class Operator {
-  /** What became of requests, by kind. */
+  /** Counts of request outcomes, by kind. */
   readonly counts: Record<string, number> = {};
   readonly #world: World;
   readonly #plan: Plan;
@@ -51,12 +51,12 @@ export class Operator {
     this.#checks = checks;
   }
 
-  /** `happened` is called when the request is agreed to, here and below. */
+  /** In this method and the following ones, `happened` is called when the request is accepted. */
   add(happened: () => void): void {
     this.#bringIn(() => 0, happened);
   }
 
-  /** Until every machine there is has become a voter; to be called again and again. */
+  /** Call repeatedly until every machine has become a voter. */
   addAll(): void {
     const known = this.#known();
     const absent = this.#nodes.find(({ id }) => known !== null && !known.details.some((detail) => detail.id === id));
@@ -94,7 +94,7 @@ export class Operator {
     this.#ask({ op: 'promote', id }, happened);
   }
 
-  /** Asks until the learner is promoted: it has to catch up first, and other changes have to end. */
+  /** Retries until the learner is promoted. It has to catch up first, and other changes have to finish. */
   #promoteLater(id: NodeId, happened: () => void): void {
     const delayMs = this.#random.between(1, 5) * this.#plan.timing.electionTimeoutMs;
     this.#world.after(delayMs, () => {
@@ -104,7 +104,7 @@ export class Operator {
     });
   }
 
-  /** A node that was removed is started again, by somebody who does not know. */
+  /** Restarts a removed node, as an operator who is unaware of the removal would. */
   startRemoved(happened: () => void): void {
     const ended = this.#nodes.filter(({ ended }) => ended);
     if (ended.length === 0) return;
@@ -113,8 +113,8 @@ export class Operator {
   }
 
   /**
-   * To be called when the fault phase is over. From then on, where a member says that its file is wrong, and no node is
-   * left whom that lists, the file is put right; nothing else is done for it.
+   * Must be called after the fault phase. From then on, the operator corrects the configuration file of a member that
+   * reports it as wrong, if none of the nodes it lists remains. The member gets no other help.
    */
   mindFiles(): void {
     this.#over = true;
@@ -131,8 +131,8 @@ export class Operator {
   }
 
   /**
-   * It says so, and neither its file nor its log names a member that
-   * is one by its own disk, or has been told who they are.
+   * Whether the node reports a problem with its configuration file, and neither that file nor its log lists a member
+   * that knows the membership, from its own disk or from a peer.
    */
   #isLost({ id, listed, running }: SimNode, members: readonly NodeId[]): boolean {
     if (running === null || !running.replica.status().healthProblem.includes('configuration file')) return false;
@@ -158,7 +158,10 @@ export class Operator {
     });
   }
 
-  /** A newcomer, begun before the cluster hears of it, or after. It stays a learner unless it `joins`. */
+  /**
+   * Adds a new node, which starts either before or after the cluster learns of it. It stays a learner unless it
+   * `joins`.
+   */
   #bringIn(
     replacing: (known: Configuration) => NodeId | null,
     happened: (id: NodeId) => void,
@@ -174,7 +177,7 @@ export class Operator {
     const { electionTimeoutMs } = this.#plan.timing;
     const begin = () => node.join(members);
     if (node.ended) {
-      // At once: later the cluster may have come to count on what is there.
+      // Wipe immediately, because the cluster may later come to depend on this data.
       node.wipe(members);
       begin();
     } else {
@@ -209,21 +212,21 @@ export class Operator {
     const asked = this.#random.chance(0.5) ? leaders : up;
     if (asked.length === 0) return;
     this.#directories.pending.add(change);
-    // A request without an answer may still be on its way.
+    // A request without a response may still be in flight.
     const { electionTimeoutMs, requestTimeoutMs } = this.#plan.timing;
     const forgetMs = requestTimeoutMs + 2 * this.#plan.network.silenceMs + 5 * electionTimeoutMs;
     this.#world.after(forgetMs, () => this.#directories.pending.delete(change));
     this.#askNode(this.#random.pick(asked), change, happened, REDIRECTS_MAX);
   }
 
-  /** As `raftkv member` does: goes on to the leader that the node names. */
+  /** Sends a request and follows redirects to the leader, as `raftkv member` does. */
   #askNode({ id, incarnation, running }: SimNode, change: MemberChange, happened: () => void, redirects: number): void {
     if (incarnation === null || incarnation.paused || running === null) return;
     this.#world.say(() => `${id}: is asked to ${JSON.stringify(change)}`);
     incarnation.call(() => {
       running.replica.changeMembers(change).then(
         () => {
-          // The callback in which a process is killed still runs to its end here, but its answer is never sent.
+          // The callback in which a process is killed still runs to completion here, but its response is never sent.
           if (!incarnation.alive) return;
           happened();
           this.#agreed(change);
@@ -278,7 +281,7 @@ export class Operator {
   }
 }
 
-/** Each program has its own class for it. */
+/** Each version has its own class for this error. */
 export function isNotLeader(error: unknown): error is NotLeaderError {
   return error instanceof RaftkvError && error.code === 'NOT_LEADER';
 }

@@ -10,8 +10,8 @@ import type { SocketHabits } from './socket.ts';
 import { SUSTAINED_FAULT_KINDS, type SustainedFaultKind } from './sustained-fault-kinds.ts';
 
 /**
- * What the world of one seed is like. Each seed draws its own sizes, speeds and limits, and switches on only some kinds
- * of fault: a world in which everything happens at once hides what one kind alone would show.
+ * Generates the parameters of a run from its seed. Each seed has its own sizes, speeds and limits, and enables only
+ * some kinds of fault, because enabling all of them at once hides bugs that a single kind would expose.
  */
 const MEMBER_CHANGES = ['addMember', 'removeMember', 'replaceMember', 'promoteMember', 'startRemoved'] as const;
 const FAULT_KINDS = [
@@ -43,23 +43,26 @@ const FAULT_KINDS = [
 ] as const;
 
 /**
- * In clusters in which nodes run two programs: one of them starts with the other program, or an operator asks for the
- * next level.
+ * Faults for mixed-version clusters: a node restarts with the other version, or an operator requests the next cluster
+ * level.
  */
 const UPGRADE_KINDS = ['upgrade', 'goBack', 'raiseLevel'] as const;
 export type FaultKind = (typeof FAULT_KINDS | typeof UPGRADE_KINDS)[number];
 
-/** Each of these in some worlds only, whatever else happens there: they take long to heal, and wait for each other. */
+/**
+ * Each of these is enabled in only some runs, independently of other faults, because recovery is slow and they block
+ * each other.
+ */
 const RARE_KINDS: readonly FaultKind[] = ['wipe', 'rot', 'swapBack', ...MEMBER_CHANGES];
 
-/** Few kinds, so that one of them is soon followed by another of its kind. */
+/** Small sets of fault kinds, so that faults of the same kind occur in quick succession. */
 const PROFILES: readonly (readonly FaultKind[])[] = [
   ['powerLoss', 'powerLossAll', 'dieAtEffect'],
   ['targetedFault', 'dieAtEffect'],
   ['depose', 'targetedFault', 'reset'],
   ['depose', 'powerLoss', 'transfer'],
   ['isolate', 'pause', 'partition'],
-  // So that others have compacted what one node lacks.
+  // Makes the other nodes compact entries that one node still lacks.
   ['isolate', 'resetBulk', 'targetedFault'],
   ['isolate', 'dieAtEffect', 'resetBulk', 'powerLoss'],
   ['wipe', 'dieAtEffect', 'resetBulk'],
@@ -75,7 +78,7 @@ const PROFILES: readonly (readonly FaultKind[])[] = [
 
 export interface Plan {
   readonly seed: number;
-  /** Those that form the cluster. */
+  /** The initial members of the cluster. */
   readonly nodeIds: readonly number[];
   /** Machines that may be added later. */
   readonly spareIds: readonly number[];
@@ -83,56 +86,58 @@ export interface Plan {
   readonly network: NetworkHabits;
   readonly disk: DiskHabits;
   readonly sockets: SocketHabits;
-  /** Of each node's clocks. */
+  /** The clock drift of each node. */
   readonly drifts: readonly number[];
   readonly turnMs: number;
   readonly limits: OpenReplicaOptions['limits'];
-  /** Below the usual length of a request, clients take turns with all writes (`LongWrites`). */
+  /** If this is below the typical request size, all writes are scheduled as large writes (`LongWrites`). */
   readonly shortWriteBytesMax: number;
-  /** In some worlds all commands, or the longer ones, go through the log in parts. */
+  /** In some runs, all commands or the larger ones are split into parts in the log. */
   readonly inParts: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
-  /** A replica hashes its whole state at every so many entries. */
+  /** The number of entries between two hashes of a replica's full state. */
   readonly hashInterval: number;
   readonly faults: readonly FaultKind[];
-  /** How long all members must have known a level before the leader raises the cluster to it. */
+  /** How long all members must have supported a level before the leader raises the cluster level to it. */
   readonly levelDelayMs: number;
-  /** Null if all nodes run the same program. */
+  /** Null if all nodes run the same version. */
   readonly upgrade: UpgradePlan | null;
   /** Whether clients log in, as several users. */
   readonly hasLogins: boolean;
   /** Until this time, the cluster stays below the level that records authors; 0 if it is not held back. */
   readonly authorsFromMs: number;
-  /** Between two faults, on average. */
+  /** The average time between two faults. */
   readonly faultIntervalMs: number;
-  /** How long faults go on. */
+  /** The duration of the fault phase. */
   readonly faultPhaseMs: number;
   /**
-   * An initial member whose configuration file lists other nodes than
-   * those of the others, until somebody puts it right.
+   * An initial member whose configuration file lists different nodes than the other files do, until the operator
+   * corrects it.
    */
   readonly oddFile: OddFile | null;
-  /** Instead of faults at random: one that the others must ride out while it lasts. */
+  /** A single long-lasting fault that the other nodes must tolerate. It replaces the random faults. */
   readonly sustainedFault: SustainedFaultKind | null;
-  /** What the cluster has to go through at the end, once all is well. */
+  /** The scenario to run at the end, once the cluster is healthy. */
   readonly scenario: ScenarioKind | null;
   readonly clients: number;
-  /** Programs that use the client library, besides. */
+  /** The number of additional clients that use the client library. */
   readonly programs: number;
-  /** Clients that use transactions, besides. */
+  /** The number of additional clients that use transactions. */
   readonly transactors: number;
-  /** See `ClientLimits`. Time stands still while a node works, so it is for ever, or 0. */
   /** Between two requests of one client, on average. */
   readonly thinkMs: number;
-  /** Clients are busy all at once for a fifth of each such time, and silent in between; 0 if each goes its own way. */
+  /**
+   * The period of synchronized bursts: all clients are active for a fifth of it and idle for the rest. 0 if clients are
+   * independent.
+   */
   readonly rhythmMs: number;
-  /** What a client waits for a reply before it goes elsewhere. */
+  /** How long a client waits for a reply before failing over. */
   readonly patienceMs: number;
   readonly keys: number;
   readonly operationsMax: number;
 }
 
 interface UpgradePlan {
-  /** Those whose first start is of the older program. */
+  /** The nodes that first start with the older version. */
   readonly older: readonly number[];
 }
 
@@ -140,7 +145,7 @@ interface OddFile {
   readonly node: number;
   readonly lists: readonly number[];
   readonly rightAtMs: number;
-  /** Where its file leaves a node out, that one may come late, so that only the others' lists tell of it. */
+  /** A node missing from the file may start late, so that it is known only from the other nodes' lists. */
   readonly late: number;
   readonly lateMs: number;
 }
@@ -148,27 +153,27 @@ interface OddFile {
 const KIB = 1024;
 
 const IN_ONE_PIECE = { longCommandBytes: 1024 * KIB, partBytesMax: KIB };
-/** The length of a value depends on how many its client has written. */
+/** The size of a value depends on how many values its client has written. */
 const SOME_IN_PARTS = { longCommandBytes: 5, partBytesMax: 10 };
 
-/** The largest command, and what a batch that is nearly full may hold before it. */
+/** The largest command plus the contents of a nearly full batch. */
 const ENTRY_BYTES_MAX = 12 * KIB;
 
 const WIDE = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflightBytesMax: 1 << 24 } };
-/** So few bytes that as much soon waits for a slow disk, but more than a few entries. */
+/** Limits that a slow disk's backlog soon reaches, but that still allow more than a few entries. */
 const LOW = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflightBytesMax: 8 * KIB } };
 const NARROW = { appendBytesMax: 300, flow: { inflightMessagesMax: 2, inflightBytesMax: 1000 } };
-/** Where clients write as much as the disks take, they must not wait for the windows as well. */
+/** When clients saturate the disks, the flow control windows must not be a bottleneck as well. */
 const SENDING: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [LOW], disksChange: [WIDE, LOW] };
 
-/** What one history may hold: a verdict must take little of the time of a run. */
+/** Limits the size of a history, so that checking it takes only a small part of a run. */
 const OPERATIONS_MAX = 600;
 const ODD_FILE_SHARE = 0.1;
 const LOGINS_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
 const REQUESTS_PER_BURST = 2.3;
 
-/** Without these an scenario can't take place, or hardly ever does. */
+/** The conditions without which a scenario can rarely or never complete. */
 interface ScenarioNeeds {
   readonly nodes?: readonly number[];
   readonly snapshotLogBytesMax?: number;
@@ -197,7 +202,7 @@ const SCENARIO_NEEDS: Record<ScenarioKind, ScenarioNeeds> = {
   allSuspended: {},
 };
 
-/** `isMixed`: nodes run two programs. Whatever else happens is the same. */
+/** Generates the plan for a seed. `isMixed` makes nodes run two versions, and changes nothing else. */
 export function planOf(seed: number, isMixed = older !== null): Plan {
   const random = new Random(seed, 1);
   const scenario = scenarioOf(new Random(seed, 6));
@@ -253,7 +258,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       walBlockBytesMax: random.pick(sustainedFault === 'diskSlow' ? [1] : [1, 4, 64]) * KIB,
       walEntryBytesMax: ENTRY_BYTES_MAX,
       walFirstFillBytes: random.pick([2, 16, 64]) * KIB,
-      // Full disks leave what is ahead to elections, which want a few sectors each.
+      // Full disks reserve the preallocated space for elections, each of which needs a few sectors.
       walFillAheadBytes:
         sustainedFault === 'full' || sustainedFault === 'allFull' ? 48 * KIB : random.pick([2, 16, 48]) * KIB,
       walFillStepBytes: random.pick([1, 8, 32]) * KIB,
@@ -264,9 +269,9 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       transferChunksMax: random.pick([1, 2, 4]),
       checkpointIntervalMs: electionTimeoutMs * new Random(seed, 9).pick([5, 30, 2000]),
       logCacheBytesMax: Math.min(random.pick([1, 2 * KIB, 16 * KIB, 1 << 25]), needs.cacheBytesMax ?? Infinity),
-      // Narrow, so that windows fill and appends are split.
+      // Small limits, so that windows fill up and appends are split.
       ...random.pick(SENDING[sustainedFault ?? ''] ?? [WIDE, { ...WIDE, appendBytesMax: 1 }, NARROW]),
-      // Time stands still within a turn, so its share of long work lasts for ever, or no time.
+      // Simulated time does not advance within an event loop iteration, so a time slice is either unlimited or zero.
       ...new Random(seed, 10).pick([{}, { longWorkMs: 0, applyStepBytes: 1 }]),
     },
     shortWriteBytesMax: new Random(seed, 15).pick([0, 100, 16 * KIB]),
@@ -290,7 +295,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     clients,
     programs: new Random(seed, 14).pick([0, 1, 1, 3]),
     transactors: new Random(seed, 16).pick([0, 0, 1, 3, 5]),
-    // So that what clients may ask lasts for about as long as the fault phase.
+    // Spreads the clients' request budget over roughly the whole fault phase.
     thinkMs: (faultPhaseMs * clients * REQUESTS_PER_BURST) / random.pick([300, OPERATIONS_MAX, OPERATIONS_MAX]),
     rhythmMs: electionTimeoutMs * random.pick([0, 0, 2, 6]),
     patienceMs: electionTimeoutMs * random.pick([1.5, 5, 30]),
@@ -317,7 +322,7 @@ function faultsOf(random: Random): readonly FaultKind[] {
   return common.length > 0 ? [...common, ...rare] : random.pick(PROFILES);
 }
 
-/** Mostly one node after the other is upgraded; in some worlds as many go back. */
+/** Most runs upgrade the nodes one by one. In some, rollbacks are as frequent as upgrades. */
 function withUpgrades(random: Random, faults: readonly FaultKind[]): readonly FaultKind[] {
   const upgrades = Math.ceil(faults.length / random.pick([1, 2, 4]));
   const goingBack = random.pick([0, Math.ceil(upgrades / 4), upgrades]);
@@ -327,15 +332,15 @@ function withUpgrades(random: Random, faults: readonly FaultKind[]): readonly Fa
 }
 
 /**
- * `stay`: no node is upgraded before the end. The first runs the older program then, so that the level does not rise
- * under the others.
+ * With `stay`, no node is upgraded before the end. The first node then runs the older version, so that the cluster
+ * level is not raised beyond what the others support.
  */
 function olderOf(random: Random, ids: readonly number[], stay: boolean): readonly number[] {
   const share = random.pick([1, 1, 0.5, 0.5, 0]);
   return ids.filter((id) => random.chance(share) || (stay && id === 1));
 }
 
-/** Too short or too long by one, and never so that it could be all that there is. */
+/** Generates a member list with one node too few or too many, which can never pass for the whole cluster. */
 function oddFileOf(random: Random, nodeIds: readonly number[], electionTimeoutMs: number): OddFile | null {
   if (nodeIds.length < 3 || !random.chance(ODD_FILE_SHARE)) return null;
   const node = random.pick(nodeIds);
@@ -360,7 +365,7 @@ function networkOf(random: Random, electionTimeoutMs: number): NetworkHabits {
     redialMs: random.pick([5, 50, 250]),
     silenceMs: electionTimeoutMs * random.pick([2, 5, 16]),
     bufferBytesMax: random.pick([8 * KIB, 64 * KIB, 1 << 26]),
-    // Each break costs an election, or the leader a follower, for a while.
+    // Each broken connection causes an election, or temporarily costs the leader a follower.
     breaks: lossy ? random.pick([0, 0.001, 0.005, 0.02]) : 0,
     repeated: share(),
     reordered: share(),

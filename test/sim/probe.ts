@@ -8,8 +8,8 @@ import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
 /**
- * Asks one node again and again until it answers: to read every key that the clients shared, which shows what is left
- * of all that was acknowledged, or to write.
+ * A client that retries a request on one node until it gets a reply. It either writes, or reads every shared key to
+ * show which acknowledged writes survived.
  */
 export class Probe {
   done = false;

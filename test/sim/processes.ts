@@ -23,11 +23,11 @@ import { LOGINS, loginOf, skippingLoginReply, userOf } from './users.ts';
 import type { World } from './world.ts';
 
 /**
- * A machine with its disk, and the incarnations of the node on it. A node comes up through `openReplica`, as the
- * program's does; only disk, clock, links and sockets are simulated.
+ * A simulated machine with its disk and the incarnations of its node. A node starts through `openReplica`, as in
+ * production; only the disk, clock, peer connections and sockets are simulated.
  */
 
-/** 2026-01-01, so that Unix times above memcached's 30 days are times. */
+/** 2026-01-01, so that Unix times exceed memcached's 30-day limit for relative expiration times. */
 const WALL_START_MS = 1_767_225_600_000;
 
 interface Running {
@@ -43,20 +43,23 @@ export class SimNode {
   readonly isSpare: boolean;
   incarnation: Incarnation | null = null;
   running: Running | null = null;
-  /** What it runs from its next start on. */
+  /** The version that the node runs from its next start on. */
   program: Program;
-  /** Of its latest incarnation; null if its disk was harmed since, so that it is not known what it still holds. */
+  /**
+   * The core of the latest incarnation; null if the disk has since been tampered with, so that its contents are
+   * unknown.
+   */
   core: Core | null = null;
-  /** Its disk was damaged on purpose, at one time or another. */
+  /** Whether the disk has ever been deliberately corrupted. */
   rotten = false;
   /** False for a spare machine that is not set up yet. */
   begun: boolean;
-  /** It was removed from the cluster, said so, and its process has ended. */
+  /** Whether the node has exited after reporting its removal from the cluster. */
   ended = false;
   starts = 0;
-  /** Its directory belongs to another history than the cluster, or may hold what memory has corrupted. */
+  /** Whether the data directory belongs to a different cluster, or may hold data from corrupted memory. */
   #isForeign = false;
-  /** A bit of its memory was flipped. */
+  /** Whether a bit was flipped in the node's memory. */
   #isCorrupted = false;
   #observer: ObservedReplica | null = null;
   readonly #world: World;
@@ -65,11 +68,11 @@ export class SimNode {
   readonly #network: Network;
   readonly #checks: ClusterChecks;
   /**
-   * Disks that were taken out, each as its process left it, by the directory that is on it. Only the newest state of
-   * each: no cluster could survive one that had promised more since, and lost it.
+   * Removed disks, by directory id, each as its process left it. Only the latest state of each is kept, because no
+   * cluster could survive a disk that silently lost later votes or acknowledged entries.
    */
   readonly #oldDisks = new Map<number, MemoryDisk>();
-  /** What was on its disk when the older program started. */
+  /** The contents of the disk when the older version started. */
   #foundOnDisk: MemoryDisk | null = null;
   #initial: InitialCluster;
   #wallOffsetMs = WALL_START_MS;
@@ -94,7 +97,10 @@ export class SimNode {
     };
   }
 
-  /** Tells whether something waits to be applied that this node, in this incarnation, has accepted before this call. */
+  /**
+   * Returns a function that reports whether any request that this incarnation accepted before this call has yet to be
+   * applied.
+   */
   watchAccepted(): () => boolean {
     const batches = this.running?.view.batches;
     const newest = batches?.at(batches.length - 1);
@@ -104,7 +110,7 @@ export class SimNode {
     };
   }
 
-  /** Set up to join a cluster that has these members, and started. */
+  /** Configures the node to join a cluster with these members, and starts it. */
   join(members: readonly NodeId[]): void {
     if (this.incarnation !== null) return;
     this.#initial = { kind: 'join', nodes: placesOf(members) };
@@ -124,7 +130,10 @@ export class SimNode {
     this.#isCorrupted = false;
   }
 
-  /** The same. Who sets it up again names the members, where it could take itself for all. */
+  /**
+   * Deletes the data directory and sets the node up again. `members` is needed if the node could otherwise mistake
+   * itself for the whole cluster.
+   */
   wipe(members: readonly NodeId[] = []): void {
     this.loseData();
     if (this.#initial.nodes.length === 1) this.#initial = { kind: 'join', nodes: placesOf(members) };
@@ -135,13 +144,13 @@ export class SimNode {
     return this.#oldDisks.size > 0;
   }
 
-  /** What another incarnation has gone on with. */
+  /** Discards the saved copy of a directory that a later incarnation has continued to use. */
   #forgetCurrent(): void {
     if (this.core !== null && this.core.eligibility.lifecycle !== 'uninitialized')
       this.#oldDisks.delete(this.core.eligibility.directoryId);
   }
 
-  /** A disk that it had in an earlier incarnation takes the place of the one that it has. */
+  /** Replaces the node's disk with one from an earlier incarnation. */
   swapBack(): void {
     this.#end('gets an old disk back', false);
     this.disk.processEnded();
@@ -155,7 +164,7 @@ export class SimNode {
     this.core = null;
   }
 
-  /** A directory of another history takes the place of the one that it has, until it is wiped. */
+  /** Replaces the data directory with one from a different cluster, until the node is wiped. */
   mountForeign(foreign: MemoryDisk): void {
     this.#end('gets a directory of another history', false);
     this.disk.processEnded();
@@ -166,8 +175,8 @@ export class SimNode {
   }
 
   /**
-   * A bit flips in the memory of this replica. Returns whether it is still there, as a function: memory is gone with
-   * its process. Null if there was nothing to flip.
+   * Flips a bit in the replica's memory. Returns a function that reports whether the corruption still exists (it ends
+   * with the process), or null if there was nothing to flip.
    */
   flipBit(key: string): (() => boolean) | null {
     const { incarnation, running } = this;
@@ -178,7 +187,7 @@ export class SimNode {
     return () => this.incarnation === incarnation;
   }
 
-  /** The same in the last entry of its log, which it has applied. Its disk has the entry as it should be. */
+  /** Like `flipBit`, but in the last log entry, which has been applied. The entry on disk stays intact. */
   flipEntry(): (() => boolean) | null {
     const { incarnation, running } = this;
     const log = running?.view.core.log;
@@ -188,20 +197,19 @@ export class SimNode {
     bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1);
     Object.assign(entry, { bytes });
     this.#corrupted();
-    // Entries leave memory when there are many.
+    // Entries are evicted from memory as the log grows.
     return () => this.incarnation === incarnation && log.cachedEntryAt(entry.index) === entry;
   }
 
   /**
-   * The state that this replica has from now on is not judged any
-   * more, until it is wiped: its snapshots may have it too.
+   * Excludes this replica's state from checks until it is wiped, because its snapshots may contain the corruption too.
    */
   #corrupted(): void {
     this.#isCorrupted = true;
     if (this.#observer !== null) this.#observer.isJudged = false;
   }
 
-  /** To be called while no process runs. */
+  /** Must be called while the process is down. */
   #keepDisk(): void {
     if (
       this.#isForeign ||
@@ -218,7 +226,7 @@ export class SimNode {
     return this.#initial.nodes.map(({ id }) => id);
   }
 
-  /** The operator puts its configuration file right, and starts it again. */
+  /** Corrects the node's configuration file and restarts it. */
   correctFile(lists: readonly NodeId[]): void {
     this.#world.say(() => `${this.id}: has its file corrected: it lists ${lists.join(', ')}`);
     this.#initial = { kind: this.#initial.kind, nodes: placesOf(lists) };
@@ -226,7 +234,7 @@ export class SimNode {
     this.start();
   }
 
-  /** Damages what is on its disk, while its process is down. False if there is nothing to damage. */
+  /** Corrupts the disk while the process is down. Returns false if there is nothing to corrupt. */
   rot(): boolean {
     this.kill();
     this.#keepDisk();
@@ -254,12 +262,12 @@ export class SimNode {
     });
   }
 
-  /** The process ends at once; its machine stays. */
+  /** Kills the process immediately. The machine and its page cache survive. */
   kill(): void {
     if (this.#end('is killed', false)) this.disk.processEnded();
   }
 
-  /** Process and machine end at once, with all that was only in memory. */
+  /** Kills the process and the machine immediately, losing everything that was only in memory. */
   powerLoss(): void {
     if (this.#end('loses power', true)) this.disk.powerLoss();
   }
@@ -288,8 +296,8 @@ export class SimNode {
   }
 
   /**
-   * As on SIGTERM: hands over, answers what is in flight, closes from
-   * the clients downwards. `begun` is called if it can.
+   * Shuts down as on SIGTERM: transfers leadership, replies to requests in flight, and closes the layers from the
+   * client port down. `begun` is called if the shutdown can start.
    */
   stop(begun: () => void): void {
     const { incarnation, running } = this;
@@ -367,7 +375,7 @@ export class SimNode {
     return { replica, view: observer.view, door, close };
   }
 
-  /** Whatever a node dies of, its next start must not take for damage what is none. */
+  /** Checks that, however a node died, its next start does not report corruption on an intact disk. */
   #checkDamage(): void {
     if (this.rotten) return;
     const aside = this.disk.memory.paths().filter((path) => path.includes('/damaged/'));
@@ -386,7 +394,10 @@ export class SimNode {
     });
   }
 
-  /** The node says that it can't go on. It may, where its disk failed; then its supervisor starts it again. */
+  /**
+   * Handles a fatal error, which is legitimate only after a disk failure. The node is then restarted, as by a
+   * supervisor.
+   */
   #fatal(incarnation: Incarnation, error: unknown): void {
     if (!incarnation.alive) return;
     this.#world.say(() => `${this.id}: gives up: ${error instanceof Error ? error.message : String(error)}`);
@@ -401,19 +412,22 @@ export class SimNode {
     this.#world.after(this.#plan.timing.electionTimeoutMs, () => this.start());
   }
 
-  /** The older program has found on its disk what only the newer one knows. The operator starts that again. */
+  /**
+   * Handles the older version finding data on disk that only the newer version supports. The operator restarts the
+   * newer version.
+   */
   #isTooOld(incarnation: Incarnation, error: unknown): boolean {
     const isRefusal = error instanceof RaftkvError && error.code === 'FORMAT_UNSUPPORTED';
     const { levels } = this.#checks;
     if (!isRefusal || this.running !== null || !levels.mayRefuse(incarnation)) return false;
-    // Damage is repaired before anybody looks at what the log says.
+    // Corruption is repaired before the log's contents are inspected.
     if (this.#foundOnDisk !== null && !this.rotten)
       levels.checkUnchanged(incarnation, this.#foundOnDisk, this.disk.memory);
     this.program = newer;
     return true;
   }
 
-  /** The node says that it was removed: its process ends and is not started again. */
+  /** Handles a node reporting its removal: the process exits and is not restarted. */
   #removed(incarnation: Incarnation): void {
     if (!incarnation.alive) return;
     this.#checks.members.checkEnded(this.id);

@@ -1,4 +1,6 @@
-/** What a node of the simulation runs: the way up from its disk, its client port, and its side of a handshake. */
+/**
+ * The production code that a simulated node runs: startup from disk, the client port, and its side of the handshake.
+ */
 export { highestSupportedLevel, supportedVersions } from '../../src/base/versions.ts';
 export { openReplica } from '../../src/replica/assembly/open-replica.ts';
 export { attachTracers } from '../../src/server/feed/tracers.ts';

@@ -1,10 +1,10 @@
 import * as inMixedProject from './older.ts';
 import * as newer from './program.ts';
 
-/** The programs that nodes run. */
+/** The versions that simulated nodes run. */
 export type Program = typeof newer;
 
-/** Null if all nodes run the same program. */
+/** Null if all nodes run the same version. */
 export const older: Program | null = inMixedProject.older;
 
 export { newer };

@@ -4,13 +4,14 @@ import { isQuorum, keyOf } from './durability.ts';
 import type { World } from './world.ts';
 
 /**
- * A read is confirmed by a quorum's answers to a round that began after it came. Which directory has answered which
- * round, and which has asked for which read, is kept here a second time, from the messages alone.
+ * Checks that a read is confirmed by a quorum's responses to a heartbeat round that started after the read arrived. It
+ * tracks which directory responded to which round and requested which read, from the messages alone and independently
+ * of the core.
  */
 interface Heard {
-  /** The newest round that each directory, by node and directory id, has answered as one that counts. */
+  /** The latest round that each directory has responded to while eligible, by node id and directory id. */
   readonly rounds: Map<string, number>;
-  /** The directories whose request is an acknowledgement, by the `from id` of the read. */
+  /** The directories whose read request also counts as an acknowledgment, by the `from id` of the read. */
   readonly readers: Map<string, Set<string>>;
 }
 
@@ -47,7 +48,7 @@ export class ReadChecks {
     return heard;
   }
 
-  /** `before` are the reads that waited before the step, each with its round as of then. */
+  /** `before` holds the reads that were pending before the step, each with its round at that time. */
   check(
     core: Core,
     input: Input,
@@ -64,13 +65,13 @@ export class ReadChecks {
     }
     const rounds = new Map<string, number>();
     for (const [{ from, id: read }, round] of before) {
-      // Of a request that came twice, the first may be answered. One that is held has no round yet.
+      // If a request arrived twice, the response may be for the first copy. A held read has no round yet.
       const name = nameOf(from, read);
       if (round !== 0) rounds.set(name, Math.min(rounds.get(name) ?? round, round));
     }
     const confirmed = (from: NodeId, read: number) =>
       this.#checkConfirmed(core, leading, nameOf(from, read), rounds.get(nameOf(from, read)) ?? 0);
-    // What an earlier leader has confirmed may come late.
+    // A confirmation from an earlier leader may arrive late.
     const isReply = input.kind === 'receive' && input.message.kind === 'readIndexReply';
     for (const { id: read } of isReply ? [] : effects.reads) confirmed(id, read);
     for (const messages of [effects.sendNow, effects.sendAfterPersist]) {
@@ -86,7 +87,8 @@ export class ReadChecks {
     const configuration = configurations.current;
     const { directoryId } = eligibility;
     const { rounds, readers } = this.#of(leading);
-    // The leader, the reader, whose request is an acknowledgement too, and all that answered the round or a later one.
+    // Count the leader, the reader (whose request is also an acknowledgment), and every node that responded to this
+    // round or a later one.
     const agrees = (key: string) =>
       key === keyOf(id, directoryId) ||
       readers.get(read)?.has(key) === true ||

@@ -1,19 +1,21 @@
-/** Takes replies of memcached's text protocol off a stream of bytes, one for each request that waits. */
+/** Parses memcached text protocol replies from a byte stream, one for each pending request. */
 
 export interface Reply {
-  /** The last line, without its end: `STORED`, `END`, a number, an error. */
+  /** The last line, without its line ending: `STORED`, `END`, a number or an error. */
   readonly line: string;
   readonly items: readonly { readonly key: string; readonly value: string; readonly unique: number | null }[];
 }
 
-/** The server says that it does not know what will come of the request, or has come. */
+/** Whether the server reports that the outcome of the request is unknown. */
 export function isWithoutOutcome({ line }: Reply): boolean {
   return WITHOUT_OUTCOME.some((start) => line.startsWith(start));
 }
 
 const WITHOUT_OUTCOME = ['SERVER_ERROR no quorum', 'SERVER_ERROR node is stopping:', 'SERVER_ERROR node was behind'];
 
-/** The server says that it did nothing at all, because no disk has room, or because the node stops. */
+/**
+ * Whether the server rejected the request without any effect, because all disks are full or the node is shutting down.
+ */
 export function isRefused({ line }: Reply): boolean {
   return line === 'SERVER_ERROR disk full: nothing was changed' || line === 'SERVER_ERROR node is stopping';
 }
@@ -30,7 +32,7 @@ export class ReplyReader {
     return this.#bytes === '';
   }
 
-  /** The next whole reply, or null if it has not all come. @throws Error for what no server may say. */
+  /** Returns the next reply, or null if it is incomplete. Throws on a protocol violation. */
   next(): Reply | null {
     for (;;) {
       const end = this.#bytes.indexOf('\r\n');

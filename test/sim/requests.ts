@@ -2,25 +2,28 @@ import { type MemcachedInput, requestText } from '../support/linearizability/mem
 import type { Random } from '../support/random.ts';
 import type { KeyKind } from './history.ts';
 
-/** What clients ask, and how it reads on the wire. */
+/** Generates the requests of simulated clients, and encodes them for the wire. */
 
 export interface Request {
   readonly input: MemcachedInput;
   readonly text: string;
-  /** The server answers nothing. */
+  /** Whether the server sends no reply. */
   readonly silent: boolean;
-  /** The item that this stores may vanish by itself. */
+  /** Whether the stored item may expire. */
   readonly expires: boolean;
 }
 
 export interface Habits {
   readonly keys: number;
   readonly flushes: boolean;
-  /** The present name of a key by its place. */
+  /** Returns the current name of the shared key identified by `place`. */
   readonly keyNamed: (place: string) => string;
 }
 
-/** Draws a request; `name` is used for no other. `unique` is the last that this client saw of the key. */
+/**
+ * Generates a random request. `name` is unique to the request, and `unique` is the last CAS value that this client saw
+ * for the key.
+ */
 export function drawRequest(
   random: Random,
   habits: Habits,
@@ -66,7 +69,7 @@ function drawForExpiring(random: Random, key: string, name: string): Request {
     return { ...withOption(request({ kind: 'set', key, value: name }, seconds), 'keepttl'), expires: true };
   if (draw < 4) return { ...request({ kind: 'set', key, value: name }, seconds), expires: true };
   if (draw < 8) return request({ kind: 'get', key });
-  // Whatever time it gets, all that is stored here may vanish at any time.
+  // Whatever TTL it gets, any item stored under this key may expire at any time.
   if (draw < 9) return request({ kind: random.pick(['touch', 'gat', 'gats']), key }, random.pick([0, seconds]));
   return request({ kind: 'delete', key });
 }
@@ -109,7 +112,7 @@ function withOption(plain: Request, option: 'keepold' | 'keepttl'): Request {
   return { ...plain, text: plain.text.replace('\r\n', ` ${option}\r\n`) };
 }
 
-/** As the wire has it, `noreply` where the request is silent. */
+/** Encodes a request for the wire, with `noreply` if it is silent. */
 export function bytesOf({ text, silent }: Request): string {
   return silent ? text.replace('\r\n', ' noreply\r\n') : text;
 }

@@ -1,9 +1,9 @@
 import type { FaultCount } from './fault-counts.ts';
 
-/** One seed, one world, one verdict. */
+/** The result of simulating one seed. */
 export interface RunResult {
   readonly seed: number;
-  /** Null if every promise was kept. */
+  /** Null if no invariant was violated. */
   readonly violation: { readonly check: string; readonly message: string } | null;
   readonly traceHash: string;
   readonly simulatedMs: number;
@@ -13,17 +13,17 @@ export interface RunResult {
   /** How often a log was truncated because it disagreed with the leader's. */
   readonly truncations: number;
   readonly replies: number;
-  /** Writes of which no client knows what became. */
+  /** The number of writes with an unknown outcome. */
   readonly unknown: number;
-  /** The history was too tangled to be judged in time. */
+  /** Whether the linearizability check reached its limit without a verdict. */
   readonly undecided: boolean;
   readonly faults: Readonly<Record<string, FaultCount>>;
-  /** What else happened, and how often. */
+  /** Counts of other events, by name. */
   readonly counts: Readonly<Record<string, number>>;
   readonly cpuMs: number;
 }
 
-/** For a run that could not say itself what became of it. */
+/** Builds the result for a run that could not report its own. */
 export function failedRun(seed: number, check: string, message: string): RunResult {
   const nothing = {
     simulatedMs: 0,

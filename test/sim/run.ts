@@ -27,10 +27,10 @@ import { TransactionClient } from './transaction-client.ts';
 import { Upgrades } from './upgrades.ts';
 import { World } from './world.ts';
 
-/** Flushes concern every key, and spoil the sums: some worlds have them. */
+/** The fraction of runs that include flushes, which affect every key and invalidate the counter totals. */
 const FLUSHING_SHARE = 0.15;
 
-/** How many clients follow items: to compare their copies takes time. */
+/** The possible numbers of subscribers. They are small because comparing mirrors is slow. */
 const FOLLOWERS = [0, 0, 1, 2] as const;
 
 /** One for each user. */
@@ -91,7 +91,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   if (plan.sustainedFault === null) world.run(plan.faultPhaseMs, () => false);
   else {
     if (plan.sustainedFault === 'oldFile') {
-      // A bulk link that breaks at every third chunk would take longer than anybody waits for.
+      // A snapshot transfer whose connection breaks on every third chunk would not finish in time.
       network.lossy = false;
       grow(world, plan, nodes, operator, checks);
       network.lossy = true;
@@ -107,7 +107,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   faults.end();
   operator.mindFiles();
   for (const client of users) client.finish();
-  // First without a write: what was accepted before, and what was lost on the way, must not need one to go on.
+  // Check reads first: requests that were accepted earlier or lost in transit must complete without a new write.
   waitForService(world, plan, 'read', nodes, history, checks);
   waitForService(world, plan, 'write', nodes, history, checks);
   for (const client of [...users, ...followers, lister]) client.end();
@@ -116,7 +116,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
     const common = { world, plan, random: new Random(seed, stream), network, faults, directories, checks, history };
     return { ...common, nodes: membersOf(nodes, checks) };
   };
-  // So far the nodes ran the programs that they happened to have.
+  // Until now, the nodes ran whichever version they were left with.
   upgrades.finish();
   if (plan.upgrade !== null && world.violation === null) {
     const happened = faultCounts.plan('goBackAtRaise');
@@ -161,7 +161,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   };
 }
 
-/** What happened besides, for the summary. */
+/** Collects the other event counts for the summary. */
 function countsOf(
   { authors, copies, levels, members, snapshots }: ClusterChecks,
   network: Network,
@@ -183,8 +183,9 @@ function countsOf(
 }
 
 /**
- * Liveness: with everything healed, every node serves within a bounded time, and completes all that it had accepted.
- * Programs that are not done go on writing, on slow lines more than the cluster takes: that may still wait.
+ * Checks liveness: once all faults are reverted, every node serves within a bounded time and completes all requests
+ * that it had accepted. Later writes may still be pending, because unfinished library clients can outpace a cluster on
+ * a slow network.
  */
 function waitForService(
   world: World,
@@ -196,7 +197,7 @@ function waitForService(
 ): void {
   if (world.violation !== null) return;
   const { electionTimeoutMs, requestTimeoutMs } = plan.timing;
-  // A node that was wiped may get the log entry by entry, each read from one disk and written to another.
+  // A wiped node may receive the log one entry at a time, each read from one disk and written to another.
   const copyMs = checks.entriesCommitted * 2 * (plan.network.delayMs.max + plan.disk.latencyMs.max);
   const limitMs = world.nowMs + 20 * electionTimeoutMs + requestTimeoutMs + 2 * plan.network.silenceMs + 3000 + copyMs;
   const probes = nodes.map((node, i) => {
@@ -222,7 +223,10 @@ function membersOf(nodes: readonly SimNode[], checks: ClusterChecks): readonly S
   return nodes.filter((node) => isMember(node, checks));
 }
 
-/** What was lost heals by itself: every member that should vote does so again, by the directory that it has. */
+/**
+ * Checks that the cluster recovers from data loss by itself: every voter becomes eligible again with its current
+ * directory.
+ */
 function waitForHealth(world: World, plan: Plan, nodes: readonly SimNode[], checks: ClusterChecks): void {
   if (world.violation !== null) return;
   const { electionTimeoutMs } = plan.timing;
@@ -245,7 +249,7 @@ function waitForHealth(world: World, plan: Plan, nodes: readonly SimNode[], chec
   world.fail('healing', `these are not well again: ${JSON.stringify(left)}`);
 }
 
-/** Once all members know the newest level, the cluster rises to it, and stays. */
+/** Checks that once all members support the latest cluster level, the cluster reaches it and stays there. */
 function waitForLevel(world: World, plan: Plan, nodes: readonly SimNode[]): void {
   if (world.violation !== null) return;
   const { electionTimeoutMs } = plan.timing;
@@ -257,7 +261,7 @@ function waitForLevel(world: World, plan: Plan, nodes: readonly SimNode[]): void
 
 function judge(world: World, plan: Plan, history: History, ledger: Ledger, nodes: readonly SimNode[]): void {
   const running = nodes.filter(({ running }) => running !== null);
-  // A node that knows of more than it has applied may be within an entry, and then its state is that of no index.
+  // A node with unapplied entries may be partway through one, in which case its state corresponds to no index.
   const progress = () => {
     return running.map(({ id, running }) => {
       const status = running?.replica.status();

@@ -1,34 +1,35 @@
-/** What befalls a cluster that is well, step by step, so that chance need not bring it about; see scenarios.ts. */
+/** Scripted event sequences that are too unlikely to occur by chance, run on a healthy cluster; see scenarios.ts. */
 export const SCENARIO_KINDS = [
   /**
-   * A process dies between giving a snapshot its name and making that durable; after the next start, the power fails.
+   * A process dies after renaming a snapshot but before the rename is durable. After the next start, the power fails.
    */
   'nameTakenBack',
-  /**
-   * A long write is torn, and what comes in its place is shorter; then shorter ones are torn, in front of its remains.
-   */
+  /** A large write is torn and overwritten by a smaller one. Then smaller writes are torn just before its remains. */
   'tornTwice',
-  /** A node's old disk is put back, and its clients write as they did at the disk that was in its place. */
+  /** A node's old disk is reinstalled, and its clients write as they did with the replacement disk. */
   'oldDiskWrites',
-  /**
-   * The registration of an incarnation that has ended reaches the log behind that of the next one, which is writing.
-   */
+  /** A dead incarnation's registration reaches the log after that of its successor, which is writing. */
   'lateRegistration',
-  /** A node starts on a directory of another history, with the same members and a longer log of later terms. */
+  /** A node starts on a directory from a different cluster, with the same members and a longer log with later terms. */
   'foreignDirectory',
-  /** A bit flips in one replica's memory, and an operator has the states compared. */
+  /** A bit flips in one replica's memory, and an operator requests a state comparison. */
   'flippedBit',
-  /** A bit flips in the last entry of the log in one node's memory, and the cluster goes on. */
+  /** A bit flips in the last log entry in one node's memory, and the cluster keeps running. */
   'flippedEntry',
-  /** While a snapshot is on its way to a follower, another leader brings it the entries, which it can't yet commit. */
+  /**
+   * While a snapshot is in flight to a follower, another leader sends it the same entries, which it can't commit yet.
+   */
   'keptTail',
-  /** A follower's log hangs before it has written the leader's term; it is offered a snapshot of that term. */
+  /**
+   * A follower's WAL hangs before it has persisted the leader's term, and the follower is offered a snapshot from that
+   * term.
+   */
   'slowLog',
   /** While entries are read back from disk for a follower, the log is compacted beyond them. */
   'slowReader',
   /**
-   * The whole cluster is suspended for long, and a client's write is
-   * the first thing that its leader finds when it wakes.
+   * The whole cluster is suspended for a long time, and a client's write is the first event that the leader handles on
+   * resuming.
    */
   'allSuspended',
 ] as const;

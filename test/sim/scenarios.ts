@@ -28,19 +28,21 @@ import {
 import { drainMicrotasks } from './world.ts';
 
 /**
- * A scenario: a chain of events, each of which may happen, but hardly one after the other by chance. It comes at the
- * end of some runs, once all is well, and each step waits for the moment that it needs. Where a moment does not come
- * (the limits of this world may not allow it), the scenario ends there. What must hold is what must always hold.
+ * Scenarios are sequences of events that are individually possible but very unlikely to occur in order by chance. Some
+ * runs end with a scenario once the cluster is healthy. Each step waits for its precondition, and the scenario stops if
+ * that never holds (the run's limits may prevent it). The usual invariants apply throughout.
  */
 
 const SNAPSHOT_LOG_BYTES_MAX = 64 * 1024;
-/** What one of them may cost a disk at most: room made in small steps, each synced, and the write. */
+/**
+ * The most disk operations that one write may need: preallocation in small steps, each synced, plus the write itself.
+ */
 const DISK_OPERATIONS_PER_WRITE = 8;
-/** Many sectors, so that much may remain of it. */
+/** Spans many sectors, so that much of a torn write can survive. */
 const LONG_WRITE_BYTES = 6 * 512;
 const ROUNDS = 4;
 
-/** Returns whether the scenario took place to its end. */
+/** Returns whether the scenario ran to completion. */
 export function playScenario(kind: ScenarioKind, scene: Scene): boolean {
   const { world } = scene;
   world.say(() => `scenario: ${kind}`);
@@ -51,7 +53,7 @@ export function playScenario(kind: ScenarioKind, scene: Scene): boolean {
     node.disk.goOnEverywhere();
     if (!node.ended) node.start();
   }
-  // Those that were away may have much to write, and disks in small steps may be slow.
+  // Nodes that were down may have a lot to write, which is slow on disks that preallocate in small steps.
   const catchUpMs = FILLING_WRITES_MAX * DISK_OPERATIONS_PER_WRITE * scene.plan.disk.latencyMs.max;
   world.run(world.nowMs + catchUpMs, () => areEven(scene));
   return isOver;
@@ -66,7 +68,7 @@ function takesSnapshots({ plan }: Scene): boolean {
   return plan.limits.snapshotLogBytes <= SNAPSHOT_LOG_BYTES_MAX;
 }
 
-/** Each is true if it came to its end. */
+/** Each function returns true if its scenario ran to completion. */
 const SCENARIOS: Record<ScenarioKind, (scene: Scene) => boolean> = {
   nameTakenBack,
   tornTwice,
@@ -106,7 +108,7 @@ function tornTwice(scene: Scene): boolean {
   victim.powerLoss();
   victim.disk.goOnEverywhere();
   if (!isLong) return false;
-  // The others must do without what was torn.
+  // The other nodes must continue without the torn write.
   if (scene.nodes.length > 1 && !wait(scene, 20, () => faults.leader() !== null)) return false;
   scene.network.healAll();
   for (let round = 0; round < ROUNDS; round++) {
@@ -131,7 +133,8 @@ function oldDiskWrites(scene: Scene): boolean {
   if (nodes.length < 3 || !areInitialMembers || !directories.mayHarm(victim)) return false;
   const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
   if (!isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
-  // One more disk, which the cluster knows by the time that it is lost; it has not heard so itself.
+  // Add another disk that the cluster knows about by the time it is lost, although the node itself has not learned
+  // that.
   if (random.chance(0.5)) {
     victim.wipe(nodes.map(({ id }) => id));
     const isNamed = () =>
@@ -180,7 +183,7 @@ function lateRegistration(scene: Scene): boolean {
   return isSuperseded && isAnswered(scene, question) && sessionOf() > sessionId;
 }
 
-/** A registration arrives at the leader, as from a link that had held it for long. */
+/** Delivers a registration to the leader, as if a peer connection had delayed it for a long time. */
 function register({ core, incarnation, running }: SimNode, proposer: number, registered: number): void {
   if (core === null || running === null) return;
   const numbers = { sessionId: registered, sequence: REGISTRATION_SEQUENCE, oldestSequence: REGISTRATION_SEQUENCE };
@@ -197,14 +200,14 @@ function foreignDirectory(scene: Scene): boolean {
   if (!isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'ours' })]))) return false;
   victim.mountForeign(foreignDisk(scene, victim));
   if (!comesUp(scene, victim)) return false;
-  // An answer would have to be a value of the cluster's history.
+  // Any reply would have to contain a value from this cluster.
   const reading = ask(scene, victim, [request({ kind: 'get', key: KEY })]);
   const isServed = isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'ours, later' })]));
   wait(scene, 20, () => reading.over);
   const { healthProblem = '' } = victim.running?.replica.status() ?? {};
   if (healthProblem === '')
     world.fail('one history', `node ${victim.id} has a directory of another history and says nothing`);
-  // What the refusal tells the operator to do.
+  // Follow the remedy in the error message.
   victim.wipe(nodes.map(({ id }) => id));
   return comesUp(scene, victim) && isServed;
 }
@@ -225,7 +228,7 @@ function flippedBit(scene: Scene): boolean {
   if (!isFound && isThere())
     world.fail('divergence is found', `node ${victim.id}, with a bit flipped, says "${problem()}"`);
   const isServed = isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'later' })]));
-  // What the node tells the operator to do.
+  // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
   return comesUp(scene, victim) && isServed && isFound;
 }
@@ -245,15 +248,15 @@ function flippedEntry(scene: Scene): boolean {
   const isFound = wait(scene, 60, () => problem().includes('differs before entry'));
   if (!isFound && isThere())
     world.fail('divergence is found', `node ${victim.id}, with a bit of its log flipped, says "${problem()}"`);
-  // What the node tells the operator to do.
+  // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
   return comesUp(scene, victim) && isServed && isFound;
 }
 
-/** Only this writes it, and no client reads it. */
+/** Only this scenario writes the key, and no client reads it. */
 const FLIPPED_KEY = `${KEY}-flipped`;
 
-/** The directory of a voter of a cluster with these nodes that has written more, in later terms. */
+/** Builds the directory of a voter in a different cluster that has the same nodes, a longer log and later terms. */
 function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): MemoryDisk {
   const disk = new MemoryDisk();
   const state = new StateMachine();
@@ -297,12 +300,12 @@ function keptTail(scene: Scene): boolean {
   takesNone();
   separate(scene, follower);
   if (!fill(scene, leader, () => startOf(leader) > endOf(follower))) return false;
-  // By its start it forgets what it knew to be committed, and no node tells it.
+  // After a restart the node has lost its commit index, and no peer sends it one.
   next.kill();
   separate(scene, next);
   linkAnew(scene, follower, leader);
   if (!comesUp(scene, next)) return false;
-  // All has come, and takes its time to become durable.
+  // The whole snapshot has arrived, but is slow to become durable.
   follower.disk.hangAt(({ kind, path }) => kind === 'sync' && path.endsWith('.part'));
   if (!wait(scene, 20, () => follower.disk.hangs)) return false;
   const snapshot = leader.core?.snapshot?.index ?? 0;
@@ -310,7 +313,7 @@ function keptTail(scene: Scene): boolean {
   leader.kill();
   linkAnew(scene, follower, next);
   if (!wait(scene, 20, () => endOf(follower) >= snapshot)) return false;
-  // What the follower acknowledges does not arrive, so nothing more is committed.
+  // Drop the follower's acknowledgments, so that nothing more is committed.
   network.partition(follower.id, next.id);
   if ((follower.core?.log.commitIndex ?? snapshot) >= snapshot) return false;
   const { installed } = scene.checks.snapshots;
@@ -361,7 +364,7 @@ function slowReader(scene: Scene): boolean {
 function allSuspended(scene: Scene): boolean {
   const { world, plan, random, nodes, faults } = scene;
   const leader = faults.leader();
-  // A write must take much less time than its item lives.
+  // A write must take much less time than the item's TTL.
   if (leader === null || plan.timing.electionTimeoutMs > LEASE_SECONDS * 50) return false;
   const spreadTimeouts = random.pick([0, 0, 0.3]);
   const ordered = random.chance(0.5) ? nodes : [...nodes].reverse();
@@ -377,11 +380,12 @@ function allSuspended(scene: Scene): boolean {
     wait(scene, random.next() * spreadTimeouts);
   }
   if (!isAnswered(scene, taking)) return false;
-  // If one clock is wrong, and the leader knows only that one beside its own, it can't tell which of the two is right.
+  // If one clock is wrong and it is the only other clock that the leader knows, the leader can't tell which of the two
+  // is right.
   const clocks = nodes.map(({ incarnation }) => incarnation?.clock.wallMs() ?? 0);
   if (Math.max(...clocks) - Math.min(...clocks) > LEASE_SECONDS * 100) return false;
   pass(scene, LEASE_SECONDS / 4);
-  // This entry takes the time of the log to that of the clocks.
+  // This entry advances the time in the log to that of the clocks.
   if (!isAnswered(scene, ask(scene, leader, [filling()], false)) || leader.running === null) return false;
   if (leader.running.replica.get(LEASE_KEY) === undefined)
     world.fail('items live as long as they should', 'after a quarter of its time, an item has expired');
@@ -392,6 +396,6 @@ function pass({ world }: Scene, seconds: number): void {
   world.run(world.nowMs + seconds * 1000, () => false);
 }
 
-/** Only this writes it, and no client reads it. */
+/** Only this scenario writes the key, and no client reads it. */
 const LEASE_KEY = `${KEY}-lease`;
 const LEASE_SECONDS = 60;

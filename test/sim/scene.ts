@@ -12,7 +12,7 @@ import { isRefused, isWithoutOutcome, ReplyReader } from './replies.ts';
 import { bytesOf, type Request, request } from './requests.ts';
 import type { World } from './world.ts';
 
-/** Where a scenario takes place, and the steps of which scenarios are made. */
+/** The context in which a scenario runs, and the steps that scenarios are built from. */
 export interface Scene {
   readonly world: World;
   readonly plan: Plan;
@@ -26,14 +26,12 @@ export interface Scene {
   readonly history: History;
 }
 
-/**
- * Writes that must be enough for a snapshot, in a world in which they are taken often; in others, none is waited for.
- */
+/** Enough writes to trigger a snapshot in runs with frequent snapshots. Other runs don't wait for one. */
 export const FILLING_WRITES_MAX = 80;
-/** Of one such write, with most of what an item may hold. */
+/** The value size of each filling write, close to the item size limit. */
 const FILLING_BYTES = 1400;
 const CLIENT = 5000;
-/** The key that scenarios count with. */
+/** The key that scenarios use as a counter. */
 export const KEY = 'scenario';
 
 export function isLogWrite({ kind, path, dataSync }: DiskOperation): boolean {
@@ -44,7 +42,7 @@ export function filling(): Request {
   return request({ kind: 'set', key: `${KEY}-filling`, value: '-'.repeat(FILLING_BYTES) });
 }
 
-/** Writes one after the other, at any node, until `done`. */
+/** Sends writes one at a time until `done` returns true. */
 export function fill(scene: Scene, node: SimNode, done: () => boolean, bytes = FILLING_BYTES): boolean {
   const value = '-'.repeat(Math.min(FILLING_BYTES, bytes));
   for (let write = 0; write < FILLING_WRITES_MAX && !done(); write++) {
@@ -56,11 +54,11 @@ export function fill(scene: Scene, node: SimNode, done: () => boolean, bytes = F
 
 export interface Question {
   over: boolean;
-  /** Every request had its reply. */
+  /** Whether every request got a reply. */
   answered: boolean;
 }
 
-/** Asks a node once. Only this reads what is not `remembered`. */
+/** Sends requests to a node once, without retries. Keys that are not `remembered` in the history are read only here. */
 export function ask(scene: Scene, node: SimNode, asked: readonly Request[], remembered = true): Question {
   const { world, history } = scene;
   const question = { over: false, answered: false };
@@ -97,7 +95,7 @@ export function isAnswered(scene: Scene, question: Question): boolean {
   return question.answered;
 }
 
-/** Lets so many election timeouts pass, or until it is done. False if it is not. */
+/** Waits for `done` for up to the given number of election timeouts. Returns false on timeout. */
 export function wait({ world, plan }: Scene, timeouts: number, done: () => boolean = () => false): boolean {
   world.run(world.nowMs + timeouts * plan.timing.electionTimeoutMs, done);
   return world.violation === null && done();
@@ -108,7 +106,7 @@ export function comesUp(scene: Scene, node: SimNode): boolean {
   return wait(scene, 10, () => node.running !== null);
 }
 
-/** Itself where it is alone. */
+/** Picks another node, or the same node in a single-node cluster. */
 export function otherThan({ random, nodes }: Scene, victim: SimNode): SimNode {
   return nodes.length === 1 ? victim : random.pick(nodes.filter((node) => node !== victim));
 }
@@ -121,7 +119,7 @@ export function separate({ nodes, network }: Scene, { id }: SimNode): void {
   }
 }
 
-/** What was under way to the first is lost. */
+/** Reconnects two nodes. Data in flight to the first node is lost. */
 export function linkAnew({ network }: Scene, { id: a }: SimNode, { id: b }: SimNode): void {
   network.reset('main', a, b);
   network.heal(a, b);

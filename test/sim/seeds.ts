@@ -2,10 +2,10 @@ import { type Plan, planOf } from './plan.ts';
 import { runSeed } from './run.ts';
 import type { RunResult } from './run-result.ts';
 
-/** Of so many seeds that plan a fault, one must show it. The rarest takes place in every fifth. */
+/** A fault must occur in at least one of this many seeds that plan it. The rarest fault occurs in about one in five. */
 const TRIES_MAX = 40;
 
-/** Runs one seed. Throws if a promise was broken, or if the history was not judged. */
+/** Runs one seed. Throws if an invariant was violated, or if the linearizability check reached no verdict. */
 export async function runKept(seed: number): Promise<RunResult> {
   const result = await run(seed);
   if (result.violation !== null) throw new Error(`seed ${seed}: ${result.violation.message}`);
@@ -14,8 +14,8 @@ export async function runKept(seed: number): Promise<RunResult> {
 }
 
 /**
- * Runs seeds whose plan `has` a fault until it takes place in one of them, and has the effect that the test `wants`;
- * which that is changes with the source. Throws if it takes place in none, or if a promise was broken on the way.
+ * Runs seeds whose plan `has` a fault until the fault occurs with the effect that the test `wants`. Which seed that is
+ * changes with the source. Throws if the fault never occurs, or if an invariant is violated.
  */
 export async function runUntilHappened(
   fault: string,
@@ -25,7 +25,7 @@ export async function runUntilHappened(
   let tries = 0;
   for (let seed = 1; tries < TRIES_MAX; seed++) {
     const plan = planOf(seed);
-    // Small worlds, which cost less.
+    // Use only small clusters, which are cheaper to simulate.
     if (plan.clients > 6 || plan.nodeIds.length > 3 || !has(plan)) continue;
     tries++;
     const result = await runKept(seed);
@@ -34,7 +34,7 @@ export async function runUntilHappened(
   throw new Error(`${fault} took place in none of ${TRIES_MAX} seeds that plan it`);
 }
 
-/** The world drains microtasks itself, so it must not run inside one. */
+/** The simulation drains microtasks itself, so it must not run inside a microtask. */
 function run(seed: number): Promise<RunResult> {
   return new Promise((resolve, reject) => {
     setImmediate(() => {

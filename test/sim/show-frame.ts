@@ -1,7 +1,7 @@
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
 import { decodeSnapshotMessage } from '../../src/replica/snapshots/snapshot-wire.ts';
 
-/** A frame between two nodes as one readable line. */
+/** Formats a peer frame as one readable line. */
 export function showFrame(frame: Buffer, from: number, to: number): string {
   const message = decodeMessage(frame, from, to);
   const fields: string[] = [];
@@ -18,7 +18,7 @@ export function showFrame(frame: Buffer, from: number, to: number): string {
   return `${message.kind} ${fields.join(' ')}`;
 }
 
-/** The same on the bulk link. */
+/** Formats a frame on the snapshot connection as one readable line. */
 export function showBulkFrame(frame: Buffer, from: number): string {
   const { kind, ...fields } = decodeSnapshotMessage(frame, from);
   const shown = Object.entries(fields).map(([name, value]) =>

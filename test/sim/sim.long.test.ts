@@ -4,7 +4,10 @@ import { SCENARIO_KINDS } from './scenario-kinds.ts';
 import { runKept, runUntilHappened } from './seeds.ts';
 import { SUSTAINED_FAULT_KINDS } from './sustained-fault-kinds.ts';
 
-/** Each kind of fault takes place and is survived, however seldom plans have it. `npm run sim` runs seeds by number. */
+/**
+ * Verifies that each kind of fault occurs and is survived, however rarely it is planned. `npm run sim` runs consecutive
+ * seeds instead.
+ */
 describe('the simulator', () => {
   it('produces the same trace hash when a seed is rerun', async () => {
     for (const seed of [1, 5, 7]) {
@@ -33,7 +36,7 @@ describe('the simulator', () => {
   it.each(['wipe', 'rot', 'swapBack'] as const)('verifies that a cluster recovers from the fault %s', async (kind) => {
     const has = ({ sustainedFault, nodeIds, faults }: Plan) =>
       sustainedFault === null && nodeIds.length > 1 && faults.includes(kind);
-    // A damaged snapshot takes no rights away.
+    // A corrupt snapshot does not affect voting eligibility.
     await runUntilHappened(kind, has, ({ counts }) => (counts['recoveries'] ?? 0) > 0);
   });
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { runKept } from './seeds.ts';
 
-/** `npm run sim` runs as many seeds as there is time for. */
+/** `npm run sim` runs as many seeds as time allows. */
 it('the simulator finds no invariant violation, and produces the same trace hash when a seed is rerun', async () => {
   const [once, again, other] = [await runKept(2), await runKept(2), await runKept(3)];
   expect(again.traceHash).toBe(once.traceHash);

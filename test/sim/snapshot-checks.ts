@@ -6,23 +6,23 @@ import type { Incarnation } from './incarnation.ts';
 import type { World } from './world.ts';
 
 /**
- * A snapshot is the state as of its index, whatever was applied while it was written; what it stands for is committed;
- * and the log goes only behind one that is durable.
+ * Snapshot invariants: a snapshot holds the state as of its index, whatever was applied while it was being written; the
+ * entries it covers are committed; and the log is compacted only up to a durable snapshot.
  */
 export class SnapshotChecks {
-  /** Snapshots taken, installed from elsewhere, and logs compacted. */
+  /** The numbers of snapshots taken, snapshots installed from a peer, and log compactions. */
   taken = 0;
   installed = 0;
-  /** Of those installed: the log held all of it, and went on. */
+  /** How many installed snapshots were already covered by the log, which was therefore kept. */
   kept = 0;
   compactions = 0;
   readonly #world: World;
   readonly #committedTermAt: (index: number) => number | undefined;
-  /** Of the whole state, sessions included, wherever one has been taken or loaded. */
+  /** The hash of the full state, including sessions, at each index where a snapshot was taken or loaded. */
   readonly #hashes = new Map<number, string>();
-  /** Of each follower that a leader has begun to offer a snapshot: the ticks since it last did. */
+  /** The ticks since the leader last offered a snapshot, for each follower with an offer pending. */
   readonly #sinceOffer = new WeakMap<Progress, number>();
-  /** Whose state is being replaced: the index that the core says, and what for. */
+  /** The index of the snapshot being installed on each incarnation, as requested by its core. */
   readonly #installing = new WeakMap<Incarnation, number>();
 
   constructor(world: World, committedTermAt: (index: number) => number | undefined) {
@@ -39,7 +39,7 @@ export class SnapshotChecks {
     this.#checkState(incarnation, machine, index, 'takes a snapshot of');
   }
 
-  /** The state was replaced by that of a snapshot up to `index`, as the replica says. */
+  /** Called when the replica reports that it has replaced its state with a snapshot up to `index`. */
   replaced(incarnation: Incarnation, machine: StateMachine, index: number): void {
     if (this.#installing.get(incarnation) !== index) {
       this.#fail(`node ${incarnation.nodeId} replaces its state by that at ${index}, which its core did not ask for`);
@@ -49,7 +49,7 @@ export class SnapshotChecks {
     if (incarnation.alive) this.#checkState(incarnation, machine, index, 'has installed');
   }
 
-  /** `agrees`: before the step, the log held the entry that a snapshot which was received ends with. */
+  /** `agrees` is whether the log contained the last entry of the received snapshot before the step. */
   stepped(incarnation: Incarnation, core: Core, input: Input, effects: Effects, agrees: boolean): void {
     const { log, snapshot } = core;
     if (input.kind === 'compact') this.compactions++;
@@ -69,7 +69,7 @@ export class SnapshotChecks {
     this.#fail(`node ${core.id} installs a snapshot up to ${index} of term ${term}, which was never committed`);
   }
 
-  /** One offer may be lost, or come at a bad time: it is said again, and not only when all patience is over. */
+  /** An offer may be lost or arrive at a bad time, so the leader must repeat it well before the transfer times out. */
   #checkOffers({ id, leading, options }: Core, { sendNow }: Effects): void {
     for (const [peer, progress] of leading?.progress ?? []) {
       const isOffered = sendNow.some(({ kind, to }) => kind === 'snapshotOffer' && to === peer);

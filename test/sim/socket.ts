@@ -3,19 +3,19 @@ import type { Random } from '../support/random.ts';
 import type { Incarnation } from './incarnation.ts';
 
 /**
- * A TCP connection between a client of the simulation and a node. The node's side has of a node:net socket what
- * src/server/clients/connection.ts uses; the client's side is three
- * calls. Bytes arrive late, in order and split anywhere.
+ * A simulated TCP connection between a client and a node. The node's end implements the subset of a node:net socket
+ * that src/server/clients/connection.ts uses, and the client's end has three methods. Bytes arrive in order, delayed,
+ * and split at arbitrary offsets.
  */
 export interface SocketHabits {
   readonly delayMs: { readonly min: number; readonly max: number };
-  /** Chance that what one write sends arrives in several pieces. */
+  /** The probability that one write arrives in several chunks. */
   readonly splitChance: number;
 }
 
 export interface ClientSide {
   onBytes: (bytes: Buffer) => void;
-  /** The node closed, reset, or died. */
+  /** Called when the node closes or resets the connection, or dies. */
   onClosed: () => void;
 }
 
@@ -23,7 +23,7 @@ export class NodeSocket extends EventEmitter {
   readonly remoteAddress = '10.0.0.1';
   readonly remotePort: number;
   writable = true;
-  /** Bytes that the client has not taken. Always 0 at the end of a write, as where the system's buffer has room. */
+  /** The bytes not yet passed to the client. Always 0 after a write, as if the kernel buffer had free space. */
   writableLength = 0;
   readonly #incarnation: Incarnation;
   readonly #random: Random;
@@ -47,7 +47,7 @@ export class NodeSocket extends EventEmitter {
     this.#client = client;
   }
 
-  // What the node does.
+  // The node's end.
 
   setNoDelay(): this {
     return this;
@@ -92,9 +92,9 @@ export class NodeSocket extends EventEmitter {
     return this;
   }
 
-  // What the client does.
+  // The client's end.
 
-  /** Sends bytes to the node, which may find them in pieces. */
+  /** Sends bytes to the node, which may receive them in several chunks. */
   send(bytes: Buffer): void {
     let rest = bytes;
     while (rest.length > 1 && this.#random.chance(this.#habits.splitChance)) {
@@ -105,7 +105,7 @@ export class NodeSocket extends EventEmitter {
     this.#toNode(rest);
   }
 
-  /** The client has said its last; the node answers what has come. */
+  /** Half-closes the connection. The node still replies to the requests it has received. */
   hangUp(): void {
     this.#toNodeMs = Math.max(this.#toNodeMs, this.#incarnation.world.nowMs + this.#delay());
     this.#incarnation.post(this.#toNodeMs - this.#incarnation.world.nowMs, () => {
@@ -114,12 +114,12 @@ export class NodeSocket extends EventEmitter {
     });
   }
 
-  /** The client's machine or process is gone: the node is told by a reset. */
+  /** Simulates the death of the client's machine or process: the node sees a connection reset. */
   abort(): void {
     this.#incarnation.post(this.#delay(), () => this.#close());
   }
 
-  /** The node's process is gone: its system resets the connection, after what was sent. */
+  /** Simulates the death of the node's process: the connection is reset after the data already sent. */
   nodeDied(): void {
     this.#closed = true;
     this.#toClient(() => this.#client.onClosed());

@@ -2,15 +2,14 @@ import type { FaultCount } from './fault-counts.ts';
 import type { RunResult } from './run-result.ts';
 
 /**
- * A kind of fault that was planned so often and never took place can't take place any more: a change has taken away its
- * occasion, and the run shows nothing of it. The rarest kind that was measured, a wipe as a
- * strike, took place in 14 of 383 plans; at that rate, 200 plans without one come about
- * once in 2,000 runs. Kinds that are planned less often, as scenarios and sustained faults
- * in short runs, are not judged here; `sim.long.test.ts` asserts that each of those takes place.
+ * If a kind of fault was planned this often and never occurred, a code change has probably made it impossible, so the
+ * run does not test it. The rarest kind, a targeted wipe, occurs in about 3.7% of plans; at that rate, 200 plans
+ * without it happen about once in 2,000 runs. Kinds that are planned less often, such as scenarios and sustained faults
+ * in short runs, are not checked here; `sim.long.test.ts` asserts that each of those occurs.
  */
 export const NEVER_HAPPENED_PLANS_MIN = 200;
 
-/** What many runs came to, for people. */
+/** A human-readable summary of many runs. */
 export class Summary {
   seeds = 0;
   readonly failures: RunResult[] = [];
@@ -49,7 +48,7 @@ export class Summary {
     return never.map(([kind]) => kind).sort();
   }
 
-  /** What happened, and each kind of fault: how often it was planned, and how often it took place. */
+  /** Formats the event counts, and how often each kind of fault was planned and injected. */
   text(): string {
     const counts = [...this.#counts].map(([what, count]) => [wordsOf(what), `${count}`]);
     const faults = [...this.#faults].map(([kind, { planned, happened }]) => [kind, `${planned}`, `${happened}`]);
@@ -57,7 +56,7 @@ export class Summary {
   }
 }
 
-/** Lines with aligned columns: the first to the left, numbers to the right. Sorted by the first. */
+/** Formats a table sorted by its first column, which is left-aligned. Numbers are right-aligned. */
 function table(head: readonly string[], rows: readonly (readonly string[])[]): readonly string[] {
   const lines = [head, ...rows.toSorted(([a = ''], [b = '']) => (a < b ? -1 : 1))];
   const widths = head.map((_, column) => Math.max(...lines.map((line) => line[column]?.length ?? 0)));
@@ -65,7 +64,7 @@ function table(head: readonly string[], rows: readonly (readonly string[])[]): r
   return lines.map((line) => line.map(pad).join('  '));
 }
 
-/** `snapshotsTaken` becomes `snapshots taken`; codes of refusals stay as they are. */
+/** `snapshotsTaken` becomes `snapshots taken`; error codes stay as they are. */
 function wordsOf(name: string): string {
   return name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 }

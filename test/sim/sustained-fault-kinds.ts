@@ -1,29 +1,29 @@
-/** What befalls one node, the leader but for the last, while nothing else goes wrong; see sustainedFault.ts. */
+/** Long-lasting faults that affect one node, usually the leader, while nothing else fails; see sustained-fault.ts. */
 export const SUSTAINED_FAULT_KINDS = [
-  /** Its disk hangs, its process and links do not (hashicorp/raft 503). */
+  /** The node's disk hangs, but its process and connections keep working (hashicorp/raft 503). */
   'diskHangs',
-  /** Its disk is slow but never stands still, while clients write without a pause. */
+  /** The node's disk is slow but never stalls, while clients write continuously. */
   'diskSlow',
-  /**
-   * All disks change their speed together, and stand still together now and then, while clients write without a pause.
-   */
+  /** All disks change speed together and occasionally stall together, while clients write continuously. */
   'disksChange',
-  /** It receives nothing, and all others receive what it sends. */
+  /** The node receives nothing, but all peers receive what it sends. */
   'deaf',
   'mute',
   'partitioned',
   'killed',
   'withoutPower',
   'frozen',
-  /** One direction of one link is partitioned (Cloudflare, 2 November 2020). */
+  /** One direction of one peer connection is partitioned (Cloudflare, 2 November 2020). */
   'oneWay',
-  /** Its disk takes no more log; the others have room. */
+  /** The node's disk is too full to extend the log, while the others have free space. */
   'full',
-  /** No disk has room: all go on serving reads. */
+  /** All disks are full, and all nodes keep serving reads. */
   'allFull',
-  /** Its data directory is gone; it starts again with an empty one, and heals. */
+  /** The node loses its data directory, restarts with an empty one, and recovers. */
   'wiped',
-  /** So is that of the node that bootstrapped the cluster alone, and its configuration file knows of no other. */
+  /**
+   * Like `wiped`, but for the node that bootstrapped the cluster alone, whose configuration file lists no other node.
+   */
   'oldFile',
 ] as const;
 export type SustainedFaultKind = (typeof SUSTAINED_FAULT_KINDS)[number];

@@ -12,20 +12,23 @@ import type { SustainedFaultKind } from './sustained-fault-kinds.ts';
 import type { World } from './world.ts';
 
 /**
- * A sustainedFault: one thing goes wrong, for long, and the rest of the cluster must serve all the while. Most promises
- * of availability can only be shown this way; among faults at random every stand-still has an excuse.
+ * A sustained fault is a single long-lasting failure, during which the rest of the cluster must keep serving. Most
+ * availability guarantees can be tested only this way, because under random faults any outage might be legitimate.
  */
 
-/** Until the others serve again, in election timeouts: notice, elect, and once more where two collided. */
+/**
+ * The election timeouts allowed until the other nodes serve again: failure detection, an election, and another after a
+ * split vote.
+ */
 const RECOVERY_TIMEOUTS_MAX = 15;
-/** Until the sustainedFault is lifted. */
+/** A duration that lasts until the sustained fault is explicitly ended. */
 const FOR_EVER_MS = 1e9;
-/** Those who are well may need one election, and a second where it is the first leader that can't reach them. */
+/** The healthy nodes may need one election, and a second if the first winner can't reach them. */
 const ELECTIONS_MAX = 4;
-/** One for each newcomer would do; the leader may not be ready, or a change not finished. */
+/** One request per new node would suffice, but the leader may not be ready, or a change may still be in progress. */
 const GROWTH_REQUESTS_MAX = 40;
 
-/** A cluster that one node bootstrapped alone, and that others joined. */
+/** Grows a cluster that one node bootstrapped alone by joining the other nodes to it. */
 export function grow(
   world: World,
   plan: Plan,
@@ -89,7 +92,7 @@ export function sustainFault(
     const limitMs = world.nowMs + RECOVERY_TIMEOUTS_MAX * electionTimeoutMs;
     world.run(limitMs, () => probes.every(({ done }) => done));
     const left = probes.filter(({ done }) => !done).map(({ node }) => node.id);
-    // A node whose own disk filled up first may lack what the others still had room for.
+    // A node whose disk filled up first may lack entries that the others still had space for.
     if (left.length <= (kind === 'allFull' ? (nodes.length - 1) / 2 : 0) || world.violation !== null) return;
     world.fail('availability', `no ${what} at node ${left.join(', ')} while node ${victim.id} is ${kind}`);
   };
@@ -101,31 +104,28 @@ export function sustainFault(
   if (kind === 'diskHangs' && faults.leader() === victim) {
     world.fail('availability', `node ${victim.id} leads on though its disk hangs`);
   }
-  // Over a slow network the followers lack as much as the leader's disk.
+  // On a slow network, the followers lag as much as the leader's disk does.
   const isNear = plan.network.delayMs.max < electionTimeoutMs / 10;
   if (kind === 'diskSlow' && met && isNear && faults.leader() === victim) {
     world.fail('availability', `node ${victim.id} leads on though its disk is slower than the others`);
   }
-  // Equal disks can deceive each leader once, while nobody writes.
+  // With equally fast disks, each leader may wrongly transfer leadership once, while there are no writes.
   const handovers = checks.handovers - handoversBefore;
   if (kind === 'disksChange' && handovers > nodes.length)
     world.fail('leadership stays', `${handovers} leaders left their disks, though all disks are alike`);
   if (isInForce(kind, network, victim, met, victim.starts > starts)) happened();
   if (kind === 'oldFile') victim.correctFile(nodes.map(({ id }) => id));
   const elections = checks.elections - electionsBefore;
-  // Each leader whose disk fills up offers leadership to one that may still have room.
+  // Each leader whose disk fills up transfers leadership to a node that may still have free space.
   if (elections > ELECTIONS_MAX + (kind === 'allFull' || kind === 'full' ? 2 * nodes.length : 0)) {
     world.fail('availability', `${elections} elections while node ${victim.id} is ${kind}`);
   }
 }
 
-/**
- * At each node. Together they write more than a slow disk takes, and
- * few enough that none waits for longer than a request may.
- */
+/** Writers per node: enough to saturate a slow disk, but few enough that no request times out. */
 const WRITERS = 4;
 
-/** Writes through `nodes`, one request after the other over each connection, while `goesOn`. */
+/** Writes through `nodes`, one request at a time on each connection, as long as `goesOn` returns true. */
 function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], goesOn: () => boolean): void {
   const write = Buffer.from(`set load 0 0 300\r\n${'v'.repeat(300)}\r\n`);
   const pauseMs = plan.timing.electionTimeoutMs / 100;
@@ -143,9 +143,7 @@ function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], goesOn
   for (const node of nodes) for (let i = 0; i < WRITERS; i++) begin(node);
 }
 
-/**
- * Gives all disks the same speed, again and again, or has them all stand still for a while. Calls `onMet` when they do.
- */
+/** Repeatedly sets all disks to the same new speed, or stalls them all for a while. Calls `onMet` when they stall. */
 function changeDisks(
   world: World,
   plan: Plan,
@@ -189,7 +187,8 @@ function lay(
       return;
     case 'diskSlow': {
       victim.disk.slowDown(plan.timing.electionTimeoutMs / 10);
-      // The load goes on after the handover: without it, leadership may follow other writes back to this disk.
+      // The load continues after the leadership transfer. Otherwise, leader placement could move leadership back to
+      // this disk.
       const entrances = random.chance(0.5) ? nodes : nodes.map(() => victim);
       keepWriting(world, plan, entrances, () => {
         const { core } = victim;
@@ -236,7 +235,7 @@ function lay(
   }
 }
 
-/** Whether the sustainedFault is still on, and has been noticed by the node or its disk. */
+/** Whether the sustained fault is still active, and has affected the node or its disk. */
 function isInForce(
   kind: SustainedFaultKind,
   network: Network,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 const folders: string[] = [];
 
-/** Makes a folder that is removed when this process ends, also if it is interrupted. */
+/** Creates a directory that is removed when this process exits, even if it is interrupted. */
 export function temporaryFolder(): string {
   if (folders.length === 0) {
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));

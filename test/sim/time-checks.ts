@@ -7,25 +7,25 @@ import type { Plan } from './plan.ts';
 import type { World } from './world.ts';
 
 /**
- * The time in the log is that of a majority of the clocks (docs/internals/design/time.md,
- * "Cluster time follows the majority of clocks"): no single clock that jumps can take it ahead. And it never stands still: items expire after at most twice
- * their time.
+ * Checks that cluster time follows the majority of clocks (docs/internals/design/time.md, "Cluster time follows the
+ * majority of clocks"), so that no single clock jump can advance it. It also never stalls: items expire after at most
+ * twice their TTL.
  */
 
 /**
- * How far a clock may be off before the leader goes by the others (`SKEW_MS_MAX`), and how often it compares them
- * (`COMPARE_INTERVAL_MS`).
+ * The skew allowed before the leader follows the other clocks (`SKEW_MS_MAX`), plus the interval at which it compares
+ * them (`COMPARE_INTERVAL_MS`).
  */
 const TOLERANCE_MS = 1_000 + 1_000;
-/** The clocks of the simulator gain at most so much, see `drifts` in plan.ts. */
+/** The largest drift of a simulated clock; see `drifts` in plan.ts. */
 const DRIFT_MAX = 0.1;
-/** For how long a leader relies on what another clock showed (`REPLY_AGE_MS_MAX`). */
+/** How long a leader relies on a sample of another node's clock (`REPLY_AGE_MS_MAX`). */
 const KNOWN_MS_MAX = 10_000;
 
 interface Stamp {
   readonly term: number;
   readonly timeMs: number;
-  /** By the monotonic clock of the leader. */
+  /** On the leader's monotonic clock. */
   readonly atMs: number;
 }
 
@@ -37,7 +37,7 @@ export class TimeChecks {
   readonly #incarnations = new Map<NodeId, Incarnation>();
   /** The furthest that the time in the log may be ahead. */
   #limitMs = -Infinity;
-  /** Those of the configuration in which the last entry was made. */
+  /** The voters of the configuration in which the last entry was created. */
   #voters: readonly NodeId[] = [];
   readonly #last = new WeakMap<Incarnation, Stamp>();
 
@@ -57,7 +57,7 @@ export class TimeChecks {
     this.#aheadMs.set(nodeId, Math.max(aheadMs, this.#aheadMs.get(nodeId) ?? -Infinity));
   }
 
-  /** Entries that a leader has made. */
+  /** Checks the timestamps of entries that a leader has created. */
   appended(incarnation: Incarnation, core: Core, entries: readonly Entry[]): void {
     const { voters } = core.configurations.current;
     if (entries.length > 0 || voters !== this.#voters) this.#raiseLimit(voters);
@@ -72,8 +72,8 @@ export class TimeChecks {
   }
 
   /**
-   * The clocks of the voters before count too: a leader may have gone
-   * by them until now, without an entry that shows it.
+   * The previous voters' clocks count too: a leader may have followed them until now without writing an entry that
+   * shows it.
    */
   #raiseLimit(voters: readonly NodeId[]): void {
     for (const incarnation of this.#incarnations.values()) this.observe(incarnation);

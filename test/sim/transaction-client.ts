@@ -18,9 +18,9 @@ interface Asked {
 }
 
 /**
- * A client that moves amounts between accounts, in transactions. In a session it sends each again until it has an
- * answer, through whichever nodes; without one it leaves the outcome open. What it has sent to a node that it has left
- * may still be executed there.
+ * A client that transfers amounts between accounts in transactions. In a session, it retries each transaction on any
+ * node until it gets a reply; without a session, it leaves the outcome unknown. A node that the client has left may
+ * still execute the requests it received.
  */
 export class TransactionClient {
   readonly #id: number;
@@ -34,20 +34,20 @@ export class TransactionClient {
   #socket: NodeSocket | null = null;
   #reader = new ReplyReader();
   #asked: Asked[] = [];
-  /** The lines of the reply to a `commit` that have come. */
+  /** The lines of the `commit` reply received so far. */
   #lines: string[] = [];
-  /** Which connection or pause this is: what belongs to an earlier one is over. */
+  /** The number of the current connection or pause. Callbacks from earlier ones are ignored. */
   #turn = 0;
   #finishing = false;
   /** The name of the session; empty if there is none. */
   #session = '';
-  /** Of the next or the open write of the session. */
+  /** The sequence number of the session's next or pending write. */
   #number = 1;
   #open: Transaction | null = null;
   #count = 0;
   /** The receipt of the last transaction, if it was committed. */
   #paid = '';
-  /** What was read last. */
+  /** The balances most recently read. */
   #balances = new Map<string, { readonly value: string; readonly unique: number | null }>();
 
   constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], ledger: Ledger) {
@@ -68,12 +68,12 @@ export class TransactionClient {
     });
   }
 
-  /** Begins nothing more; what is under way may still be answered. */
+  /** Stops sending requests. Those in flight may still get replies. */
   finish(): void {
     this.#finishing = true;
   }
 
-  /** What was not answered by now never will be, as far as the ledger goes. */
+  /** Records a pending transaction in the ledger with an unknown outcome. */
   end(): void {
     this.#finishing = true;
     this.#leave();
@@ -106,7 +106,7 @@ export class TransactionClient {
       this.#goElsewhere('was not let in');
       return;
     }
-    // Behind the first of these commands on a connection nothing may follow before its reply.
+    // After the first of these commands on a connection, nothing may be sent until its reply arrives.
     if (this.#usesSession) {
       this.#ask('session', this.#session === '' ? 'session\r\n' : `session ${this.#session} ${this.#number}\r\n`);
     } else this.#ask('begin', 'begin\r\n');
@@ -197,10 +197,10 @@ export class TransactionClient {
     return /^(COMMITTED|NOT_COMMITTED|SERVER_ERROR|CLIENT_ERROR|ERROR)\b/.test(line);
   }
 
-  /** False if nothing more is expected over this connection. */
+  /** Handles a reply. Returns false if no more replies are expected on this connection. */
   #answered({ kind, call }: Asked, reply: Reply): boolean {
     if (isWithoutOutcome(reply) || isRefused(reply) || reply.line.startsWith('SERVER_ERROR no ')) {
-      // Of a refused write it is known that nothing was done, and of any other it is not.
+      // A rejected write is known to have had no effect. After any other error, the outcome is unknown.
       if (kind === 'commit' && this.#session === '') this.#close(isRefused(reply) ? this.#lines : null);
       this.#goElsewhere(reply.line);
       return false;
@@ -252,7 +252,7 @@ export class TransactionClient {
     return true;
   }
 
-  /** It has ended, and nobody knows what became of its open write. */
+  /** Handles the end of the session, which leaves the outcome of its pending write unknown. */
   #loseSession(): void {
     this.#session = '';
     this.#number = 1;
@@ -260,7 +260,7 @@ export class TransactionClient {
     this.#goElsewhere('lost its session');
   }
 
-  /** The open transaction is over. */
+  /** Finishes the pending transaction. */
   #close(reply: readonly string[] | null): void {
     if (this.#open === null) return;
     this.#ledger.end(this.#open, reply);

@@ -10,12 +10,12 @@ import type { SimNode } from './processes.ts';
 import { newer, older, type Program } from './programs.ts';
 import type { World } from './world.ts';
 
-/** How often the operator looks for nodes that are too old for the others, in election timeouts. */
+/** How often the operator checks for nodes whose version is too old for their peers, in election timeouts. */
 const LOOKS_TIMEOUTS = 3;
 
 /**
- * Somebody who upgrades the nodes of a running cluster one by one, or goes back, and raises the level. Whatever they
- * do, no node may be lost to the others for longer than it takes to start the newer program there.
+ * A simulated operator who upgrades or rolls back the nodes of a running cluster one by one, and raises the cluster
+ * level. No action may cut a node off from its peers for longer than it takes to start the newer version on it.
  */
 export class Upgrades {
   readonly #world: World;
@@ -42,8 +42,8 @@ export class Upgrades {
   }
 
   /**
-   * To be called once. From then on, nodes are upgraded whose links are refused because they are too old; and so are
-   * those that refuse an entry while neither they nor the others are a majority.
+   * Call once. From then on, the operator upgrades nodes whose connections are refused as too old, and nodes that
+   * reject an entry while neither they nor the others form a majority.
    */
   mind(): void {
     if (this.#plan.upgrade === null) return;
@@ -87,7 +87,8 @@ export class Upgrades {
   }
 
   /**
-   * Stops or kills a node, and starts it again with this program. One that is down starts with it when it comes back.
+   * Stops or kills a node, and restarts it with this version. A node that is already down uses the version on its next
+   * start.
    */
   startWith(program: Program, node: SimNode, happened: () => void): void {
     this.#world.say(() => `${node.id}: is to run the ${program === older ? 'older' : 'newer'} program`);
@@ -105,12 +106,12 @@ export class Upgrades {
     });
   }
 
-  /** All nodes run the newer program from now on. */
+  /** Switches all nodes to the newer version for the rest of the run. */
   finish(): void {
     for (const node of this.#nodes) this.restart(node, newer);
   }
 
-  /** At once, unless it runs the program already. */
+  /** Restarts a node with this version immediately, unless it already runs it. */
   restart(node: SimNode, program: Program | null): void {
     if (program === null) return;
     node.program = program;
@@ -119,7 +120,7 @@ export class Upgrades {
     node.start();
   }
 
-  /** As `raftkv upgrade finish`, at any node. */
+  /** Raises the cluster level through a random node, as `raftkv upgrade finish` does. */
   raise(happened: () => void): void {
     const up = this.#nodes.filter(({ incarnation, running }) => running !== null && incarnation?.paused === false);
     if (up.length === 0) return;

@@ -1,12 +1,12 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { failedRun, type RunResult } from './run-result.ts';
 
-/** A seed takes a fraction of a second; one that takes this long runs in circles. */
+/** A seed takes a fraction of a second, so a seed that takes this long is stuck in a loop. */
 const SEED_MS_MAX = 120_000;
 
 /**
- * Runs the seeds that `nextSeed` returns until it returns null, in one process after the other. `simulator` is what
- * `bundleSimulator` has made. To be called once for each core.
+ * Runs the seeds from `nextSeed` until it returns null, in one worker process at a time. `simulator` is the path
+ * returned by `bundleSimulator`. Call once per CPU core.
  */
 export async function runSeeds(
   simulator: string,
@@ -16,7 +16,9 @@ export async function runSeeds(
   for (let seed = nextSeed(); seed !== null; ) seed = await runUntilItEnds(simulator, seed, nextSeed, report);
 }
 
-/** A worker that dies, or never comes back from a seed, fails that seed. Resolves to the seed to go on with. */
+/**
+ * Runs seeds in one worker. A worker that dies or hangs fails its current seed. Resolves to the seed to continue with.
+ */
 function runUntilItEnds(
   simulator: string,
   first: number,

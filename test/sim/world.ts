@@ -1,27 +1,27 @@
 import { type Event, EventQueue } from './event-queue.ts';
 
 /**
- * The simulated world: one seed decides everything that happens in it. Time passes only from event to event, so an
- * hour in which nothing happens costs nothing.
+ * The simulated world, in which one seed determines everything that happens. Time jumps from event to event, so an idle
+ * hour costs nothing.
  *
  * ```
- *  plan.ts (what this seed is like) ─▶ run.ts
+ *  plan.ts (the seed's parameters) ───▶ run.ts
  *                                        │ builds
  *        ┌───────────────┬───────────────┼──────────────┬───────────────┐
  *   network.ts       processes.ts     clients.ts     faults.ts       checks.ts
- *   links, parts     disk + clock     bytes over     schedules       after every step of every core,
- *                    + shipped node   sockets.ts     and targetedFaults    and of the whole cluster
+ *   connections,     disk, clock and  bytes over     random and      after every step of every core,
+ *   partitions       production node  socket.ts      targeted        and for the whole cluster
  *        └───────────────┴───────────────┴──────────────┘
  *                          world.ts: event queue, time, trace
  * ```
  *
- * The shipped code uses promises. They are real ones: after every callback `drainMicrotasks` runs all that have become
- * ready, as Node does between two callbacks, before anything else may happen.
+ * The production code runs on real promises. After every callback, `drainMicrotasks` runs all pending microtasks before
+ * anything else can happen, as Node does between callbacks.
  */
 
-/** What a broken promise of the system looks like; ends the run. */
+/** An invariant violation, which ends the run. */
 export class Violation extends Error {
-  /** Which check it was, for the table of mutants. */
+  /** The name of the failed check, for the table of mutants. */
   readonly check: string;
 
   constructor(check: string, message: string) {
@@ -32,16 +32,16 @@ export class Violation extends Error {
 }
 
 const EVENTS_PER_CHECK = 16;
-/** More events than any healthy run needs: something sends itself messages without end. */
+/** More events than any healthy run needs. Reaching this limit indicates an endless message loop. */
 const EVENTS_MAX = 30_000_000;
 
 export class World {
   nowMs = 0;
   /** How many events have happened. */
   events = 0;
-  /** The first broken promise; the run ends with the event that broke it. */
+  /** The first invariant violation. The run ends with the event that caused it. */
   violation: Violation | null = null;
-  /** Receives readable lines where somebody wants to read them. */
+  /** Receives human-readable trace lines; null if tracing is off. */
   readonly onTrace: ((line: string) => void) | null;
   readonly #queue = new EventQueue();
   #moments = 0;
@@ -56,7 +56,7 @@ export class World {
     return this.#queue.add(this.nowMs + delayMs, run);
   }
 
-  /** Lets time pass up to `untilMs`, or until `done` says so. Must be called from outside any promise. */
+  /** Advances time until `untilMs`, or until `done` returns true. Must be called from outside any promise. */
   run(untilMs: number, done: () => boolean): void {
     while (this.violation === null && !done()) {
       if (this.#queue.nextAtMs > untilMs) {
@@ -85,7 +85,7 @@ export class World {
     this.run(untilMs, () => events++ % EVENTS_PER_CHECK === 0 && isStable());
   }
 
-  /** Tells the order of what clients do, where many things happen at one time. */
+  /** Returns a logical timestamp that orders client events with the same simulated time. */
   nextMoment(): number {
     return ++this.#moments;
   }
@@ -96,7 +96,7 @@ export class World {
     this.say(() => `VIOLATION ${check}: ${message}`);
   }
 
-  /** Makes a number part of the trace's hash. */
+  /** Mixes a number into the trace hash. */
   hash(number: number): void {
     const low = number | 0;
     this.#hashA = Math.imul(this.#hashA ^ low, 0x01000193);
@@ -121,8 +121,8 @@ export class World {
 }
 
 /**
- * Runs every promise callback that is ready, and those that they make ready, before it returns. Node has no public call
- * for this; the one below is what it calls itself between two callbacks, and has been there since its beginnings.
+ * Runs all pending microtasks, including those that they queue. Node has no public API for this; the function used here
+ * is the long-standing internal one that Node calls between callbacks.
  */
 export function drainMicrotasks(): void {
   runTicks();

@@ -5,9 +5,7 @@ import { nextRelease } from '../../releases/next.ts';
 import { allMutants, changesOf, patched } from './all-mutants.ts';
 import { changed, root } from './patched.ts';
 
-/**
- * `npm run sim:mutants` takes long; this test shows within a second that a change of `src` needs a change of a mutant.
- */
+/** `npm run sim:mutants` is slow. This test shows within a second that a change in `src` requires updating a mutant. */
 describe('mutants', () => {
   it('have unique names', () => {
     const names = allMutants.map(({ name }) => name);

@@ -14,9 +14,8 @@ import { copyProject, root, writeSources } from './patched.ts';
 /**
  * npm run sim:mutants [-- --only name,name] [--seeds 5000] [--from N] [--jobs J]
  *
- * Puts each deliberate fault into a copy of the source and lets the simulator find it, or the unit test that the fault
- * names. A fault that is not found means that the simulator lacks a
- * fault of its own, or a check. Nothing of this is in the shipped code.
+ * Plants each bug in a copy of the source, and verifies that the simulator, or the unit test that the mutant names,
+ * detects it. An undetected bug means that the simulator lacks a fault or a check. The production code is not changed.
  */
 const { values: options } = parseArgs({
   options: {
@@ -29,23 +28,23 @@ const { values: options } = parseArgs({
 
 interface Finding {
   readonly mutant: Mutant;
-  /** How many seeds it took; null if none of them showed it. */
+  /** How many seeds it took to detect the mutant; null if none did. */
   readonly seeds: number | null;
-  /** What showed it; else why it could not be tried, or nothing. */
+  /** The check that detected the mutant. Otherwise, why it could not be run, or empty. */
   readonly check: string;
 }
 
 const only = options.only === '' ? null : options.only.split(',');
 const mutants = allMutants.filter(({ name }) => only?.includes(name) ?? true);
 
-// Before anything runs: a mutant that no longer fits the source must be mended, not skipped.
+// Fail early: a mutant that no longer applies to the source must be fixed, not skipped.
 for (const mutant of mutants) patched(mutant);
 const waiting = [...mutants];
 const findings: Finding[] = [];
 await Promise.all(Array.from({ length: Number(options.jobs) }, work));
 report();
 
-/** Tries one mutant after the other in the same copy of the project, so that only what differs is checked again. */
+/** Runs mutants one by one in the same copy of the project, so that type checking is incremental. */
 async function work(): Promise<void> {
   const copy = temporaryFolder();
   copyProject(copy, new Map());
@@ -79,9 +78,12 @@ async function tryOut({ test }: Mutant, folder: string): Promise<Outcome> {
   return test === undefined ? await firstViolation(folder, Number(options.seeds)) : await foundBy(test, folder);
 }
 
-/** Throws if the mutant names what the source no longer has: the simulator would only find that it crashes. */
+/**
+ * Throws if the mutant refers to names that no longer exist. The simulator would report the resulting crash as a
+ * detection.
+ */
 async function checkTypes(folder: string): Promise<void> {
-  // A fault may well leave code behind that nothing reaches or uses.
+  // A planted bug may leave unreachable or unused code behind.
   const allowed = ['--allowUnreachableCode', 'true', '--noUnusedLocals', 'false', '--noUnusedParameters', 'false'];
   const known = ['--incremental', '--tsBuildInfoFile', 'types.json'];
   const tsc = join(root, 'node_modules/typescript/bin/tsc');
@@ -89,7 +91,7 @@ async function checkTypes(folder: string): Promise<void> {
   if (output !== '') throw new Error(`not valid TypeScript:\n${output}`);
 }
 
-/** Whether a unit test fails. It counts as one seed. */
+/** Runs a unit test to see whether it detects the mutant. A detection counts as one seed. */
 async function foundBy(test: string, folder: string): Promise<Outcome> {
   const vitest = join(root, 'node_modules/vitest/vitest.mjs');
   const output = await outputOf([vitest, 'run', '--project', 'unit', test, '--reporter=json'], folder);

@@ -1,40 +1,40 @@
-/** One deliberate fault: a change of the shipped source, in the copy that is put to the test. */
+/** A planted bug: a change to the production source, applied to a copy that is then tested. */
 export type Mutant = Change & {
   readonly name: string;
-  /** What goes wrong with it; where known, who has had it before. */
+  /** Describes the bug and, where known, which other project has had it. */
   readonly fault: string;
-  /** A second guard stands behind the first, so that either would do: it is taken away, too. */
+  /** A second change, which removes a redundant guard that would otherwise mask the bug. */
   readonly also?: Change;
   /**
-   * The unit test that finds it, if the simulator can't: its clusters seldom or never get into the state in which the
-   * guard matters, but a cluster of cores or a test by hand does.
+   * The unit test that detects the bug if the simulator can't, because simulated clusters rarely or never reach the
+   * state in which the guard matters.
    */
   readonly test?: string;
   /**
-   * Found by clusters in which nodes run two programs: both have the fault, or the newer one alone. Its source is
-   * changed then.
+   * Set if detection requires a mixed-version cluster: whether both versions have the bug, or only the newer one. In
+   * the latter case, the change applies to the newer version's source.
    */
   readonly mixed?: 'both' | 'newer';
 };
 
 export type Change = Replacement | NewBody;
 
-/** Some text of a file becomes another. */
+/** Replaces a piece of text in a file. */
 interface Replacement {
-  /** Below src/. */
+  /** The path relative to src/. */
   readonly file: string;
   /** The function, method or constant in which `find` occurs; the whole file when it is absent. */
   readonly within?: string;
-  /** Occurs exactly once. White space and comments make no difference. */
+  /** The text to replace, which must occur exactly once. White space and comments are ignored. */
   readonly find: string;
   readonly replace: string;
 }
 
-/** A function does something else. */
+/** Replaces the body of a function. */
 interface NewBody {
-  /** Below src/. */
+  /** The path relative to src/. */
   readonly file: string;
   readonly within: string;
-  /** The statements between its braces. */
+  /** The new statements between the function's braces. */
   readonly body: string;
 }

@@ -37,8 +37,8 @@ function placeOf(change: Change, text: string): Range {
 }
 
 /**
- * Makes a copy of this project in `folder`, with these files below its `src/`, in which the simulator and the tests
- * run.
+ * Copies this project to `folder`, replacing the given files under `src/`. The simulator and the tests can run in the
+ * copy.
  */
 export function copyProject(folder: string, files: ReadonlyMap<string, string>): void {
   for (const part of ['src', 'test', 'scripts', 'package.json', 'vitest.config.ts'])
@@ -46,7 +46,7 @@ export function copyProject(folder: string, files: ReadonlyMap<string, string>):
   // The tests of the library import the built package.
   for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(folder, part));
   writeSources(folder, files);
-  // What the simulator plays: other tests may list what a changed source has no more.
+  // Type-check only what the simulator needs, because other tests may refer to names that the changed source lacks.
   const configuration = {
     extends: join(root, 'tsconfig.json'),
     include: ['src', 'test/sim/worker.ts'],
@@ -55,7 +55,7 @@ export function copyProject(folder: string, files: ReadonlyMap<string, string>):
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(configuration));
 }
 
-/** Writes files below the `src/` of such a copy. */
+/** Writes files under the `src/` of a project copy. */
 export function writeSources(folder: string, files: ReadonlyMap<string, string>): void {
   for (const [file, text] of files) writeFileSync(join(folder, 'src', file), text);
 }

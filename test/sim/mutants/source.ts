@@ -11,7 +11,9 @@ interface Token extends Range {
 
 const PIECES = /\/\*[\s\S]*?\*\/|(?<![^\s])\/\/.*|\s+|[\w#$]+|[\s\S]/g;
 
-/** Strings are not recognized; their words and quotes are tokens like others. */
+/**
+ * Splits source text into tokens. String literals get no special treatment: their words and quotes are ordinary tokens.
+ */
 function tokensOf(text: string): readonly Token[] {
   const pieces = [...text.matchAll(PIECES)];
   return pieces.flatMap(({ 0: piece, index }) => {
@@ -21,8 +23,8 @@ function tokensOf(text: string): readonly Token[] {
 }
 
 /**
- * Returns where the tokens of `find` occur in `text` within `range`. Line breaks, indentation and comments make no
- * difference, nor does a comma that the formatter adds behind the last of several lines.
+ * Returns where the tokens of `find` occur in `text` within `range`. Line breaks, indentation, comments and trailing
+ * commas are ignored.
  */
 export function occurrencesOf(find: string, text: string, range: Range): readonly Range[] {
   const wanted = withoutTrailingCommas(tokensOf(find));
@@ -53,7 +55,7 @@ export function declarationOf(name: string, text: string): Range {
     const from = match.index + indentation;
     const lines = new RegExp(`^[^\\n]*\\n(?:(?: {${indentation}}(?: |[)\\]}])[^\\n]*)?\\n)*`);
     const to = from + (lines.exec(text.slice(from))?.[0].trimEnd().length ?? 0);
-    // A call, or a member of an interface, begins like a method.
+    // A call or an interface member starts the same way as a method.
     return match.groups?.['method'] !== undefined && text[to - 1] !== '}' ? [] : [{ from, to }];
   });
   const [only] = found;
@@ -61,7 +63,7 @@ export function declarationOf(name: string, text: string): Range {
   return only;
 }
 
-/** Returns what stands between the outer braces of a function. */
+/** Returns the range between the outer braces of a function. */
 export function bodyOf({ from, to }: Range, text: string): Range {
   let depth = 0;
   for (let at = from; at < to; at++) {
