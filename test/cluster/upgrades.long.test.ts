@@ -16,10 +16,11 @@ import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { filesBelow } from '../support/stored-data.ts';
 
 /**
- * Upgrades with real programs, as docs/guides/upgrading.md describes them: the first release, the previous one, this
- * one, and the next one.
+ * Tests upgrades with real binaries, as described in docs/guides/upgrading.md, between the first release, the previous
+ * one, the current one and the next one.
  *
- * `RAFTKV_RUNS=10` repeats those that programs notice, each time with a new cluster, for the pauses that they see.
+ * `RAFTKV_RUNS=10` repeats the upgrades that are visible to applications, each time with a new cluster, to measure the
+ * pauses that they see.
  */
 const runs = Array.from({ length: Number(process.env['RAFTKV_RUNS'] ?? 1) }, (_, i) => i + 1);
 const ALL = [1, 2, 3];
@@ -55,7 +56,7 @@ afterEach(async () => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** Undefined for the program of this folder. */
+/** Returns the binary of a release, or undefined for the current checkout. */
 function programOf(release: Release): string | undefined {
   return release === 'this' ? undefined : join(folder, release, 'bin/raftkv.js');
 }
@@ -68,7 +69,7 @@ async function startAll(release: Release, secure = false): Promise<void> {
     quickElections: true,
     secure,
   });
-  // Loads the commands. Later that would hold up the writers, which share this process, for some 300 ms.
+  // Preload the commands. Loading them later would stall the writers, which share this process.
   for (const command of ['status', 'check']) await cluster.command(command);
 }
 
@@ -80,7 +81,9 @@ async function change(ids: readonly number[], release: Release): Promise<void> {
   await Promise.all(ids.map((id) => cluster.start(id)));
 }
 
-/** What an operator waits for before the next node, and that all replicas hold the same. */
+/**
+ * Waits for what an operator checks before upgrading the next node, and verifies that all replicas have the same state.
+ */
 async function allWell(): Promise<void> {
   if (isSecure) return allWellExceptCertificates();
   for (const id of ALL) {
@@ -102,13 +105,13 @@ async function allWellExceptCertificates(): Promise<void> {
   expect(await cluster.command('check')).toMatchObject({ code: 0 });
 }
 
-/** Resolves when the node has logged a line with all of these parts, behind the first `from` lines. */
+/** Resolves when the node has logged a line with all of these parts, after the first `from` lines. */
 async function logged(id: number, from: number, ...parts: string[]): Promise<void> {
   const isMeant = (line: string) => [`"node":${id},`, ...parts].every((part) => line.includes(part));
   await until(`node ${id} to log ${parts}`, async () => cluster.lines().slice(from).some(isMeant) || undefined);
 }
 
-/** Every file in the directory of the node with its content, except for the lock, which each start takes anew. */
+/** Returns every file in the node's directory with its content, except the lock file, which each start recreates. */
 function contentOf(id: number): string[] {
   const directory = cluster.directory(id);
   return filesBelow(directory)
@@ -116,7 +119,7 @@ function contentOf(id: number): string[] {
     .map((file) => `${file} ${createHash('sha256').update(readFileSync(file)).digest('hex')}`);
 }
 
-/** The release does not start with what the node has on its disk, says why, and changes nothing there. */
+/** Expects the release to reject the node's data at startup, explain why, and leave the data unchanged. */
 async function expectRefusal(id: number, release: Release, reason: string): Promise<void> {
   const before = contentOf(id);
   const from = cluster.lines().length;
@@ -126,7 +129,7 @@ async function expectRefusal(id: number, release: Release, reason: string): Prom
   expect(contentOf(id)).toEqual(before);
 }
 
-/** The steps of docs/guides/upgrading.md, for one node after the other. */
+/** Follows the steps of docs/guides/upgrading.md, one node at a time. */
 async function upgrade(release: Release, ids = ALL): Promise<void> {
   for (const id of ids) {
     await writers?.progress();
@@ -150,7 +153,7 @@ async function expectEveryWriteOnce(running: Writers): Promise<void> {
   await running.stop();
   console.log(`longest pauses: ${describeWriters(running)}`);
   expect(await running.lost()).toEqual([]);
-  // A plain connection that was silent for the last 50 ms of a node may lose the request that it sends then.
+  // A plain connection that was idle during a node's last 50 ms may lose the request that it sends next.
   const ofLibrary = running.all.filter(({ name }) => name.startsWith('library'));
   expect(ofLibrary.flatMap(({ unknown }) => unknown)).toEqual([]);
 }

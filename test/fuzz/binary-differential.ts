@@ -8,7 +8,7 @@ import { installedMemcached, type RunningMemcached, startMemcached } from './mem
 
 const REQUESTS = 1000;
 
-/** Where this server means to differ from memcached 1.6.18, which therefore is not asked for it. */
+/** Intentional differences from memcached 1.6.18, which the generated requests avoid. */
 const AVOIDED: readonly string[] = [
   'Verbosity: memcached does not know it, although its documentation has it',
   'an unknown opcode with a key: memcached skips the key twice, and so a part of the next request',
@@ -18,7 +18,7 @@ const AVOIDED: readonly string[] = [
 
 interface Request extends PacketFields {
   readonly opcode: number;
-  /** The cas unique that this server has shown for the key, or one that no item has. */
+  /** Whether the request carries the CAS value that this server returned for the key, or one that no item has. */
   readonly condition: 'none' | 'met' | 'unmet';
 }
 
@@ -95,7 +95,7 @@ class BinaryGenerator {
   }
 }
 
-/** After each of them the connection is closed. */
+/** Each of these requests makes the server close the connection. */
 const LAST_REQUESTS: readonly string[] = [
   packet(Opcode.get),
   packet(Opcode.get, { key: 'k'.repeat(251) }),
@@ -109,10 +109,10 @@ const LAST_REQUESTS: readonly string[] = [
   packet(Opcode.noop).replace('\x80', '\x81'),
 ];
 
-/** Each server counts its cas uniques by itself: only whether there is one is compared. */
+/** Each server assigns its own CAS values, so only their presence is compared. */
 const comparable = (responses: readonly Response[]) => responses.map((one) => ({ ...one, cas: one.cas !== 0n }));
 
-/** A conversation that knows the cas unique of each item, as this server counts them. */
+/** A connection that tracks the CAS value that its server assigned to each item. */
 class Conversation {
   readonly #client: TextClient;
   readonly #uniques = new Map<string, bigint>();
@@ -121,7 +121,7 @@ class Conversation {
     this.#client = client;
   }
 
-  /** A request and a Noop behind it, whose response ends those to the request. */
+  /** Sends a request followed by a Noop, whose response marks the end of the request's responses. */
   async ask({ opcode, condition, ...fields }: Request, opaque: number): Promise<readonly Response[]> {
     const { key = '' } = fields;
     const seen = this.#uniques.get(key) ?? NO_ITEM_HAS;
@@ -143,7 +143,7 @@ class Conversation {
   }
 }
 
-/** The same random requests go to this server and to an installed memcached, if there is one. */
+/** Sends the same random requests to raftkv and to memcached, if it is installed. */
 export function comparesBinaryWithMemcached(streams: number): void {
   const version = installedMemcached();
   let memcached: RunningMemcached | null = null;

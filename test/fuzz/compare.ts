@@ -1,4 +1,4 @@
-/** Tells in the replies which request they belong to: a miss that echoes the request's number. */
+/** Returns a marker that associates replies with their request: a miss that echoes the request's number. */
 export function markerOf(index: number): string {
   return `mg no-such-key O#${index}\r\n`;
 }
@@ -14,13 +14,13 @@ export interface Difference {
   readonly expected: string;
 }
 
-/** The first request whose replies are not the same; null if all are. */
+/** Returns the first request whose replies differ, or null if none does. */
 export function firstDifference(received: string, expected: string, requests: readonly string[]): Difference | null {
   if (received === expected) return null;
   const [got, wanted] = [received.split(/(?<=EN O#\d+\r\n)/), expected.split(/(?<=EN O#\d+\r\n)/)];
   let at = 0;
   while (got[at] === wanted[at] && at < got.length) at++;
-  // A request that swallowed markers has moved the count.
+  // A request that consumed markers as data shifts the count.
   const index = Number(/EN O#(\d+)\r\n$/.exec(wanted[at] ?? '')?.[1] ?? at);
   const request = requests[index] ?? '';
   const before = requests

@@ -1,6 +1,6 @@
 /**
- * Where this server means to differ from memcached 1.6.18, the version that Debian has. Each rule turns what both say
- * into one form; what it can't is not asked of them (`avoided`).
+ * An intentional difference from memcached 1.6.18, the version in Debian. Each rule normalizes the replies of both
+ * servers. Requests whose replies can't be normalized are not sent (`avoided`).
  */
 export interface Rule {
   readonly name: string;
@@ -81,7 +81,7 @@ export function normalized(replies: string): string {
   return RULES.reduce((text, { pattern, form }) => text.replaceAll(pattern, form), replies);
 }
 
-/** How often each rule had something to do. */
+/** Counts how often each rule applied. */
 export function tally(replies: string): Record<string, number> {
   return Object.fromEntries(RULES.map(({ name, pattern }) => [name, replies.match(pattern)?.length ?? 0]));
 }

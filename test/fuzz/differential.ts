@@ -59,7 +59,7 @@ const DIALECT: Dialect = {
 
 const PREFACE = `flush_all\r\n${'set a 0 0 1\r\na\r\n'.repeat(2)}`;
 
-/** All at once. */
+/** Sends all requests at once. */
 async function pipelined(port: number, requests: readonly string[]): Promise<string> {
   const client = await connectText(port);
   client.send(PREFACE + withMarkers(requests));
@@ -68,7 +68,10 @@ async function pipelined(port: number, requests: readonly string[]): Promise<str
   return replies;
 }
 
-/** One by one: what memcached does with an item depends on whether a reply of it is on its way. */
+/**
+ * Sends requests one at a time, because memcached treats an item differently while a reply that contains it is in
+ * flight.
+ */
 async function oneByOne(port: number, requests: readonly string[]): Promise<string> {
   const client = await connectText(port);
   client.send(PREFACE);
@@ -81,7 +84,7 @@ async function oneByOne(port: number, requests: readonly string[]): Promise<stri
   return replies;
 }
 
-/** The same random streams of requests go to this server and to an installed memcached, if there is one. */
+/** Sends the same random request streams to raftkv and to memcached, if it is installed. */
 export function comparesWithMemcached(streams: number): void {
   const version = installedMemcached();
   let memcached: RunningMemcached | null = null;

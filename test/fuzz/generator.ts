@@ -1,12 +1,12 @@
 /**
- * Makes request streams of memcached's text protocol by its grammar: most of them valid, many nearly so, some hostile.
- * The same seed makes the same stream.
+ * Generates request streams from the grammar of the memcached text protocol. Most requests are valid, many are nearly
+ * valid, and some are hostile. The same seed produces the same stream.
  */
 
 export interface Dialect {
   /** Bare newlines, and lines and lengths at every limit. */
   readonly hostile: boolean;
-  /** Cas uniques that may be met: with the real memcached there is no telling which. */
+  /** The CAS values to use. With a real memcached, it is unpredictable which of them match. */
   readonly casUniques: readonly string[];
   readonly metaFlags: Readonly<Record<'mg' | 'ms' | 'md' | 'ma', readonly string[]>>;
   /** Keys of items that are invalidated and won; keys of numbers; keys that only base64 can name. */
@@ -90,7 +90,7 @@ export class Generator {
     return this.#number(EXPTIMES);
   }
 
-  /** memcached 1.6.18 reads the data behind a bad argument as commands. */
+  /** memcached 1.6.18 parses the data after a bad argument as commands. */
   #argument(usual: readonly string[]): string {
     return this.#dialect.hostile ? this.#number(usual) : this.#one(usual);
   }

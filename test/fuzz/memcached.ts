@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { reservePorts } from '../../src/library/ports.ts';
 import { connectText } from '../support/text-client.ts';
 
-/** The version of the memcached that is installed; null for none. */
+/** Returns the version of the installed memcached, or null if there is none. */
 export function installedMemcached(): string | null {
   const { stdout } = spawnSync('memcached', ['-V'], { encoding: 'utf8' });
   return /memcached (\S+)/.exec(stdout ?? '')?.[1] ?? null;
@@ -14,7 +14,7 @@ export interface RunningMemcached {
   stop(): Promise<void>;
 }
 
-/** @param options that it gets beside the port, the memory and the number of threads */
+/** @param options passed to memcached in addition to the port, memory size and thread count */
 export async function startMemcached(options: readonly string[] = ['-o', 'no_modern']): Promise<RunningMemcached> {
   const { ports, release } = await reservePorts(1);
   const [port = 0] = ports;
@@ -34,7 +34,7 @@ export async function startMemcached(options: readonly string[] = ['-o', 'no_mod
   };
 }
 
-/** Nothing tells when memcached listens but that it does. */
+/** memcached does not announce that it is listening, so poll the port. */
 async function listening(port: number, child: ChildProcess): Promise<void> {
   while (child.exitCode === null) {
     try {

@@ -15,15 +15,15 @@ import { sampleOf } from '../support/sweep.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
 
 /**
- * The same frames as in peer-frames.test.ts, from a process that passes for node 3, to the processes of the other
- * nodes. Then node 3 starts, which has seen none of them. All three must hold the same state.
+ * Sends the same frames as peer-frames.test.ts to real node processes, while impersonating node 3. The real node 3
+ * starts afterwards, and all three nodes must have the same state.
  */
 const FRAMES = Number(process.env['RAFTKV_FRAMES'] ?? sampleOf(500_000));
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const FRAMES_PER_VISIT = 1000;
 const IMPOSTOR = 3;
 const KEYS = 50;
-/** A node that has no interest in more may close at once, or only when a timer of it ends. */
+/** A node may close the connection immediately, or only when one of its timers fires. */
 const VISIT_MS_MAX = 3_000;
 
 type Dial = (port: number) => Socket;
@@ -62,7 +62,7 @@ it.each([
     expect(await runCommand(['log', 'verify', cluster.directory(id)])).toMatchObject({ code: 0 });
 });
 
-/** Connections one after the other; each ends with the first frame that the node refuses. */
+/** Opens connections one at a time. Each ends with the first frame that the node rejects. */
 async function attack(cluster: Cluster, to: number, dial: Dial): Promise<number> {
   const random = new Random(SEED, to);
   const frames = new PeerFrames(random);
@@ -71,7 +71,7 @@ async function attack(cluster: Cluster, to: number, dial: Dial): Promise<number>
     const status = await cluster.status(to);
     if (status === null) continue;
     const { term, lastLogIndex: lastIndex, commitIndex, clusterId, leader } = status;
-    // A node that knows no leader believes the first one that it hears.
+    // A node without a known leader trusts the first sender that claims to be one.
     const isFromLeader = leader === 0 || leader === IMPOSTOR;
     const target = { term, lastIndex, commitIndex, clusterId, isFromLeader };
     const guard = guardOf(to, target, leader);
@@ -85,7 +85,8 @@ async function attack(cluster: Cluster, to: number, dial: Dial): Promise<number>
     }
     const hello = encodeHello({ selfId: IMPOSTOR, clusterName: 'test', clusterId, incarnation: visit }, to, channel);
     const early = random.chance(0.05) ? [frameOf('data', last)] : [];
-    // The node may know something else by now and take the last one. It always refuses an empty frame, and so closes.
+    // The node's state may have changed so that it accepts the last frame. An empty frame always makes it close the
+    // connection.
     const data = [...harmless, last, Buffer.alloc(0)].map((payload) => frameOf('data', payload));
     const bytes = Buffer.concat([...early, frameOf('hello', hello), frameOf('ping', Buffer.alloc(0)), ...data]);
     await exchange(dial(cluster.node(to).peerPort), bytes);
@@ -94,7 +95,7 @@ async function attack(cluster: Cluster, to: number, dial: Dial): Promise<number>
   return sent;
 }
 
-/** Judges as the node will, as far as its status tells what it knows. */
+/** Builds a guard that predicts the node's decisions, as far as its status allows. */
 function guardOf(id: number, { term, lastIndex, commitIndex, clusterId }: Target, leader: number): PeerGuard {
   const core = coreOf(id, { term });
   core.leader = leader;
@@ -112,7 +113,7 @@ function isTaken(guard: PeerGuard, frame: Buffer): boolean {
   }
 }
 
-/** Sends all and resolves once the node has closed the connection. */
+/** Sends the bytes, and resolves once the node has closed the connection. */
 function exchange(socket: Socket, bytes: Buffer): Promise<void> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => socket.destroy(), VISIT_MS_MAX);

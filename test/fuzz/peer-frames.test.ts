@@ -5,7 +5,7 @@ import { Cluster, ELECTION_MS } from '../replica/cluster.ts';
 import { Random } from '../support/random.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
 
-/** `RAFTKV_SEED` repeats a run. */
+/** Set `RAFTKV_SEED` to reproduce a run. */
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const ROUNDS = 150;
 const FRAMES_PER_ROUND = 50;
@@ -13,12 +13,15 @@ const FRAMES_DECODED_MAX = 20_000;
 
 function targetOf(cluster: Cluster, from: number, to: number): Target {
   const { term, lastLogIndex: lastIndex, commitIndex, leader, clusterId } = cluster.replica(to).status();
-  // A node that knows no leader believes the first one that it hears.
+  // A node without a known leader trusts the first sender that claims to be one.
   const isFromLeader = leader === 0 || leader === from || cluster.leader() === from;
   return { term, lastIndex, commitIndex, clusterId, isFromLeader };
 }
 
-/** Whether the node took the frame. Any error but the one that closes the link would end a process. */
+/**
+ * Returns whether the node accepted the frame. Any error other than the one that closes the connection would crash a
+ * process.
+ */
 function takes(frame: Buffer, receive: () => void): boolean {
   try {
     receive();
@@ -38,7 +41,7 @@ it(`forged frames cover every frame type, with well-formed samples of each (RAFT
     try {
       kinds.add(decodeMessage(frames.next(target), 2, 1).kind);
     } catch {
-      // Most are refused.
+      // Most frames are rejected.
     }
   }
   expect([...kinds].sort()).toEqual(all);
@@ -68,7 +71,7 @@ it(`forged peer frames neither crash a node nor change the state (RAFTKV_SEED=${
     if (round % 10 === 0) await cluster.run(20);
   }
   expect(taken).toBeGreaterThan(ROUNDS);
-  // The links of the impostors are gone, and those of the nodes are made again.
+  // Drop the forged connections, so that the nodes reconnect to each other.
   for (const id of cluster.ids) cluster.isolate(id);
   await cluster.run(100);
   for (const id of cluster.ids) cluster.rejoin(id);

@@ -7,24 +7,23 @@ import { batchOf } from '../replica/support.ts';
 import type { Random } from '../support/random.ts';
 
 /**
- * Frames that a hostile peer could send: each kind of message, each field at its edges, payloads that are valid, nearly
- * valid, or noise.
+ * Generates frames that a hostile peer could send: every kind of message, boundary values for each field, and payloads
+ * that are valid, nearly valid or random.
  *
- * A sender that passes for the leader of a later term is believed, if nothing
- * proves who it is, and can then write anything. So a frame that only a leader
- * sends never has a term that a real leader could have; the rest is left to chance.
+ * Without authentication, a sender that claims to be the leader of a later term is trusted and can write anything.
+ * Frames that only a leader sends therefore never use a term that a real leader could have. Everything else is random.
  */
 export interface Target {
   readonly term: number;
   readonly lastIndex: number;
   readonly commitIndex: number;
   readonly clusterId: string;
-  /** The sender passes for the leader of the present term, or would be believed to be. */
+  /** Whether the sender impersonates the leader of the current term, or would be accepted as that leader. */
   readonly isFromLeader: boolean;
 }
 
 interface Shape {
-  /** As many as `encodeMessage` writes. */
+  /** The number of fields that `encodeMessage` writes. */
   readonly fields: number;
   readonly isLeaders?: true;
   readonly payload?: 'entries' | 'batch' | 'configuration';
@@ -57,8 +56,7 @@ const UNKNOWN_CODES = [0, 1 + Math.max(...Object.values(MESSAGE_KIND_CODES)), 25
 const UNKNOWN: Shape = { fields: 2 };
 
 /**
- * From 2^32 on, where a part of a number could be lost; and around the
- * largest that is taken, and the largest exact one.
+ * Values from 2^32 up, where high bits could be lost, and around the largest accepted and the largest exact integer.
  */
 const EDGES: readonly bigint[] = [31n, 32n, 48n, 52n, 53n, 63n, 64n].flatMap((bits) => [
   2n ** bits - 2n,
@@ -66,7 +64,7 @@ const EDGES: readonly bigint[] = [31n, 32n, 48n, 52n, 53n, 63n, 64n].flatMap((bi
   ...(bits === 64n ? [] : [2n ** bits, 2n ** bits + 1n]),
 ]);
 const ENTRY_KINDS: readonly EntryKind[] = ['noop', 'data', 'configuration'];
-/** Beyond this no elections can have taken the cluster; see `PeerGuard`. */
+/** Elections can't have advanced the term by more than this; see `PeerGuard`. */
 const TERMS_AHEAD_MAX = 2 ** 32;
 
 export class PeerFrames {
@@ -76,7 +74,7 @@ export class PeerFrames {
     this.#random = random;
   }
 
-  /** A frame for the main link. */
+  /** Generates a frame for the main connection. */
   next(target: Target): Buffer {
     const random = this.#random;
     const kind = random.chance(0.9) ? random.pick(KINDS) : null;
@@ -87,12 +85,12 @@ export class PeerFrames {
     const payload = this.#payload(shape, target, Number(fields[0] ?? 0n), Number(term));
     const head = headOf(code, random.chance(0.8) ? random.below(8) : random.below(256), [term, ...fields]);
     const frame = Buffer.concat([head, payload]);
-    // The kind stays, and the term: otherwise this could become the frame of a leader.
+    // Keep the kind and the term, or the mutation could produce a valid leader's frame.
     if (random.chance(0.1) && frame.length > 12) frame[12 + random.below(frame.length - 12)] = random.below(256);
     return random.chance(0.05) ? frame.subarray(0, random.below(frame.length)) : frame;
   }
 
-  /** A frame for the bulk link. */
+  /** Generates a frame for the snapshot connection. */
   nextBulk(target: Target): Buffer {
     const random = this.#random;
     const numbers = Array.from({ length: 4 }, () => this.#number(target));
@@ -115,7 +113,7 @@ export class PeerFrames {
     const isPossible = drawn >= term && drawn <= term + 2 * TERMS_AHEAD_MAX;
     if (!isPossible) return drawn;
     if (isLeaders === true) return BigInt(isFromLeader ? Math.max(0, term - 1) : term);
-    // Elections follow. A large leap has a test of its own.
+    // This causes elections. Large term jumps have their own test.
     return BigInt(term + this.#random.below(2));
   }
 

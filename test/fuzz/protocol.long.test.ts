@@ -1,4 +1,4 @@
 import { comparesWithModel } from './protocol.ts';
 
-/** The same with many more streams. */
+/** The same test as protocol.test.ts, with many more streams. */
 comparesWithModel(400);

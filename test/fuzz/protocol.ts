@@ -8,7 +8,10 @@ import { connectText } from '../support/text-client.ts';
 import { firstDifference, withMarkers } from './compare.ts';
 import { type Dialect, Generator } from './generator.ts';
 
-/** Streams by the grammar, split anywhere, against a model of the protocol that shares nothing with the server. */
+/**
+ * Compares the server with an independent model of the protocol, on generated request streams split at arbitrary
+ * offsets.
+ */
 const REQUESTS = 1000;
 const NOW_MS = 1_800_000_000_000;
 const ITEM_BYTES_MAX = 2000;
@@ -66,7 +69,7 @@ const DIALECT: Dialect = {
   tooLargeBytes: ITEM_BYTES_MAX,
 };
 
-/** Time stands still, so that times to live are exact. */
+/** The clock is frozen, so that TTLs are exact. */
 const clock: Clock = { ...systemClock, wallMs: () => NOW_MS };
 
 export function comparesWithModel(streams: number): void {

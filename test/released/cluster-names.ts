@@ -7,8 +7,8 @@ import type { Names } from './names.ts';
 import { Session } from './session.ts';
 
 /**
- * Returns what operators and their programs see of a cluster of three nodes: exit codes, JSON, routes, metrics and log
- * lines. Two of the nodes are stopped afterwards.
+ * Returns what operators and their tools see of a three-node cluster: exit codes, JSON, routes, metrics and log lines.
+ * Two of the nodes are left stopped.
  */
 export async function namesOfCluster(cluster: Cluster): Promise<Names> {
   const session = new Session(cluster);
@@ -18,7 +18,7 @@ export async function namesOfCluster(cluster: Cluster): Promise<Names> {
   await useCommands(session);
   await Promise.all([
     session.run('bench --json --seconds 1 --warmup 0 --connections 1 --keys 10 --rate 50 --mix get=1,set=1'),
-    // An event tells of writes.
+    // An event that reports writes.
     session.event(follower),
   ]);
   await examineStopped(session, follower);

@@ -7,7 +7,9 @@ import { namesOfCluster } from './cluster-names.ts';
 import { HTTP_ORIGIN } from './http-names.ts';
 import { lostSinceReleases, releases } from './releases.ts';
 
-/** As `names.test.ts`: what operators see of a cluster, and what programs import from the built package. */
+/**
+ * Like `names.test.ts`, but for what operators see of a cluster and what applications import from the built package.
+ */
 
 const root = resolve(import.meta.dirname, '../..');
 const COMPILER = join(root, 'node_modules/.bin/tsc');

@@ -6,12 +6,12 @@ import { buildCommit } from '../support/build-commit.ts';
 import { FOLDER_VARIABLE } from './releases.ts';
 
 /**
- * Lists what programs can rely on from a released commit on, in a folder with the name of the commit:
+ * Records the names that applications can rely on as of a released commit, in a directory named after the commit:
  *
  *   npx tsx test/released/freeze.ts COMMIT
  *
- * The tests beside this file run on the source of that commit, and write down what they find. `program.ts` is written
- * by hand: copy that of the release before, and add what this says is missing.
+ * It runs the tests in this directory against that commit's source, and saves the names they find. `program.ts` is
+ * written by hand: copy the previous release's file, and add the names that this script reports as missing.
  */
 const [commit] = process.argv.slice(2);
 if (commit === undefined) throw new Error('name the released commit');
@@ -36,7 +36,7 @@ try {
   rmSync(project, { recursive: true });
 }
 
-/** Returns what the package exports, and the members of that, as far as the program does not name it. */
+/** Returns the package's exports, and their members, that the program does not mention. */
 function unusedNames(types: string, program: string): string[] {
   const read = (file: string) => readFileSync(join(types, file), 'utf8');
   const files = readdirSync(types, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.d.ts'));

@@ -1,21 +1,21 @@
 import type { Facts } from './names.ts';
 
 /**
- * Returns the fields of a value of JSON, such as `nodes[].replica.role`, with their types. Several values of one field
- * count together, as in a list of nodes.
+ * Returns the fields of a JSON value, such as `nodes[].replica.role`, with their types. Multiple values of one field,
+ * as in a list of nodes, are merged.
  */
 export function namesInJson(value: unknown): Facts {
   const found = new Map<string, Field>();
   collect(value, '', found);
   const facts = ({ types, words }: Field) => [[...types].sort().join(' or '), ...[...words].sort()];
-  // In a fixed order, whichever node of a list has a field.
+  // Sorted, so that the order does not depend on which list element has a field.
   const sorted = [...found].sort(([one], [other]) => (one < other ? -1 : 1));
   return Object.fromEntries(sorted.map(([path, field]) => [path, facts(field)]));
 }
 
 interface Field {
   readonly types: Set<string>;
-  /** What programs compare the field with. */
+  /** The values that applications compare the field with. */
   readonly words: Set<string>;
 }
 
@@ -31,7 +31,7 @@ function collect(value: unknown, path: string, found: Map<string, Field>): void 
   }
 }
 
-/** A text is a word (`leader`), a code (`NOT_LEADER`), or a sentence for people, which may end in a code. */
+/** A string is an enum value (`leader`), a code (`NOT_LEADER`), or a human-readable sentence that may end in a code. */
 export function wordsIn(text: string): string[] {
   const [word] = /^(?:[a-z]+(?:[A-Z_][a-z]+)*|[A-Z]+(?:_[A-Z]+)+)$/.exec(text) ?? [];
   const [, code] = /\(([A-Z]+(?:_[A-Z]+)+)\)$/.exec(text) ?? [];

@@ -10,7 +10,10 @@ import { namesOfProtocol } from './protocol-names.ts';
 import { lostSinceReleases } from './releases.ts';
 import { namesOfSettings } from './setting-names.ts';
 
-/** What programs rely on stays. `cluster.test.ts` asks a running cluster, and compiles programs. */
+/**
+ * Verifies that the names that applications rely on still exist. `cluster.test.ts` covers those that need a running
+ * cluster or a compiler.
+ */
 
 const SCHEMA = resolve(import.meta.dirname, '../../cluster.schema.json');
 

@@ -1,18 +1,18 @@
 /**
- * What programs rely on. Each subject (a command, a route, a file) has names, and each name has facts: its type, its
- * default, the words that it says or takes.
+ * The public interface that applications rely on. Each subject (a command, a route, a file) has names, and each name
+ * has facts: its type, its default, and the values that it returns or accepts.
  */
 export type Names = Readonly<Record<string, Facts>>;
 export type Facts = Readonly<Record<string, readonly string[]>>;
 
-/** A name that is gone, or of which something no longer holds. */
+/** A name that was removed, or one of whose facts no longer holds. */
 export interface LostName {
   readonly subject: string;
   readonly name: string;
   readonly sentence: string;
 }
 
-/** Compares with what `release` had. What was added since is fine. */
+/** Returns the names that were lost since `release`. Additions are allowed. */
 export function lostNames(release: string, released: Names, today: Names): LostName[] {
   return Object.entries(released).flatMap(([subject, names]) => {
     const present = today[subject];
@@ -28,7 +28,7 @@ export function lostNames(release: string, released: Names, today: Names): LostN
 
 const quoted = (text: string) => `\`${text.replaceAll('\r\n', '\\r\\n')}\``;
 
-/** How a program of the release would notice; empty if it would not. */
+/** Describes a change that would affect an application written for the release; empty if there is none. */
 function changeOf(then: readonly string[], now: readonly string[] | undefined, release: string): string {
   if (now === undefined) return `is gone, which ${release} had`;
   const lost = then.filter((fact) => !isDemand(fact) && !holds(fact, now));
@@ -38,7 +38,7 @@ function changeOf(then: readonly string[], now: readonly string[] | undefined, r
   return added.some(isDemand) ? `${is}, which it was not in ${release}` : '';
 }
 
-/** What must be given. The programs of the release do not give more than it asked for. */
+/** A required input. Applications written for a release supply only what that release required. */
 const isDemand = (fact: string) => fact.startsWith('needs ');
 
 function holds(fact: string, now: readonly string[]): boolean {
@@ -47,7 +47,7 @@ function holds(fact: string, now: readonly string[]): boolean {
   return range !== null && now.some((other) => isWithin(range, rangeOf(other)));
 }
 
-/** What is accepted. A range may become wider. */
+/** The range of accepted values, which may only widen. */
 export const rangeFact = (from: number, to: number) => `from ${from} to ${to}`;
 
 type Range = readonly [from: number, to: number];

@@ -23,8 +23,8 @@ const STATS = ['stats', 'stats settings', 'stats items', 'stats slabs', 'stats c
 const WATCHED = ['set a 0 0 1\r\n5\r\n', 'incr a 1\r\n', 'add a 0 0 1\r\nx\r\n', 'get a\r\n', 'delete a\r\n'];
 
 /**
- * Returns what clients are answered, and what `stats` and `watch` say. To be called in a test, with which its servers
- * end.
+ * Returns the replies that clients get, and the fields of `stats` and `watch`. Must be called inside a test, which
+ * stops the servers when it ends.
  */
 export async function namesOfProtocol(): Promise<Names> {
   const credentials = createCredentials(CREDENTIALS);
@@ -41,7 +41,7 @@ export async function namesOfProtocol(): Promise<Names> {
   };
 }
 
-/** The clock stands still, so that replies do not vary. */
+/** The clock is frozen, so that replies do not vary. */
 async function serve(options: Partial<ClientPortOptions> = {}): Promise<number> {
   const { clock } = createManualClock();
   const replica = new FakeReplica({ clock, itemBytesMax: ITEM_BYTES_MAX });
@@ -55,7 +55,7 @@ async function textReplies(port: number, requests: readonly string[]): Promise<F
   return facts;
 }
 
-/** memcached's version, which rises with what the node knows. */
+/** The reported memcached version increases as the node supports more features. */
 const withoutVersion = (reply: string) => reply.trimEnd().replace(constantReplies.PROTOCOL_VERSION, '…');
 
 /** Session ids, stream positions and the CAS values of transactions are opaque to clients. */

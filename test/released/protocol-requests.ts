@@ -1,10 +1,10 @@
 /**
- * What releases are asked over the client protocol: every command with its flags, and mistakes. Each request has a
- * connection of its own and finds the items that those before it have left. Add new ones at the end of a list: then the
- * answers of earlier releases stay the same.
+ * The client protocol requests that are sent to each release: every command with its flags, and invalid requests. Each
+ * request uses its own connection and sees the items left by earlier ones. Append new requests to the end of a list, so
+ * that the recorded replies of earlier releases stay valid.
  */
 
-/** Without the last line end. */
+/** Each request omits its final line ending. */
 export const TEXT_REQUESTS: readonly string[] = [
   'set a 5 0 1\r\nx',
   'get a',
@@ -186,13 +186,13 @@ export const TEXT_LOGINS: readonly string[] = [
 ];
 
 export interface BinaryRequest {
-  /** What it is for memcached's documentation. */
+  /** The name that memcached's documentation uses. */
   readonly name: string;
   readonly opcode: number;
   readonly key?: string;
   readonly value?: string;
   readonly cas?: bigint;
-  /** Numbers of 32 bits, and of 64 bits as bigint. */
+  /** 32-bit numbers, or 64-bit numbers as bigint. */
   readonly extras?: readonly (number | bigint)[];
 }
 

@@ -2,15 +2,17 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { lostNames, type Names } from './names.ts';
 
-/** The lists of names: a folder for each released commit, made by `freeze.ts`. They never change. */
+/**
+ * Reads the frozen lists of names, which `freeze.ts` writes to one directory per released commit. They never change.
+ */
 
-/** Which file of the folder. */
+/** Identifies a file in a release's directory. */
 type Part = 'commands' | 'protocol' | 'cluster';
 
-/** A name that a release had wrong and that was corrected since: a program that relied on it was wrong, too. */
+/** A name that was wrong in a release and has since been corrected. An application that relied on it was wrong too. */
 interface Correction {
   readonly subject: string;
-  /** Empty if all of the subject is meant. */
+  /** Empty if the correction covers the whole subject. */
   readonly name: string;
   readonly reason: string;
 }
@@ -23,14 +25,14 @@ const CORRECTIONS: readonly Correction[] = [
   },
 ];
 
-/** Names the folder into which today's lists are written, for `freeze.ts`. */
+/** The environment variable with the directory to which the current lists are written, for `freeze.ts`. */
 export const FOLDER_VARIABLE = 'NAMES_FOLDER';
 
 export const releases: readonly string[] = readdirSync(import.meta.dirname, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())
   .map(({ name }) => name);
 
-/** Returns a sentence for each name that a release had and that is lost. */
+/** Returns a sentence for each released name that no longer exists. */
 export function lostSinceReleases(part: Part, today: Names): string[] {
   const folder = process.env[FOLDER_VARIABLE];
   if (folder !== undefined) writeFileSync(join(folder, `${part}.json`), JSON.stringify(today));

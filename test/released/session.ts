@@ -5,10 +5,10 @@ import type { CommandResult } from '../support/node-process.ts';
 import { namesInJson, wordsIn } from './json-names.ts';
 import type { Facts } from './names.ts';
 
-/** What stands for a path that is different each time. */
+/** Maps placeholders to paths that differ between runs. */
 type Paths = Readonly<Record<string, string>>;
 
-/** Asks a cluster as programs do, and keeps the names of what comes back. */
+/** Queries a cluster as applications do, and collects the names in the responses. */
 export class Session {
   readonly names: Record<string, Facts> = {};
   readonly cluster: Cluster;
@@ -17,19 +17,22 @@ export class Session {
     this.cluster = cluster;
   }
 
-  /** A command that uses the cluster. */
+  /** Runs a command that connects to the cluster. */
   async run(command: string, paths: Paths = {}): Promise<void> {
     const result = await this.cluster.command(...wordsOf(command, paths));
     this.names[`raftkv ${command}`] = { ...codesOf(result), ...namesInJson(parseLines(result.stdout)) };
   }
 
-  /** A command on files. */
+  /** Runs a command that only works on files. */
   async runOffline(command: string, paths: Paths): Promise<void> {
     const result = await runCommandInProcess(wordsOf(command, paths));
     this.names[`raftkv ${command}`] = { ...codesOf(result), ...namesInJson(parseLines(result.stdout)) };
   }
 
-  /** For commands whose output is that of another one. `when` says what else the exit code depends on. */
+  /**
+   * Records only the exit code, for commands that share another command's output. `when` describes what else the exit
+   * code depends on.
+   */
   async exitCode(command: string, when = ''): Promise<void> {
     this.names[`raftkv ${command}${when}`] = codesOf(await this.cluster.command(...command.split(' ')));
   }
@@ -44,7 +47,7 @@ export class Session {
     this.names[`POST ${path} ${body}${when}`] = await namesInResponse(response);
   }
 
-  /** The first event that tells everything: some of it is measured, or happens, only while somebody watches. */
+  /** Records the first complete event. Some fields are measured, or occur, only while a client is watching. */
   async event(node: number): Promise<void> {
     const response = await this.#fetch('/events', node);
     const writer = await this.cluster.connect(node);
@@ -74,13 +77,13 @@ function wordsOf(command: string, paths: Paths): string[] {
   return command.split(' ').map((word) => paths[word] ?? word);
 }
 
-/** The exit code, and the codes in what a person reads. */
+/** Returns the exit code, and the error codes in the human-readable output. */
 function codesOf({ code, stderr }: CommandResult): Facts {
   const words = stderr.split('\n').flatMap(wordsIn);
   return { 'exit code': [`${code}`], ...(words.length > 0 && { 'error code': words.map((word) => `says ${word}`) }) };
 }
 
-/** One value of JSON, or one in each line; undefined if it is text for people. */
+/** Parses one JSON value, or one per line. Returns undefined for human-readable text. */
 function parseLines(text: string): unknown {
   if (!/^[[{]/.test(text)) return undefined;
   const lines = text.trimEnd().split(/\n(?=\{)/);
@@ -88,7 +91,7 @@ function parseLines(text: string): unknown {
 }
 
 const JSON_HEADERS = { 'content-type': 'application/json' };
-/** What programs read; the others are for browsers and for HTTP itself. */
+/** The headers that applications read. The others are for browsers and for HTTP itself. */
 const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|x-raftkv-.+)$/;
 
 export async function namesInResponse(response: Response): Promise<Facts> {
@@ -123,8 +126,8 @@ function namesInMetrics(text: string): Facts {
       const labels = Array.from(samples, ([, list = '']) => [...list.matchAll(/(\w+)="([^"]*)"/g)]).flat();
       const names = [...new Set(labels.map(([, label]) => label))].sort();
       const words = new Set(labels.flatMap(([pair, , value = '']) => (wordsIn(value).length > 0 ? [pair] : [])));
-      // One more label would divide a series, and expressions that combine two metrics would find no pairs. An info is
-      // made for more.
+      // An additional label would split a series and break expressions that join two metrics. Info metrics are designed
+      // to gain labels.
       const labelled = name.endsWith('_info') ? names : [names.join(', ')];
       return [name, [type, ...labelled.map((list) => `by ${list || 'nothing'}`), ...words]];
     }),

@@ -1,6 +1,6 @@
 import { type Facts, rangeFact } from './names.ts';
 
-/** A part of cluster.schema.json, as far as that uses JSON Schema. */
+/** The subset of JSON Schema that cluster.schema.json uses. */
 export interface Schema {
   readonly type?: string;
   readonly default?: unknown;
@@ -15,7 +15,7 @@ export interface Schema {
   readonly required?: readonly string[];
 }
 
-/** A variable of the environment that overrides a field. */
+/** An environment variable that overrides a field. */
 interface Variable {
   readonly name: string;
   readonly path: readonly string[];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeNextRelease } from './next.ts';
 
-/** Whether it is valid TypeScript is in the long test. */
+/** next.long.test.ts checks that the result is valid TypeScript. */
 it('the patches for the simulated next release apply to the current source', () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-next-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));

@@ -6,15 +6,15 @@ import type { Change } from '../sim/mutants/mutant.ts';
 import { changed, root } from '../sim/mutants/patched.ts';
 
 /**
- * The release after the present one, as changes of the source. It has what the first new rule for the log brings with
- * it, so that tests can run both releases in one cluster (docs/internals/formats.md):
+ * A simulated next release, defined as patches to the current source. It has everything that a new rule for the log
+ * would require, so that tests can run both releases in one cluster (docs/internals/formats.md):
  *
- * - version 7 of the links, with a message that only nodes of this version understand;
- * - level 7 of the cluster, with an operation, `count`, in which `incr` goes into the log;
- * - another effect of old operations from that level on: each new cas unique is 2 above the last one, and not 1.
+ * - version 7 of the peer protocol, with a message that only nodes of this version understand;
+ * - cluster level 7, with a new log operation, `count`, which is used for `incr`;
+ * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
 export const NEXT_VERSION = 7;
-/** What `raftkv --version` says. */
+/** The output of `raftkv --version`. */
 const PROGRAM_VERSION = '0.4.0';
 
 const version: readonly Change[] = [
@@ -116,12 +116,12 @@ const message: readonly Change[] = [
 
 export const nextRelease: readonly Change[] = [...version, ...operation, ...rule, ...message];
 
-/** Makes a copy of this project in `folder` whose source is that of the next release. */
+/** Copies this project to `folder`, with the source of the next release. */
 export function writeNextRelease(folder: string): void {
   const parts = [
     'src',
     'scripts',
-    // The lessons of the player.
+    // The transcripts that the player uses as lessons.
     'test/raft/transcripts',
     'bin',
     'package.json',
@@ -137,7 +137,7 @@ export function writeNextRelease(folder: string): void {
   for (const [file, text] of changed('the next release', nextRelease)) writeFileSync(join(folder, 'src', file), text);
 }
 
-/** As `writeNextRelease`, and builds it: its program is `bin/raftkv.js` in `folder`. */
+/** Like `writeNextRelease`, but also builds the copy. Its binary is `bin/raftkv.js` in `folder`. */
 export async function buildNextRelease(folder: string): Promise<void> {
   writeNextRelease(folder);
   await promisify(execFile)('npm', ['run', 'build'], { cwd: folder });

@@ -4,16 +4,16 @@ import { type MemcachedClient, NodeStops, OutcomeUnknown } from '../support/memc
 import { differencesAt } from '../support/stored-data.ts';
 
 /**
- * Programs that write to a cluster while its nodes are restarted: `incr`, `add` and `cas`, which must not be repeated
- * blindly, each through a plain connection and through the client of the package. Afterwards everything acknowledged
- * must be there, exactly once.
+ * Applications that write to a cluster while its nodes restart. They use `incr`, `add` and `cas`, which are not safe to
+ * retry blindly, both over a plain connection and through the client library. Afterwards, every acknowledged write must
+ * have taken effect exactly once.
  */
 export interface Writers {
   readonly all: readonly Writer[];
-  /** Resolves when each has written `WRITES_BETWEEN` more times. Rejects if one got a wrong answer. */
+  /** Resolves when every writer has made `WRITES_BETWEEN` more writes. Rejects if a writer got a wrong reply. */
   progress(): Promise<void>;
   stop(): Promise<void>;
-  /** What the cluster does not have as the writers were told it has; to be called after `stop`. */
+  /** Describes the acknowledged writes that the cluster does not reflect. Call after `stop`. */
   lost(): Promise<string[]>;
 }
 
@@ -22,11 +22,11 @@ interface Writer {
   acknowledged: number;
   /** The longest time from one acknowledged write to the next. */
   longestPauseMs: number;
-  /** Why the outcome of a write is unknown. */
+  /** The reason for each write with an unknown outcome. */
   readonly unknown: string[];
 }
 
-/** What both kinds of clients can do. */
+/** The operations that both kinds of client support. */
 type Store = Pick<Client, 'incr' | 'add' | 'getItem' | 'cas'>;
 
 interface WriterOptions {
@@ -41,10 +41,10 @@ interface WriterOptions {
 /** Receives the name of the writer and the number of the attempt. */
 type Write = (name: string, round: number) => Promise<unknown>;
 
-/** All writers but those that `add` count their writes, each in the item with its name. */
+/** Every writer except those that use `add` counts its writes in the item named after it. */
 const isCounter = (name: string) => !name.endsWith('.add');
 const WRITES_BETWEEN = 20;
-/** The writers are there to notice faults, not to load the machine. */
+/** The writers only need to detect failures, not to generate load. */
 const PAUSE_MS = 2;
 /** Longer than a busy machine takes to restart all nodes. */
 const CALL_MS_MAX = 60_000;
@@ -134,7 +134,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
   };
 }
 
-/** The longest pause of each, and how many outcomes are unknown. */
+/** Describes each writer's longest pause and number of unknown outcomes. */
 export function describeWriters(writers: Writers): string {
   return writers.all
     .map(({ name, acknowledged, longestPauseMs, unknown }) => {
@@ -144,7 +144,7 @@ export function describeWriters(writers: Writers): string {
     .join(', ');
 }
 
-/** As a program that speaks memcached's text protocol to one node, and goes on at the next one if that node stops. */
+/** Opens a plain text protocol client that uses one node, and fails over to the next when that node stops. */
 function openPlainStore(cluster: Cluster, firstNode: number): Store & { close(): void } {
   let connection: MemcachedClient | null = null;
   let next = firstNode;
@@ -156,7 +156,7 @@ function openPlainStore(cluster: Cluster, firstNode: number): Store & { close():
     }
     return connection;
   };
-  /** Sends a request again only if the node says that it did nothing. */
+  /** Retries a request only if the node reports that it had no effect. */
   const ask = async (request: string): Promise<string> => {
     for (;;) {
       const node = await connected();

@@ -4,7 +4,7 @@ import type { AdminPortOptions } from '../../src/server/admin/admin-port.ts';
 import { fixedReadiness } from '../../src/server/admin/readiness.ts';
 import type { NodeMetricsReading } from '../../src/server/feed/reading.ts';
 
-/** What a node knows of itself that is ready, but for `changes`. */
+/** Returns the metrics of a ready node, with `changes` applied. */
 export function readingWith(changes: Partial<NodeMetricsReading>): NodeMetricsReading {
   return {
     ...{ version: '1.2.3', build: '1.2.3 (0123456789ab)', uptimeSeconds: 0, ready: true, reason: '' },
@@ -14,7 +14,7 @@ export function readingWith(changes: Partial<NodeMetricsReading>): NodeMetricsRe
   };
 }
 
-/** An admin port of node 2 of the cluster `demo`, at any free port of this machine. */
+/** Returns the options for an admin port of node 2 in the cluster `demo`, on any free local port. */
 export function adminPortOptions(): AdminPortOptions {
   const { version, build } = readingWith({});
   return {

@@ -35,7 +35,7 @@ export function packet(opcode: number, fields: PacketFields = {}): string {
   return header.toString('latin1') + extras + key + value;
 }
 
-/** Numbers of 32 bits, or 64 bits if they are a bigint, as extras have them. */
+/** Encodes numbers for a packet's extras: 32 bits each, or 64 bits for a bigint. */
 export function numbers(...values: readonly (number | bigint)[]): string {
   const parts = values.map((value) => {
     const bytes = Buffer.alloc(typeof value === 'bigint' ? 8 : 4);
@@ -81,5 +81,5 @@ export function responsesOf(text: string): Response[] {
   return responses;
 }
 
-/** What ends a series of quiet requests. */
+/** Terminates a series of quiet requests. */
 export const NOOP = packet(Opcode.noop);

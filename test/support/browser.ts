@@ -1,22 +1,22 @@
 import { existsSync } from 'node:fs';
 import { type Browser, chromium, type Page, type ViewportSize } from 'playwright-core';
 
-/** A real browser, for tests of pages. They are skipped where there is none. */
+/** A real browser for page tests, which are skipped if it is not installed. */
 export const CHROMIUM = '/usr/bin/chromium';
 export const hasBrowser = existsSync(CHROMIUM);
 
 const SCREEN = { width: 1280, height: 720 };
 
 /**
- * A browser with one tab, for all tests of a file: another tab takes more time than most tests do. Our pages store
- * nothing in a browser, so each document begins anew.
+ * A browser with one tab, shared by all tests in a file, because opening a tab takes longer than most tests. Our pages
+ * store nothing in the browser, so each document starts fresh.
  */
 export interface Tab {
   readonly browser: Browser;
   readonly page: Page;
-  /** What went wrong on the document that was opened last. */
+  /** The errors in the most recently opened document. */
   readonly faults: readonly string[];
-  /** The servers that it has asked. */
+  /** The hosts that the tab has sent requests to. */
   readonly hosts: ReadonlySet<string>;
   /** Opens a new document, even if only the fragment of the address differs. */
   open(url: string, viewport?: ViewportSize): Promise<void>;
@@ -24,7 +24,7 @@ export interface Tab {
 }
 
 export async function openTab(): Promise<Tab> {
-  // Chromium's sandbox needs rights that containers seldom have. The only pages that it sees are ours.
+  // Chromium's sandbox needs privileges that containers rarely have. The browser only loads our own pages.
   const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox', '--disable-gpu'] });
   const page = await browser.newPage();
   const faults: string[] = [];
@@ -37,7 +37,7 @@ export async function openTab(): Promise<Tab> {
   return {
     ...{ browser, page, faults, hosts },
     async open(url, viewport = SCREEN) {
-      // The document before says nothing any more once it has gone.
+      // Unload the previous document, so that it can't report any more errors.
       await page.goto('about:blank');
       faults.length = 0;
       hosts.clear();

@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 
-// `toEqual` compares buffers byte by byte in JavaScript, which takes
-// 4 s for a megabyte. It still shows how unequal ones differ.
+// Speeds up `toEqual` on buffers, which it otherwise compares byte by byte in JavaScript. Unequal buffers still get a
+// diff.
 expect.addEqualityTesters([
   (a: unknown, b: unknown) => (Buffer.isBuffer(a) && Buffer.isBuffer(b) ? a.equals(b) : undefined),
 ]);

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 
 /**
- * Builds the program of any commit, to compare it with today's or to run both in one cluster:
+ * Builds raftkv from any commit, to compare it with the current version or to run both in one cluster:
  *
  *   npx tsx test/support/build-commit.ts 06fd9c8 /tmp/released && /tmp/released/bin/raftkv.js --version
  */
@@ -12,10 +12,10 @@ const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Makes a clone of this repository with the program of `commit` in `folder`, which must be empty or missing. */
+/** Clones this repository into `folder`, which must be empty or missing, and builds `commit` there. */
 export async function buildCommit(commit: string, folder: string): Promise<void> {
   const within = { cwd: folder, maxBuffer: OUTPUT_BYTES_MAX };
-  // `--shared` copies no history, and leaves nothing behind in this repository, as a worktree would.
+  // `--shared` avoids copying the history and, unlike a worktree, leaves no trace in this repository.
   await run('git', ['clone', '--quiet', '--shared', '--no-checkout', root, folder]);
   await run('git', ['checkout', '--quiet', '--detach', commit], within);
   if (hasDependenciesOf(folder)) symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));

@@ -1,8 +1,8 @@
 import { build } from 'esbuild';
 
 /**
- * Makes one file of a program and all that it imports, for tests that start it many times: it then takes a third less
- * CPU time to start than the modules that `tsc` has compiled, and a fifth of what it takes with tsx.
+ * Bundles a program and its imports into one file, for tests that start it many times. A bundle starts faster than the
+ * modules compiled by `tsc`, and much faster than with tsx.
  */
 export async function bundleProgram(entryPoint: string, outfile: string): Promise<void> {
   await build({
@@ -12,7 +12,7 @@ export async function bundleProgram(entryPoint: string, outfile: string): Promis
     platform: 'node',
     format: 'esm',
     target: 'node20.19',
-    // Dependencies that are CommonJS load the modules of Node.js with it.
+    // CommonJS dependencies need `require` to load Node.js modules.
     banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);" },
     logLevel: 'warning',
   });

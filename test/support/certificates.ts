@@ -7,13 +7,13 @@ import {
   type Validity,
 } from '../../src/cli/commands/certificate-authority.ts';
 
-/** Certificates made in the test: right ones, and every kind of wrong. */
+/** Generates certificates for tests, both valid and invalid in various ways. */
 
 const DAY_MS = 24 * 3600 * 1000;
 const HOST = '127.0.0.1';
 
 interface TestRequest extends CertificateRequest {
-  /** If it differs from that of the authority's other certificates. */
+  /** Set if the validity period differs from that of the CA's other certificates. */
   readonly validity?: Validity;
 }
 

@@ -15,7 +15,7 @@ export interface ServedStore {
   readonly replica: FakeReplica;
 }
 
-/** A client port on a free port in front of a store of its own; gone after the test. */
+/** Starts a client port with its own store on a free port. It is closed after the test. */
 export async function serveStore(
   limits: Partial<ClientLimits> = {},
   replica = new FakeReplica(),
@@ -39,14 +39,14 @@ export async function serveStore(
   return { port: server.port, server, replica };
 }
 
-/** A client that is gone after the test. */
+/** Connects a client that is closed after the test. */
 export async function newClient(port: number): Promise<TextClient> {
   const client = await connectText(port);
   onTestFinished(() => client.destroy());
   return client;
 }
 
-/** The client library, in front of a store of its own; both are gone after the test. */
+/** Connects the client library to its own store. Both are closed after the test. */
 export async function newLibraryClient(): Promise<Client> {
   const client = connect({ nodes: [`127.0.0.1:${(await serveStore()).port}`] });
   onTestFinished(() => client.close());

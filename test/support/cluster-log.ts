@@ -1,13 +1,13 @@
-/** What a failed test shows of each node. */
+/** How many log lines of each node a failed test prints. */
 const TAIL_LINES = 40;
 
 interface Entry {
-  /** Null for what concerns all nodes. */
+  /** Null for events that concern all nodes. */
   readonly node: number | null;
   readonly line: string;
 }
 
-/** What the nodes of a cluster logged and what the test did to them, in the order in which it came. */
+/** A chronological log of the nodes' output and of the test's actions on them. */
 export class ClusterLog {
   readonly #entries: Entry[] = [];
   readonly #lines: string[] = [];

@@ -15,8 +15,8 @@ import { LISTEN_HOST, openPartitionableNetwork } from './partitionable-network.t
 import { secureCluster } from './secure-cluster.ts';
 
 /**
- * A cluster of real processes on this machine, in a folder of its own. Tests kill, pause and restart its nodes; `stop`
- * leaves no process, port or folder behind, and so does the end of the test process, however it ends.
+ * A cluster of real processes on this machine, in its own directory. Tests kill, pause and restart its nodes. No
+ * process, port or directory is left behind after `stop`, or after the test process exits for any reason.
  *
  * ```
  *  test ──┬─ node 1 (process) ── <folder>/data/node-1
@@ -26,30 +26,27 @@ import { secureCluster } from './secure-cluster.ts';
  */
 export interface ClusterOptions {
   readonly nodes?: number;
-  /** Nodes beyond these that do not belong to the cluster: they are started by a test, and wait to be added. */
+  /** The number of additional nodes that are not members. A test can start them and add them to the cluster. */
   readonly spares?: number;
-  /** Merged into cluster.json, over the timing below. */
+  /** Merged into cluster.json, overriding the timing below. */
   readonly settings?: Settings | ((id: number) => Settings);
-  /** The connections between the nodes lead through this process, so that they can be partitioned. */
+  /** Routes peer connections through this process, so that they can be partitioned. */
   readonly partitionable?: boolean;
-  /** TLS at every port, and a password. */
+  /** Enables TLS on every port, and a password. */
   readonly secure?: boolean;
-  /** Each node serves HTTP, also to the pages of these origins. */
+  /** Makes each node serve HTTP, and allow cross-origin requests from these origins. */
   readonly httpOrigins?: readonly string[];
-  /**
-   * These nodes run within the process of the test, which costs
-   * little; see `node-in-process.ts` for what they cannot do.
-   */
+  /** Selects nodes that run inside the test process, which is cheaper; see `node-in-process.ts` for the limitations. */
   readonly inProcess?: boolean | ((id: number) => boolean);
-  /** The election timeout of real clusters, for tests that partition or stop a leader, and so wait for it. */
+  /** Uses the production election timeout, for tests that partition or stop a leader and must wait for an election. */
   readonly quickElections?: boolean;
-  /** Flags of Node.js with which the node's process starts, asked at each start. */
+  /** Returns the Node.js flags for a node's process. Called at each start. */
   readonly nodeFlags?: (id: number) => readonly string[];
-  /** A program that starts each node in its own place, and its arguments: `['prlimit', '--nofile=300']`. */
+  /** A wrapper command that execs each node, with its arguments: `['prlimit', '--nofile=300']`. */
   readonly launcher?: readonly string[];
   /**
-   * The `bin/raftkv.js` of another version, which runs the node's process from its next start on; undefined for that of
-   * this folder.
+   * Returns the `bin/raftkv.js` of another version to use from the node's next start on, or undefined for the current
+   * checkout.
    */
   readonly program?: (id: number) => string | undefined;
 }
@@ -68,13 +65,13 @@ interface NodeAddress {
 
 export interface Cluster {
   readonly folder: string;
-  /** The configuration, as node 1 has it. */
+  /** The path of node 1's configuration file. */
   readonly file: string;
-  /** The configuration of an operator, who lists all nodes, spares too. */
+  /** The path of the operator's configuration file, which lists all nodes, including spares. */
   readonly operatorFile: string;
-  /** Those that the cluster begins with. */
+  /** The initial members. */
   readonly nodes: readonly NodeAddress[];
-  /** Where clients find these, as `host:port`. */
+  /** The client addresses of the initial members, as `host:port`. */
   readonly addresses: readonly string[];
   node(id: number): NodeAddress;
   /** Where the node keeps its data, unless the test's settings say otherwise. */
@@ -83,22 +80,22 @@ export interface Cluster {
   isRunning(id: number): boolean;
   running(): number[];
   /**
-   * Starts the node's process; resolves when its ports are open.
-   * Spares start with `--join`, as others do where `join` says so.
+   * Starts the node's process, and resolves when its ports are open. Spares start with `--join`, and so do other nodes
+   * if `join` is set.
    */
   start(id: number, join?: boolean): Promise<void>;
   /**
-   * From its next start on the node is at `host`, as the file with which it starts says. The files of the other nodes
-   * and of the operator stay as they are.
+   * Moves the node to `host` from its next start on, by changing its own configuration file. The files of the other
+   * nodes and of the operator are unchanged.
    */
   move(id: number, host: string): void;
-  /** Resolves when the node has said that it serves, since its last start. */
+  /** Resolves when the node has reported that it is serving, since its last start. */
   serving(id: number): Promise<void>;
   /** Resolves when the process is gone, with its exit code or the signal that ended it. */
   kill(id: number, signal?: NodeJS.Signals): Promise<number | string>;
-  /** Resolves when the process has ended by itself, with its exit code. */
+  /** Resolves with the exit code when the process has exited by itself. */
   ended(id: number): Promise<number | string>;
-  /** `raftkv` with these arguments and the operator's configuration, within the process of the test. */
+  /** Runs `raftkv` with these arguments and the operator's configuration, inside the test process. */
   command(...args: string[]): Promise<CommandResult>;
   /** Partitions the node from the others; its clients still reach it. Only where the cluster is partitionable. */
   isolate(id: number): void;
@@ -106,16 +103,20 @@ export interface Cluster {
   reunite(): void;
   pause(id: number): void;
   resume(id: number): void;
-  /** What the node's admin port says; null if it does not answer in time. */
+  /** Returns the status from the node's admin port, or null on timeout. */
   status(id: number): Promise<ReplicaStatus | null>;
   /** The value of a metric without labels, from the node's admin port. Not for secure clusters. */
   metric(id: number, name: string): Promise<number>;
-  /** The node that leads in the newest term, once a running node says that it does. `other` is not accepted. */
+  /**
+   * Waits until a running node other than `other` reports that it is the leader in the latest term, and returns its id.
+   */
   leader(other?: number): Promise<number>;
   followers(): Promise<number[]>;
-  /** Resolves when all running nodes have applied as much as the most advanced one had committed at the call. */
+  /**
+   * Resolves when all running nodes have applied the highest commit index that any node had at the time of the call.
+   */
   caughtUp(): Promise<void>;
-  /** Continues, restarts and awaits whatever a failed test left stopped or dead. */
+  /** Resumes or restarts the nodes that a failed test left paused or dead, and waits for them. */
   heal(): Promise<void>;
   connect(id: number): Promise<MemcachedClient>;
   /** The end of each node's log. */
@@ -130,18 +131,18 @@ const PORTS_PER_NODE = 3;
 const STATUS_MS_MAX = 10_000;
 const ASK_AGAIN_MS = 25;
 const PAUSE_CHECK_MS = 20;
-/** Only what never comes takes so long. */
+/** Generous enough that it expires only if the condition never becomes true. */
 const UNTIL_MS_MAX = 60_000;
 const CLUSTER_NAME = 'test';
-/** The smallest that is allowed: a larger one is only more zeros to write at each start. */
+/** The minimum allowed. Larger segments would only add zeros to write at each start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 const REQUEST_TIMEOUT = { requestTimeoutMs: 60_000 };
 /**
- * Long enough that a busy machine elects no leader for nothing. A leader that is killed is replaced soon all the same,
- * because its links close.
+ * Long enough to avoid spurious elections on a busy machine. A killed leader is still replaced quickly, because its
+ * peer connections close.
  */
 const CALM_TIMING = { ...REQUEST_TIMEOUT, electionTimeoutMs: 1_000, heartbeatIntervalMs: 100 };
-/** A single node waits for no other, and needs three election timeouts to begin. */
+/** A single node has no peers to wait for, but needs three election timeouts to bootstrap. */
 const LONE_TIMING = { ...REQUEST_TIMEOUT, electionTimeoutMs: 100, heartbeatIntervalMs: 20 };
 
 const folders = new Set<string>();
@@ -165,9 +166,9 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
 }
 
 /**
- * To be called after a cluster began, before one of its nodes is stopped. On a busy machine the others may elect a
- * leader before a node has heard of the bootstrap. It then joins without a vote and gets one a moment later. Until that
- * is committed, three nodes do not outlive the loss of one.
+ * Call after bootstrap, before stopping a node. On a busy machine, the others may elect a leader before a node has
+ * learned of the bootstrap. That node then joins without a vote and becomes eligible shortly afterwards. Until that is
+ * committed, a three-node cluster can't survive the loss of a node.
  */
 export async function untilAllVote(cluster: Cluster): Promise<void> {
   await until('every node to have a vote', async () => {
@@ -177,7 +178,10 @@ export async function untilAllVote(cluster: Cluster): Promise<void> {
   });
 }
 
-/** A new cluster has sessions and transactions soon after it has begun to serve. */
+/**
+ * Waits for the highest cluster level, and thus for sessions and transactions, which a new cluster reaches shortly
+ * after it starts serving.
+ */
 export async function untilHighestLevel(cluster: Cluster): Promise<void> {
   await until(
     'the highest level',
@@ -185,7 +189,7 @@ export async function untilHighestLevel(cluster: Cluster): Promise<void> {
   );
 }
 
-/** As `startCluster`, with no process started yet. */
+/** Like `startCluster`, but does not start any process. */
 export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const { nodes: count = 3, spares = 0, settings = {}, partitionable = false, secure = false } = options;
   const { inProcess = false, httpOrigins } = options;
@@ -376,7 +380,7 @@ export function showLogOfFailure(cluster: () => Cluster | undefined): void {
   });
 }
 
-/** For what a cluster comes to without telling: asks again until there is an answer. */
+/** Polls `ask` until it returns a result, for conditions that the cluster does not announce. */
 export async function until<T>(what: string, ask: () => Promise<T | undefined>, limitMs = UNTIL_MS_MAX): Promise<T> {
   const deadlineMs = performance.now() + limitMs;
   for (;;) {
@@ -387,7 +391,7 @@ export async function until<T>(what: string, ask: () => Promise<T | undefined>, 
   }
 }
 
-/** A host that was suspended wakes every process when it goes on, the stopped ones too. */
+/** When a suspended host resumes, it wakes every process, including stopped ones. */
 function isAwake(pid: number): boolean {
   const file = `/proc/${pid}/stat`;
   return existsSync(file) && !/^\d+ \(.*\) [TZ] /.test(readFileSync(file, 'latin1'));

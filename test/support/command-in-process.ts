@@ -4,9 +4,8 @@ import { EXIT_OK } from '../../src/cli/terminal/output.ts';
 import type { CommandResult } from './node-process.ts';
 
 /**
- * `raftkv` with these arguments, to its end, within the process of the test. A process
- * of its own takes 0.45 s of CPU time. Commands that run at the same time follow each
- * other here, because they share the output and the exit code of the process.
+ * Runs `raftkv` with these arguments inside the test process, which avoids the startup cost of a new one. Concurrent
+ * commands are serialized, because they share the process's output and exit code.
  */
 export function runCommandInProcess(args: readonly string[]): Promise<CommandResult> {
   const result = previous.then(() => run(args));
@@ -26,7 +25,7 @@ async function run(args: readonly string[]): Promise<CommandResult> {
   return { code, stdout: stdout.end(), stderr: stderr.end() };
 }
 
-/** Keeps what is written to the stream until `end`, which returns it. */
+/** Captures writes to the stream until `end` is called, which returns them. */
 function capture(stream: NodeJS.WriteStream) {
   const { write } = stream;
   const chunks: Buffer[] = [];

@@ -1,9 +1,7 @@
 import type { StoredItem } from '../../src/kv/items/stored-item.ts';
 import type { Item } from '../../src/kv/operations/operations.ts';
 
-/**
- * Flips a bit of the value of an item of a store, as faulty memory would. The value must have from 1 byte to 16 KiB.
- */
+/** Flips a bit in the value of a stored item, as faulty memory would. The value must be 1 byte to 16 KiB long. */
 export function flipBitOfValue(item: Item | undefined): void {
   if (item === undefined) throw new Error('there is no such item');
   const { segment, valueOffset: valueAt } = item as StoredItem;

@@ -7,8 +7,8 @@ interface ServerEvent {
 }
 
 /**
- * Reads a stream of events as browsers do: when it ends, it connects again and says the id of the last event. Each time
- * it takes the next port, as behind a load balancer.
+ * Reads server-sent events as a browser does: when the stream ends, it reconnects with the id of the last event. Each
+ * connection uses the next port, as if behind a load balancer.
  */
 export class EventReader {
   readonly #ports: readonly number[];

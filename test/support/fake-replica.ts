@@ -36,18 +36,18 @@ export interface FakeReplicaOptions {
   readonly storeBytesMax?: number;
   /** See `ReplicaLimits`. */
   readonly longWorkMs?: number;
-  /** Measures long work, while `clock` may stand still. */
+  /** The clock that measures time slices, because `clock` may be frozen. */
   readonly longWorkClock?: Clock;
-  /** Of the cluster; the highest by default. */
+  /** The cluster level; the highest by default. */
   readonly level?: number;
 }
 
 /**
- * A replica without a cluster: the real state machine, alone in one process. Results come at the end of the turn, or
- * while `hold` is in force when `deliverWrites`, `deliverReads` or `fail` say so.
+ * A replica without a cluster: the real state machine in a single process. Results are delivered at the end of the
+ * event loop iteration or, while `hold` is in effect, by `deliverWrites`, `deliverReads` or `fail`.
  */
 export class FakeReplica implements Replica {
-  /** Every proposal so far, as `set key`. Kept only where a test asks for it. */
+  /** Every proposal so far, as `set key`. Recorded only if a test enables it. */
   proposals: string[] | null = null;
   reads = 0;
   connections = 0;
@@ -165,7 +165,7 @@ export class FakeReplica implements Replica {
     for (const completion of this.#readers.splice(0, count)) completion.onReadReady();
   }
 
-  /** Fails what is held; the writes take no effect. */
+  /** Fails the held requests. The writes have no effect. */
   fail(failure: Failure): void {
     const writers = this.#writers;
     const readers = this.#readers;

@@ -4,15 +4,15 @@ import { runInNewContext } from 'node:vm';
 
 setFlagsFromString('--expose-gc');
 
-/** Collects all garbage, at once; or only that of objects which are young, as V8 does again and again under load. */
+/** Runs a full garbage collection immediately, or only a minor one, as V8 does frequently under load. */
 export const collectGarbage: (only?: { type: 'minor' }) => void = runInNewContext('gc');
 
 const COLLECTIONS_MAX = 20;
 const COLLECTIONS_BEFORE = 3;
 
 /**
- * The bytes of all buffers in use, as soon as they are at most `bytesMax`. One collection may not suffice: from Node 22
- * on V8 frees buffers in the background and counts them until the next collection.
+ * Returns the total size of live buffers once it is at most `bytesMax`. One collection may not suffice: since Node 22,
+ * V8 frees buffers in the background and counts them until the next collection.
  */
 export async function bufferBytesAtMost(bytesMax: number): Promise<number> {
   for (let collections = 1; ; collections++) {
@@ -23,7 +23,10 @@ export async function bufferBytesAtMost(bytesMax: number): Promise<number> {
   }
 }
 
-/** The bytes of all buffers before a test makes its own. Garbage that is left in them only makes its limit wider. */
+/**
+ * Returns the total size of buffers before a test allocates its own. Any remaining garbage only loosens the test's
+ * limit.
+ */
 export async function bufferBytesBefore(): Promise<number> {
   for (let collections = 0; collections < COLLECTIONS_BEFORE; collections++) {
     collectGarbage();

@@ -10,19 +10,19 @@ import { type MemcachedClient, OutcomeUnknown } from './memcached-client.ts';
 import { seededRandom } from './random.ts';
 
 /**
- * Records what clients see of a cluster, for the linearizability checker: each client draws a key and an operation, and
- * records the moments before it sends and after it has the reply. A reply that says that the outcome is unknown, or a
- * connection that breaks, leaves the outcome open.
+ * Records a history of client operations for the linearizability checker. Each client picks a random key and operation,
+ * and records the time before it sends the request and after it gets the reply. If the reply reports an unknown outcome
+ * or the connection breaks, the outcome is recorded as unknown.
  */
 export interface Recording {
   readonly load: Load;
-  /** Ends the clients and gives the history. */
+  /** Stops the clients and returns the history. */
   finish(): Promise<MemcachedOperation[]>;
 }
 
 export interface RecordingOptions {
   readonly clients: number;
-  /** Keys whose values are text, and keys that only count. */
+  /** The numbers of keys with text values, and of keys used as counters. */
   readonly textKeys: number;
   readonly counterKeys: number;
   readonly seed: number;
@@ -33,15 +33,18 @@ export interface RecordingOptions {
 
 type Random = () => number;
 
-/** Clients that change nodes see what one node knows and another does not yet; and they never all sit on one node. */
+/**
+ * Clients switch nodes regularly, which exposes differences between nodes and keeps the clients from all using one
+ * node.
+ */
 const REQUESTS_PER_CONNECTION = 30;
 
 export function record(cluster: Cluster, options: RecordingOptions): Recording {
   const history: MemcachedOperation[] = [];
-  /** One clock for all clients: they share this process, so the order of these numbers is the order of events. */
+  /** A logical clock shared by all clients. They run in one process, so its order is the order of events. */
   let moment = 0;
   const randoms = Array.from({ length: options.clients }, (_, i) => seededRandom(options.seed * 1000 + i));
-  /** The unique each client last read of each key. */
+  /** The CAS value that each client last read for each key. */
   const seen = new Map<string, number>();
 
   const load = startLoad(cluster, {
@@ -110,7 +113,7 @@ async function send(client: MemcachedClient, input: MemcachedInput): Promise<Mem
     }
     case 'gets': {
       const [item] = await client.gets(key);
-      // Far below 2^53: the uniques of these histories come from the counter of the store.
+      // Far below 2^53, because the CAS values in these histories come from the store's counter.
       return item === undefined ? { kind: 'miss' } : { kind: 'value', value: item.value, unique: Number(item.unique) };
     }
     case 'gat':

@@ -12,7 +12,7 @@ export interface HttpRequest {
   readonly body?: string | Buffer;
 }
 
-/** Asks a port of this machine, over a connection of its own. @param what method and target, as in `GET /items/a` */
+/** Sends a request to a local port on a new connection. `what` is the method and target, as in `GET /items/a`. */
 export function ask(port: number, what: string, { headers = {}, body }: HttpRequest = {}): Promise<HttpResponse> {
   const [method = '', path = ''] = what.split(' ');
   return new Promise((resolve, reject) => {

@@ -1,21 +1,21 @@
 import { connect, type MemcachedClient, NodeStops, OutcomeUnknown } from './memcached-client.ts';
 
 /**
- * Many clients at once, each in a loop of one request after the other, kept up through kills: a client whose connection
- * breaks records that the outcome is unknown, and goes on at a node that it may use. So does one that a stopping node
- * refuses.
+ * Closed-loop load from many concurrent clients that continues while nodes are killed. A client whose connection breaks
+ * records an unknown outcome and fails over to another allowed node. A client whose request is rejected by a node that
+ * is shutting down also fails over.
  */
 export interface Load {
-  /** What went wrong in the eyes of a client: replies that are no success. Lost connections are no errors. */
+  /** The error replies that clients received. Lost connections don't count as errors. */
   readonly errors: readonly string[];
   readonly acknowledged: readonly Acknowledgement[];
-  /** Requests whose outcome a client does not know. */
+  /** The number of requests with an unknown outcome. */
   readonly unknown: () => number;
   /** Resolves when no client has a connection to these nodes any more; each finishes its request first. */
   avoid(...ids: number[]): Promise<void>;
   /** Resolves when that many more requests have been acknowledged. */
   progress(count: number): Promise<void>;
-  /** Lets each client finish its request, and ends them. */
+  /** Stops the clients after their current requests. */
   stop(): Promise<void>;
 }
 
@@ -28,10 +28,10 @@ export interface Acknowledgement {
 
 export interface LoadOptions {
   readonly clients: number;
-  /** One request; throws an Error where the reply is wrong, and lets OutcomeUnknown pass. */
+  /** Sends one request. Throws an Error if the reply is wrong, and propagates OutcomeUnknown. */
   request(client: MemcachedClient, clientNumber: number, round: number): Promise<void>;
   readonly pauseBetweenRequestsMs?: number;
-  /** After so many a client moves on to another node. */
+  /** The number of requests after which a client switches to another node. */
   readonly requestsPerConnection?: number;
 }
 
@@ -42,7 +42,7 @@ interface Servers {
 }
 
 const RECONNECT_MS = 10;
-/** A hundred errors tell as much as a million. */
+/** More errors than this would add no information. */
 const ERRORS_MAX = 100;
 
 export function startLoad(cluster: Servers, options: LoadOptions): Load {
@@ -143,7 +143,7 @@ interface KeyedLoadOptions extends Pick<LoadOptions, 'clients' | 'requestsPerCon
   readonly pauseMs?: number;
 }
 
-/** Every write of its own key, remembered once acknowledged. */
+/** Starts a load that writes each key once, and records the acknowledged writes. */
 export function startKeyedLoad(cluster: Servers, prefix: string, options: KeyedLoadOptions) {
   const stored = new Map<string, string>();
   const load = startLoad(cluster, {
@@ -159,7 +159,7 @@ export function startKeyedLoad(cluster: Servers, prefix: string, options: KeyedL
   return { load, stored };
 }
 
-/** The longest time between two acknowledgements that one of these clients saw between the moments. */
+/** Returns the longest gap between two acknowledgments that any of these clients saw in the given interval. */
 export function longestPauseMs(
   acknowledged: readonly Acknowledgement[],
   from: number,

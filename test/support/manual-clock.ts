@@ -1,6 +1,6 @@
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 
-/** Something to await: resolves `until(condition)` when it holds after a `changed()`. */
+/** Creates a condition variable: `until(condition)` resolves once the condition holds after a call to `changed()`. */
 export function createSignal() {
   const waiting = new Set<() => void>();
   return {
@@ -21,7 +21,10 @@ export function createSignal() {
   };
 }
 
-/** A clock that moves when told to. `scheduled` holds the delays asked for, in order; `pending` those still to come. */
+/**
+ * A clock that advances only on request. `scheduled` holds all requested delays in order, and `pending` those that have
+ * not fired yet.
+ */
 export function createManualClock() {
   const signal = createSignal();
   const scheduled: number[] = [];

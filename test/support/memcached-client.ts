@@ -17,7 +17,7 @@ export class OutcomeUnknown extends Error {
   override readonly name = 'OutcomeUnknown';
 }
 
-/** The node has refused the request, because it stops. */
+/** The node rejected the request because it is shutting down. */
 export class NodeStops extends Error {
   override readonly name = 'NodeStops';
 }
@@ -35,18 +35,18 @@ interface Value {
 export interface MemcachedClient {
   readonly port: number;
   readonly socket: Socket;
-  /** Sends as is, expecting nothing. */
+  /** Sends raw bytes without waiting for a reply. */
   send(bytes: string | Buffer): void;
-  /** The next reply that is not waited for yet, without its last CRLF. */
+  /** Returns the next reply that no other call is waiting for, without its final CRLF. */
   reply(shape?: ReplyShape): Promise<string>;
   request(bytes: string | Buffer, shape?: ReplyShape): Promise<string>;
-  /** A storage command; `tail` stands between length and data, as a cas unique does. */
+  /** Sends a storage command. `tail` goes between the length and the data, for example a CAS value. */
   store(command: string, key: string, value: string, options?: StoreOptions): Promise<string>;
   set(key: string, value: string, options?: StoreOptions): Promise<string>;
   /** The value, or null on a miss. Throws where the reply is an error. */
   get(key: string): Promise<string | null>;
   gets(...keys: string[]): Promise<Value[]>;
-  /** Everything that still comes until the node closes the connection. */
+  /** Returns all remaining data, once the node closes the connection. */
   rest(): Promise<string>;
   /** Resolves once the connection is gone, whichever end closed it. */
   closed(): Promise<void>;
@@ -71,7 +71,7 @@ interface Reader {
 
 const HOST = '127.0.0.1';
 const CONNECT_MS_MAX = 60_000;
-/** Above the servers' own request timeout, so that a test sees the servers' answer. */
+/** Longer than the servers' own request timeout, so that a test sees the server's reply. */
 const REQUEST_MS_MAX = 90_000;
 
 export function connect(

@@ -1,6 +1,8 @@
 import type { MemoryFile } from './memory-file.ts';
 
-/** The names of one folder, as readers see them and as they will be after power loss. Names here are whole paths. */
+/**
+ * The entries of one directory, both as readers see them and as they will be after a power loss. Names are full paths.
+ */
 
 export type DirectoryOperation =
   | { readonly kind: 'link'; readonly path: string; readonly file: MemoryFile }
@@ -16,7 +18,7 @@ export class MemoryDirectory {
     return this.#cache.keys();
   }
 
-  /** All that have a name here, or had one that power loss may bring back. */
+  /** All files that have an entry here, or had one that a power loss may bring back. */
   files(): Iterable<MemoryFile> {
     return [...this.#cache.values(), ...this.#durable.values()];
   }
@@ -35,7 +37,7 @@ export class MemoryDirectory {
     this.#unsynced = [];
   }
 
-  /** Each operation that was not synced happened or not, by itself; one that rests on another that did not, did not. */
+  /** Simulates a power loss: each unsynced operation survives independently, unless it depends on one that was lost. */
   crash(random: () => number): void {
     for (const operation of this.#unsynced) {
       const possible = operation.kind === 'link' || this.#durable.get(operation.path) === operation.file;
@@ -46,7 +48,7 @@ export class MemoryDirectory {
   }
 
   plant(path: string, file: MemoryFile | null): void {
-    // What this replaces is not to come back after power loss.
+    // The replaced file must not come back after a power loss.
     this.#unsynced = this.#unsynced.filter((operation) => nameGivenBy(operation) !== path);
     for (const names of [this.#cache, this.#durable]) {
       if (file === null) names.delete(path);
@@ -54,7 +56,7 @@ export class MemoryDirectory {
     }
   }
 
-  /** @param files copies made so far, so that a file stays one file in all its places. */
+  /** @param files the copies made so far, so that a file with several names is copied only once. */
   clone(files: Map<MemoryFile, MemoryFile>): MemoryDirectory {
     const copyOf = (file: MemoryFile) => {
       const copy = files.get(file) ?? file.clone();

@@ -11,7 +11,7 @@ async function create(disk: MemoryDisk, path: string): Promise<void> {
   await file.close();
 }
 
-/** All that the cache knew of names, and no folder was synced for, gets to the platter; or nothing of it does. */
+/** Either all unsynced directory changes reach the disk, or none do. */
 const OUTCOMES = [
   { outcome: 'all', random: () => 0 },
   { outcome: 'nothing', random: () => 1 },

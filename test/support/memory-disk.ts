@@ -4,19 +4,19 @@ import { type DirectoryOperation, MemoryDirectory } from './memory-directory.ts'
 import { MemoryFile } from './memory-file.ts';
 
 /**
- * A disk in memory that keeps a real one's bad habits, for tests and for the simulator.
+ * An in-memory disk with the failure modes of a real one, for tests and the simulator.
  *
  * ```
  *  write ──► page cache ──sync──► platter          per sector of 512 bytes (memory-file.ts)
  *  create, rename, remove ──► cache ──syncDirectory──► platter     per operation (memory-directory.ts)
  * ```
  *
- * - `crash` is power loss: of what was not synced, and of a write in flight, every sector and every directory operation
- *   survives or not by itself. `kill` is the end of the process only: the page cache stays, a write in flight may be
- *   torn. After either, files opened before are dead: nothing they started ever calls back. Open again and recover.
- * - A failed sync forgets what was dirty, as Linux does: later syncs succeed, and the bytes never reach the platter.
- * - Every operation asks `fault` whether it fails, and `schedule` when it completes. By default none fails, and each
- *   completes in a microtask, in order. Give both, and `random`, from one seed, and a run can be replayed exactly.
+ * - `crash` simulates a power loss: each unsynced or in-flight sector and directory operation survives independently.
+ *   `kill` only terminates the process: the page cache survives, but a write in flight may be torn. After either, open
+ *   files are dead and their pending operations never call back. Reopen them and recover.
+ * - A failed sync drops the dirty pages, as on Linux: later syncs succeed, but the bytes never reach the platter.
+ * - `fault` decides whether each operation fails, and `schedule` when it completes. By default none fails, and each
+ *   completes in a microtask, in order. Derive both, and `random`, from one seed to make a run exactly reproducible.
  */
 export type OperationKind =
   | 'makeDirectory'
@@ -42,23 +42,23 @@ export interface DiskOperation {
 }
 
 export interface MemoryDiskOptions {
-  /** Called once for every operation as it starts; to call `complete` once, later, but never from inside. */
+  /** Called when each operation starts. It must call `complete` exactly once, and asynchronously. */
   readonly schedule?: (operation: DiskOperation, complete: () => void) => void;
 }
 
 export class MemoryDisk implements Disk {
-  /** Asked when an operation completes; the error code that it returns, as `EIO`, makes the operation fail. */
+  /** Called when an operation completes. Returning an error code, such as `EIO`, makes the operation fail. */
   fault: (operation: DiskOperation) => string | null = () => null;
-  /** Writes that would make the files together longer than this fail with ENOSPC. */
+  /** Writes that would make the total file size exceed this fail with ENOSPC. */
   capacityBytes = Number.POSITIVE_INFINITY;
-  /** Told of every write that fails because of `capacityBytes`. */
+  /** Called for every write that fails because of `capacityBytes`. */
   onFull: () => void = () => {};
 
   /** As in `MemoryDiskOptions`. */
   schedule: (operation: DiskOperation, complete: () => void) => void;
   readonly #directories = new Map<string, MemoryDirectory>();
   readonly #inFlight = new Set<WriteInFlight>();
-  /** Which incarnation of the process this is. What an earlier one started never completes. */
+  /** The current incarnation of the process. Operations started by an earlier one never complete. */
   #incarnation = 0;
 
   constructor(options: MemoryDiskOptions = {}) {
@@ -75,7 +75,7 @@ export class MemoryDisk implements Disk {
     };
   }
 
-  /** Power loss. `random` decides, sector by sector and name by name, what of the unsynced survives. */
+  /** Simulates a power loss. `random` decides which unsynced sectors and directory entries survive. */
   crash(random: () => number): void {
     for (const { file, buffer, position } of this.#inFlight) file.tearDurable(buffer, position, random);
     this.#endIncarnation();
@@ -83,9 +83,7 @@ export class MemoryDisk implements Disk {
     for (const file of this.#files()) file.crash(random);
   }
 
-  /**
-   * The process ends, the system goes on: what was written stays readable, though it may be nowhere but in the cache.
-   */
+  /** Simulates a process crash. Written data stays readable, although it may exist only in the page cache. */
   kill(random: () => number): void {
     for (const { file, buffer, position } of this.#inFlight) {
       const sectors = Math.floor(random() * (Math.ceil(buffer.length / 512) + 1));
@@ -94,7 +92,7 @@ export class MemoryDisk implements Disk {
     this.#endIncarnation();
   }
 
-  /** Turns over one bit of a file, on the platter and in the cache. */
+  /** Flips one bit of a file, both on disk and in the page cache. */
   flipBit(path: string, bit: number): void {
     this.#existing(path).flipBit(bit);
   }
@@ -104,7 +102,7 @@ export class MemoryDisk implements Disk {
     return Buffer.from(this.#existing(path).content());
   }
 
-  /** Puts a file in place whole and durable, as an operator who restores one. */
+  /** Writes a complete file durably, as an operator who restores it would. */
   plant(path: string, content: Buffer): void {
     const file = new MemoryFile();
     file.write(content, 0);
@@ -112,18 +110,21 @@ export class MemoryDisk implements Disk {
     this.#directory(dirname(path)).plant(path, file);
   }
 
-  /** Takes a file away durably, as an operator who deletes one. */
+  /** Removes a file durably, as an operator who deletes it would. */
   wipe(path: string): void {
     this.#existing(path);
     this.#directory(dirname(path)).plant(path, null);
   }
 
-  /** Another disk, with nothing on it: unlike files that were only removed, none comes back after power loss. */
+  /**
+   * Simulates replacing the disk with an empty one. Unlike files that were only removed, nothing comes back after a
+   * power loss.
+   */
   wipeAll(): void {
     this.#directories.clear();
   }
 
-  /** An independent copy of what is durable and what is cached, to try something else on it. */
+  /** Returns an independent copy of the durable and cached state. */
   clone(): MemoryDisk {
     const copy = new MemoryDisk();
     const files = new Map<MemoryFile, MemoryFile>();
@@ -166,7 +167,7 @@ export class MemoryDisk implements Disk {
     return this.#operate('rename', from, () => {
       const file = this.#existing(from);
       if (dirname(from) === dirname(to)) return this.#change({ kind: 'rename', path: from, to, file });
-      // Two folders, two operations: power loss may keep one of them only.
+      // Two directories mean two operations, and a power loss may keep only one of them.
       this.#change({ kind: 'link', path: to, file });
       this.#change({ kind: 'unlink', path: from, file });
     });
@@ -214,7 +215,7 @@ export class MemoryDisk implements Disk {
     this.#inFlight.clear();
   }
 
-  /** Waits for the operation's turn, lets it fail where it must, and does it. Never ends where its process has. */
+  /** Waits until the operation is scheduled, and then fails or performs it. Never settles if its process has died. */
   #operate<T>(
     kind: OperationKind,
     path: string,
@@ -246,7 +247,7 @@ export class MemoryDisk implements Disk {
     const alive = (kind: string) => {
       if (closed) throw failure('EBADF', kind, path);
     };
-    /** What a dead process asks for is never answered. */
+    /** Operations of a dead process never complete. */
     const operate = <T>(kind: OperationKind, body: () => T, position = 0, length = 0): Promise<T> => {
       if (incarnation !== this.#incarnation) return new Promise(() => {});
       return this.#operate(
@@ -265,7 +266,7 @@ export class MemoryDisk implements Disk {
         if (incarnation !== this.#incarnation) return;
         if (writing) throw new Error(`${path} was given a second write while one was running`);
         writing = true;
-        // The caller must leave the buffer alone; a copy lets a test see where it does not.
+        // The caller must not modify the buffer. Keeping a copy lets a test detect when it does.
         const flight = { file, buffer: Buffer.from(bytes), position };
         this.#inFlight.add(flight);
         const operation: DiskOperation = {

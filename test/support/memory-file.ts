@@ -1,6 +1,6 @@
 /**
- * The bytes of one file, twice: as readers see them (the page cache)
- * and as they will be after power loss (the platter).
+ * The contents of one file, both as readers see them (the page cache) and as they will be after a power loss (the
+ * platter).
  */
 
 const SECTOR = 512;
@@ -8,12 +8,10 @@ const SECTOR = 512;
 export class MemoryFile {
   #cache: Buffer = Buffer.alloc(0);
   #platter: Buffer = Buffer.alloc(0);
-  /** The file's length in the cache; both buffers may have room to spare, always zero. */
+  /** The file's length in the cache. Both buffers may have spare capacity, which is always zeroed. */
   length = 0;
   #platterLength = 0;
-  /**
-   * Sectors that the system will write back. Others may differ from the platter too: those that a failed sync forgot.
-   */
+  /** The sectors that the OS will write back. Sectors dropped by a failed sync may also differ from the platter. */
   readonly #dirty = new Set<number>();
 
   write(bytes: Buffer, position: number): void {
@@ -39,7 +37,7 @@ export class MemoryFile {
     this.#platterLength = this.length;
   }
 
-  /** What an O_DSYNC write does: its own sectors, and as much of the length as is needed to find them again. */
+  /** Simulates an O_DSYNC write, which persists its own sectors and enough of the file length to reach them. */
   syncRange(position: number, length: number): void {
     for (const sector of sectorsOf(position, length)) {
       this.#writeBack(sector);
@@ -48,7 +46,7 @@ export class MemoryFile {
     this.#platterLength = Math.max(this.#platterLength, Math.min(this.length, position + length));
   }
 
-  /** A sync has failed: what was dirty passes for clean from now on, and will never be written. */
+  /** Simulates a failed sync: dirty sectors are marked clean and will never be written. */
   forgetDirty(): void {
     this.#dirty.clear();
   }
@@ -56,7 +54,7 @@ export class MemoryFile {
   crash(random: () => number): void {
     for (const sector of [...this.#dirty].sort((a, b) => a - b)) if (random() < 0.5) this.#writeBack(sector);
     this.#dirty.clear();
-    // A length that was not synced may still have got there; never a shorter one than was.
+    // An unsynced length may still have reached the disk, but the file never becomes shorter than its synced length.
     if (this.length > this.#platterLength && random() < 0.5) this.#platterLength = this.length;
     this.length = this.#platterLength;
     this.#platter = grown(this.#platter, this.length);
@@ -64,10 +62,10 @@ export class MemoryFile {
     this.#cache = Buffer.from(this.#platter);
   }
 
-  /** Power fails while this is being written straight through: some sectors are there, some not. */
+  /** Simulates a power loss during a write-through: only some of the sectors reach the disk. */
   tearDurable(bytes: Buffer, position: number, random: () => number): void {
     this.write(bytes, position);
-    // By chance none, all, or any of them.
+    // Randomly keep no sectors, all sectors, or an arbitrary subset.
     const share = random() < 0.2 ? 0 : random() < 0.2 ? 1 : random();
     for (const sector of sectorsOf(position, bytes.length)) {
       this.#dirty.delete(sector);

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** File systems in memory that a test mounts. They are unmounted when the process ends, however that happens. */
+/** In-memory file systems that a test mounts. They are unmounted when the process exits, for whatever reason. */
 
 const mounted = new Set<string>();
 process.on('exit', unmountAll);

@@ -1,8 +1,8 @@
 /**
- * The naive model of memcached's protocol, meta commands included: from the bytes of requests to the bytes of replies,
- * as plainly as can be, with strings, a Map, BigInt, and a clock that stands still. Written from the description of the
- * protocol; it shares nothing with the server, nor with reference-model.ts. The fuzz tests compare the port with it,
- * and it makes the histories with which the linearizability checker is tested (linearizability/perfect-history.ts).
+ * A naive model of the memcached protocol, including meta commands. It maps request bytes to reply bytes as simply as
+ * possible, with strings, a Map, BigInt and a frozen clock. It is written from the protocol description, and shares no
+ * code with the server or with reference-model.ts. The fuzz tests compare the client port with it, and it generates the
+ * histories that test the linearizability checker (linearizability/perfect-history.ts).
  */
 
 interface Item {
@@ -37,7 +37,7 @@ export class NaiveModel {
     this.#itemBytesMax = itemBytesMax;
   }
 
-  /** The replies to a whole stream. An unfinished request at its end has none. */
+  /** Returns the replies to a whole stream. An incomplete request at the end gets no reply. */
   converse(stream: string): string {
     this.#input = stream;
     this.#at = 0;
@@ -59,7 +59,7 @@ export class NaiveModel {
     if (!quiet) this.#out += `${text}\r\n`;
   }
 
-  /** The data, null if it is not ended as it must be, undefined if it is not all there. */
+  /** Returns the data block, null if its terminator is wrong, or undefined if it is incomplete. */
   #data(bytes: number, bare: boolean): string | null | undefined {
     const end = this.#at + bytes;
     if (bare && this.#input[end] === '\n') {
@@ -276,7 +276,7 @@ export class NaiveModel {
     return null;
   }
 
-  /** What is wrong with a meta command's line, in the order in which it is found; or null. */
+  /** Returns the first error in a meta command's line, or null. */
   #refusal(name: string, fields: string[], from: number): string | null {
     const flags = fields.slice(from);
     const error = this.#flagError(fields, from);

@@ -1,12 +1,12 @@
 import { createSocket } from 'node:dgram';
 
-/** What a name server answers to a question: an IPv4 address, that there is no such name, or nothing at all. */
+/** A name server's response to a query: an IPv4 address, null for an unknown name, or no response at all. */
 export type NameAnswer = string | null | 'silent';
 
 export interface NameServer {
   /** As `address:port`. */
   readonly address: string;
-  /** The names asked for, in order, each once for every question. */
+  /** The queried names in order, one per query. */
   readonly asked: readonly string[];
   close(): Promise<void>;
 }
@@ -16,7 +16,7 @@ const TYPE_A = 1;
 const NO_SUCH_NAME = 3;
 const RESPONSE = 0x8180;
 
-/** A name server on loopback (RFC 1035, section 4): `answerTo` is asked for each question. */
+/** Starts a DNS server on loopback (RFC 1035, section 4) that calls `answerTo` for each query. */
 export async function startNameServer(
   answerTo: (name: string) => NameAnswer | Promise<NameAnswer>,
   port = 0,
@@ -55,7 +55,7 @@ function questionOf(query: Buffer): { name: string; type: number; end: number } 
   return { name: labels.join('.').toLowerCase(), type: query.readUInt16BE(at + 1), end: at + 5 };
 }
 
-/** For the name of the question, to which 0xc00c points; valid for no time. */
+/** Builds an A record with a TTL of 0 for the queried name, to which 0xc00c points. */
 function addressRecord(address: string): Buffer {
   const record = Buffer.from([0xc0, 0x0c, 0, TYPE_A, 0, 1, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0]);
   for (const [i, part] of address.split('.').entries()) record.writeUInt8(Number(part), record.length - 4 + i);

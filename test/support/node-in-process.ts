@@ -8,10 +8,9 @@ import type { NodeEvent, RunNode, RunningNode } from '../../src/node/types.ts';
 import type { NodeProcess } from './node-process.ts';
 
 /**
- * One node within the process of the test, as `startNode` of the library runs it. A process of its own takes 0.55 s of
- * CPU time until it serves, and then runs cold code. SIGKILL closes the connections and files of the node at once: it
- * answers no pending request and hands over no leadership. Tests of what a killed process leaves on its disk, and of
- * processes that pause, need real ones.
+ * Runs a node inside the test process with the library's `startNode`, which avoids the startup cost and cold code of a
+ * new process. SIGKILL closes the node's connections and files immediately, without replying to pending requests or
+ * transferring leadership. Tests of what a killed process leaves on disk, or of paused processes, need real processes.
  */
 const START_MS_MAX = 60_000;
 const EXIT_OK = 0;

@@ -5,13 +5,13 @@ import { createInterface } from 'node:readline';
 import { isNodeMessage, type NodeMessage } from '../../src/node/messages.ts';
 
 /**
- * One node as a process of its own: `node bin/raftkv.js node --id N`. The channel to it does two things: the node tells
- * of its events over it, and it ends with this process, so that no node outlives its test.
+ * Runs a node as a child process: `node bin/raftkv.js node --id N`. The node reports its events over the IPC channel,
+ * and exits when that channel closes, so that no node outlives its test.
  */
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 const LOG_LINES_MAX = 20_000;
-/** Only what never comes takes so long, however busy the machine is. */
+/** Generous enough that it expires only if the node hangs, however busy the machine is. */
 const START_MS_MAX = 60_000;
 const EXIT_MS_MAX = 60_000;
 
@@ -21,7 +21,7 @@ export interface NodeProcess {
   readonly id: number;
   readonly pid: number;
   isRunning(): boolean;
-  /** Resolves when the event has come, now or earlier in this process's life; rejects where the process ends before. */
+  /** Resolves once the process has reported the event, even if that was earlier. Rejects if the process exits first. */
   event(kind: EventKind): Promise<void>;
   signal(signal: NodeJS.Signals): void;
   /** The exit code, or the name of the signal that ended it. */
@@ -34,8 +34,8 @@ process.on('exit', () => {
 });
 
 /**
- * `nodeFlags`: of Node.js itself. `launcher`: a program that starts the node in its own place, and its arguments.
- * `bin`: the program of another checkout.
+ * `nodeFlags` are flags for Node.js itself, `launcher` is a wrapper command that execs the node, and `bin` is the
+ * binary of another checkout.
  */
 export function startNodeProcess(
   id: number,
@@ -71,7 +71,7 @@ export function startNodeProcess(
   };
   child.on('error', (error) => {
     log(`test harness: ${error.message}`);
-    // A program that could not be started has no exit. Any other error is a message that could not be sent.
+    // A process that failed to spawn emits no exit event. Any other error means that a message could not be sent.
     if (child.pid === undefined) end(error.message);
   });
   child.once('exit', (code, signal) => end(signal ?? code ?? 'unknown'));
@@ -104,16 +104,19 @@ export function startNodeProcess(
 }
 
 export interface CommandResult {
-  /** 0 done, 1 failure, 2 wrong usage. */
+  /** 0 for success, 1 for failure, 2 for a usage error. */
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** A command that takes longer hangs. */
+/** A command that takes longer than this is considered hung. */
 const COMMAND_MS_MAX = 120_000;
 
-/** `raftkv` with these arguments, to its end, whatever that is. `launcher` and `bin` as for `startNodeProcess`. */
+/**
+ * Runs `raftkv` with these arguments until it exits, with any exit code. `launcher` and `bin` are as for
+ * `startNodeProcess`.
+ */
 export function runCommand(
   args: readonly string[],
   launcher: readonly string[] = [],

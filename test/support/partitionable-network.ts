@@ -3,9 +3,9 @@ import { FrameDecoder } from '../../src/transport/frame.ts';
 import { decodeHello, HANDSHAKE_PAYLOAD_BYTES_MAX } from '../../src/transport/handshake.ts';
 
 /**
- * The network between the nodes of a cluster, which a test can partition. It listens at the address at which all nodes
- * know a node, and carries bytes to where that node really listens. Between partitioned nodes it carries none. No
- * connection closes, as when a switch dies; on healing, what waited goes on.
+ * A proxy between the nodes of a cluster, which a test can partition. It listens on the advertised address of each node
+ * and forwards bytes to the real address, except between partitioned nodes. As when a switch fails, no connection
+ * closes, and the held data is delivered when the partition heals.
  *
  * ```
  *  any node ──▶ HOST:peerPort │ partitioned? │ ──▶ LISTEN_HOST:peerPort of the node
@@ -21,7 +21,7 @@ export interface PartitionableNetwork {
 
 /** One connection from a node to another, and its two sockets. */
 interface Wire {
-  /** The node that dials, as its first frame says; 0 before that. */
+  /** The dialing node, as identified by its first frame; 0 until then. */
   from: number;
   readonly to: number;
   readonly sockets: readonly Socket[];

@@ -1,7 +1,7 @@
 import { onTestFinished } from 'vitest';
 import { supportedVersions } from '../../src/base/versions.ts';
 
-/** Until the end of this test, the code speaks and knows what another program does. */
+/** Makes the code report and support the format versions of another release, until the end of the current test. */
 export function playProgram(other: typeof supportedVersions): void {
   const own = { ...supportedVersions };
   Object.assign(supportedVersions, other);

@@ -13,7 +13,7 @@ export class Random {
   #c: number;
   #counter = 1;
 
-  /** @param seed a whole number from 0 to 2^53 - 1. @param stream draws of another stream of the same seed differ. */
+  /** @param seed an integer from 0 to 2^53 - 1. @param stream selects an independent sequence for the same seed. */
   constructor(seed: number, stream = 0) {
     this.#a = seed | 0;
     this.#b = Math.floor(seed / 0x1_0000_0000) ^ 0x9e3779b9;
@@ -32,7 +32,7 @@ export class Random {
     return (sum >>> 0) / 0x1_0000_0000;
   }
 
-  /** A whole number in [0, limit). */
+  /** An integer in [0, limit). */
   below(limit: number): number {
     return Math.floor(this.next() * limit);
   }
@@ -41,7 +41,7 @@ export class Random {
     return min + this.next() * (max - min);
   }
 
-  /** Mostly near `min`, now and then near `max`: the cube of a draw, for delays. */
+  /** Usually near `min` and occasionally near `max` (the cube of a uniform value), for delays. */
   skewed(min: number, max: number): number {
     const draw = this.next();
     return min + draw * draw * draw * (max - min);
@@ -57,7 +57,9 @@ export class Random {
     return list[this.below(list.length)] as T;
   }
 
-  /** A generator of its own, so that one part of a simulated world does not shift the draws of another. */
+  /**
+   * Returns an independent generator, so that one part of a simulation does not shift the random numbers of another.
+   */
   fork(stream: number): Random {
     return new Random(this.below(0x1_0000_0000), stream);
   }

@@ -19,14 +19,16 @@ export type WriteCommand =
   | { readonly kind: 'delete' | 'touch' | 'flush' };
 
 export interface Outcome {
-  /** The line of the reply without its end. */
+  /** The reply line, without its line ending. */
   readonly reply: string;
-  /** The value that is written, with a new unique; null if the item is removed; undefined if it stays as it is. */
+  /** The value written, with a new CAS value; null if the item is removed; undefined if it is unchanged. */
   readonly after: string | null | undefined;
 }
 
 const UINT64_RANGE = 2n ** 64n;
-/** What memcached takes for a number: blanks and a sign before it, and blanks or a zero byte after it. */
+/**
+ * What memcached accepts as a number: optional leading white space and sign, and trailing white space or a zero byte.
+ */
 const NUMBER = /^[ \t-\r]*\+?(\d+)(?:[ \t-\r\0]|$)/;
 
 const NOT_STORED: Outcome = { reply: 'NOT_STORED', after: undefined };
@@ -40,7 +42,7 @@ const NON_NUMERIC: Outcome = {
   after: undefined,
 };
 
-/** @param value the item's, null if there is none. @param unique the item's; no `cas` matches null. */
+/** `value` is the item's value, or null if there is no item. `unique` is its CAS value; no `cas` matches null. */
 export function applyCommand(value: string | null, unique: number | null, command: WriteCommand): Outcome {
   switch (command.kind) {
     case 'set':
@@ -76,7 +78,7 @@ function stored(after: string): Outcome {
   return { reply: 'STORED', after };
 }
 
-/** `incr` wraps round at 2^64, `decr` stops at 0. A value is never made shorter: blanks fill it up. */
+/** `incr` wraps around at 2^64, and `decr` stops at 0. A value never gets shorter, but is padded with spaces. */
 function counted(value: string, kind: 'incr' | 'decr', delta: bigint): Outcome {
   const number = numberIn(value);
   if (number === null) return NON_NUMERIC;

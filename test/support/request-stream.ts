@@ -4,17 +4,17 @@ import { SkippedDataBlock } from '../../src/requests/swallowed-block.ts';
 
 export interface StreamOptions<Parser extends Request> {
   readonly parser: Parser;
-  /** Lies around the bytes of each piece: it must not be read. */
+  /** Padding around each chunk, which the parser must not read. */
   readonly surroundings: string;
-  /** The length of the longest request that the parser may want to have whole. */
+  /** The size of the largest request that the parser may need to have in full. */
   readonly requestBytesMax: number;
-  /** What one request says, in words. */
+  /** Describes one parsed request as text. */
   describe(parser: Parser, bytes: Buffer): string;
 }
 
 /**
- * Returns all requests of a stream that comes in pieces, as a connection takes them. With every piece the bytes are in
- * a new place, with others around them, so that nothing can be remembered by position or read beyond the end.
+ * Parses all requests from a stream that arrives in chunks, as a connection does. With each chunk, the bytes move to a
+ * new offset and are surrounded by padding, so that the parser can neither rely on positions nor read past the end.
  */
 export function requestsOfStream<Parser extends Request>(
   { parser, surroundings, requestBytesMax, describe }: StreamOptions<Parser>,
@@ -42,7 +42,7 @@ export function requestsOfStream<Parser extends Request>(
       scanned = parser.scannedBytes;
       needBytes = parser.needBytes;
       if (consumed === 0) {
-        // Not by `expect`, which takes too long for each byte of a stream.
+        // `expect` is too slow to call for each byte of a stream.
         const isPossible = needBytes === 0 ? scanned > 0 : needBytes > end - start && needBytes <= requestBytesMax;
         if (!isPossible) throw new Error(`the parser wants ${needBytes} bytes when it has ${end - start}`);
         break;

@@ -10,15 +10,15 @@ export const USER = 'ada';
 export const PASSWORD = 'lovelace';
 const DAY_MS = 24 * 3600 * 1000;
 
-/** How a test gets into a cluster that requires certificates and passwords. */
+/** The credentials with which a test accesses a cluster that requires certificates and passwords. */
 interface SecureAccess {
-  /** For the configuration. */
+  /** Settings to merge into the configuration. */
   readonly settings: object;
   connect(port: number): Promise<MemcachedClient>;
   status(node: NodeConfig): Promise<ReplicaStatus | null>;
 }
 
-/** Makes certificates and a password in the folder of the configuration. */
+/** Creates certificates and a password in the configuration's directory. */
 export async function secureCluster(
   folder: string,
   cluster: string,

@@ -2,12 +2,12 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 
 /**
- * Conformance data that others wrote stands beside the repository, not in it (`../shared/conformance`). A clone without
- * it skips the tests that read it, and says so.
+ * Third-party conformance data lives next to the repository (`../shared/conformance`), not in it. A clone without the
+ * data skips the tests that need it, and says so.
  */
 const root = resolve(import.meta.dirname, '../../../shared/conformance');
 
-/** The folder's path, or null, with a line that says what is skipped, where this machine has no such data. */
+/** Returns the directory's path. If the data is missing, prints what is skipped and returns null. */
 export function conformanceFolder(name: string): string | null {
   const path = resolve(root, name);
   if (existsSync(path)) return path;

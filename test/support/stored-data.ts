@@ -3,17 +3,17 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import type { Cluster } from './cluster.ts';
 
-/** Filling a cluster fast, and seeing what its nodes hold and what that takes. */
+/** Helpers that fill a cluster quickly, and inspect its nodes' data and resource usage. */
 
 const HOST = '127.0.0.1';
 const STORED = 'STORED\r\n';
-/** Sets under way at a time: enough for full batches, little enough to see a failure soon. */
+/** The sets in flight: enough to fill write batches, but few enough to notice a failure quickly. */
 const FILL_CLIENTS = 4;
 const FILL_WINDOW = 250;
 const KEYS_PER_GET = 500;
-/** The client joins what it receives again and again, so replies are kept short. */
+/** The client repeatedly concatenates what it receives, so replies are kept small. */
 const REPLY_BYTES_MAX = 512 * 1024;
-/** What `stat` counts a file's blocks in. */
+/** The unit of the block count that `stat` reports. */
 const BLOCK_BYTES = 512;
 /** The unit of processor times in /proc: USER_HZ is 100 on all platforms. */
 const CPU_TICK_MS = 10;
@@ -58,7 +58,10 @@ function odd(replies: string): string {
   return replies.replaceAll(STORED, '').slice(0, 200);
 }
 
-/** Gives the next so many bytes; less where they hold something else than STORED, or the connection ends. */
+/**
+ * Returns a function that reads the given number of bytes. It returns fewer if a reply is not STORED or the connection
+ * closes.
+ */
 function replyReader(socket: Socket): (bytes: number) => Promise<string> {
   let received = '';
   let look = () => {};
@@ -91,11 +94,11 @@ export interface ClosedLoop {
   readonly clients: number;
   readonly total: number;
   readonly itemOf: (i: number) => Store;
-  /** Told that so many are done. */
+  /** Called with the number of completed requests. */
   readonly onDone?: (done: number) => void;
 }
 
-/** Clients that each send one set after the other; the time of every one is kept. */
+/** Runs closed-loop clients that send sets, and records the latency of each. */
 export async function measureSets(ports: readonly number[], options: ClosedLoop): Promise<Latencies> {
   const { clients, total, itemOf, onDone } = options;
   const doneMs = new Float64Array(total);
@@ -143,7 +146,7 @@ export function percentile(values: readonly number[], share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
 }
 
-/** Where the values differ from these, as the node answers linearizable reads. */
+/** Returns the differences between the expected values and the node's linearizable reads. */
 export async function differencesAt(cluster: Cluster, id: number, wanted: ReadonlyMap<string, string>) {
   const client = await cluster.connect(id);
   const keys = [...wanted.keys()];
@@ -159,7 +162,9 @@ export async function differencesAt(cluster: Cluster, id: number, wanted: Readon
   return different;
 }
 
-/** All that the node itself holds, without asking the others: key, expiry time and cas unique of each item. */
+/**
+ * Returns the key, expiration time and CAS value of each item in the node's local state, without consulting its peers.
+ */
 export async function itemsHeldBy(cluster: Cluster, id: number): Promise<string[]> {
   const client = await cluster.connect(id);
   const listing = await client.request('lru_crawler metadump all\r\n', 'block');
@@ -169,14 +174,14 @@ export async function itemsHeldBy(cluster: Cluster, id: number): Promise<string[
     .sort();
 }
 
-/** What all files below the folder take on the disk. */
+/** Returns the disk usage of all files under the directory. */
 export function diskBytes(folder: string): number {
   let bytes = 0;
   for (const path of filesBelow(folder)) {
     try {
       bytes += statSync(path).blocks * BLOCK_BYTES;
     } catch {
-      // Removed meanwhile: the nodes are at work.
+      // A running node removed the file in the meantime.
     }
   }
   return bytes;
@@ -198,12 +203,10 @@ export function residentBytes(pid: number): number {
   return Number(/VmRSS:\s+(\d+) kB/.exec(status)?.[1]) * 1024;
 }
 
-/**
- * The processor time that a process has used. Unlike the time that
- * passes, it hardly depends on what else the machine does.
- */
+/** Returns the CPU time that a process has used. Unlike elapsed time, it hardly depends on the machine's load. */
 export function cpuMs(pid: number): number {
-  // Behind the name, which may contain anything, fields 3 and following: 14 and 15 are user and system time.
+  // The fields after the process name, which may contain anything, start at 3. Fields 14 and 15 are user and system
+  // time.
   const fields = readFileSync(`/proc/${pid}/stat`, 'latin1').split(') ').at(-1)?.split(' ') ?? [];
   return (Number(fields[11]) + Number(fields[12])) * CPU_TICK_MS;
 }

@@ -1,8 +1,8 @@
 /**
- * A sweep does one thing with many seeds, places or generated inputs. `npm test` does a tenth of each sweep, which
- * finds a rule that no longer holds. The rest finds rare combinations: `SWEEPS=whole` does all of it.
+ * A sweep repeats a test with many seeds, positions or generated inputs. `npm test` runs a tenth of each sweep, which
+ * is enough to catch a broken invariant. `SWEEPS=whole` runs all of it, to find rare combinations.
  */
 export const SWEEP_STRIDE = process.env['SWEEPS'] === 'whole' ? 1 : 10;
 
-/** How many of `count` seeds or inputs this run does. */
+/** How many of `count` seeds or inputs this run uses. */
 export const sampleOf = (count: number): number => Math.ceil(count / SWEEP_STRIDE);

@@ -2,18 +2,15 @@ import { readFileSync } from 'node:fs';
 import { turn } from './text-client.ts';
 
 const ESTABLISHED = '01';
-/** The timers of a connection, as the kernel of Linux numbers them. */
+/** TCP timer codes, as the Linux kernel reports them. */
 const RETRANSMISSION = '01';
 const PROBE = '02';
 
-/**
- * Whether the system asks a silent peer whether it is there, for each
- * connection with this port of 127.0.0.1. Only on Linux.
- */
+/** Returns whether TCP keepalive is enabled, for each connection with this port on 127.0.0.1. Linux only. */
 export async function probesAt(port: number, end: 'server' | 'client'): Promise<boolean[]> {
   for (;;) {
     const timers = timersAt(port, end);
-    // What was sent last is not acknowledged yet, and has the only timer until it is.
+    // While data is unacknowledged, the retransmission timer hides the keepalive timer.
     if (!timers.includes(RETRANSMISSION)) return timers.map((timer) => timer === PROBE);
     await turn();
   }

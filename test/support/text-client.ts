@@ -26,7 +26,7 @@ export class TextClient {
     this.socket.write(text, 'latin1');
   }
 
-  /** Sends and ends this side: half-close. */
+  /** Sends `text` and half-closes the connection. */
   end(text = ''): void {
     this.socket.end(text, 'latin1');
   }
@@ -35,7 +35,7 @@ export class TextClient {
     this.socket.destroy();
   }
 
-  /** Waits until all that was received ends in `text`; takes it. */
+  /** Waits until the received data ends with `text`, and consumes it. */
   async reply(text: string): Promise<string> {
     await this.#until(() => this.received.endsWith(text), `…${JSON.stringify(text)}`);
     return this.take();
@@ -46,7 +46,7 @@ export class TextClient {
     return this.take();
   }
 
-  /** Waits for the other side's end; takes what came. */
+  /** Waits for the server to close the connection, and returns the remaining data. */
   async rest(): Promise<string> {
     await this.#until(() => this.socket.readableEnded, 'the end', true);
     return this.take();
@@ -88,7 +88,7 @@ export function connectText(port: number): Promise<TextClient> {
   });
 }
 
-/** One conversation as netcat has it: everything sent, this side ended, every reply read. */
+/** Works like netcat: sends everything, half-closes the connection, and reads all replies. */
 export async function converse(port: number, text: string): Promise<string> {
   const client = await connectText(port);
   client.end(text);
@@ -97,7 +97,7 @@ export async function converse(port: number, text: string): Promise<string> {
   return replies;
 }
 
-/** Lets the loop turn once: sockets that have bytes are read. */
+/** Waits for one event loop iteration, so that readable sockets are read. */
 export function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,7 +1,7 @@
 import type { Op } from '../../src/kv/operations/operations.ts';
 import { WriteCommand } from '../../src/kv/operations/operations.ts';
 
-/** A command with bytes of its own; key and value are latin1. */
+/** Builds a command with its own buffer. The key and value are latin1. */
 export function commandOf(
   op: Op,
   key: string,

@@ -1,8 +1,8 @@
 import { trackDemands } from './demands.ts';
 
 /**
- * Decides whether a concurrent history is linearizable: whether every operation can be given one moment between its
- * call and its return so that a single copy, taking them one at a time, gives the same answers.
+ * Decides whether a concurrent history is linearizable: whether each operation can be assigned a point between its call
+ * and its return such that executing them sequentially gives the same results.
  *
  * ```
  *  calls and returns in order of time          configurations already tried
@@ -10,32 +10,34 @@ import { trackDemands } from './demands.ts';
  *      └ only operations called before the first return that is left may come next
  * ```
  *
- * The search is Wing and Gong's with Lowe's cache of configurations, and three prunings that keep
- * it small: a read that fits now is taken at once and never reconsidered (earlier is never worse
- * for it), and an operation of unknown outcome is tried last, only where it would change something
- * (it may as well never happen), and equal ones in one order only; and see `demands.ts`.
+ * The search is Wing and Gong's, with Lowe's cache of configurations and several prunings. A read that is valid now is
+ * taken immediately and never reconsidered, because earlier is never worse for it. An operation with an unknown outcome
+ * is tried last, and only if it would change the state, because it may as well never happen. Equal operations of that
+ * kind are tried in only one order. See also `demands.ts`.
  */
 
-/** What one copy does. States are never modified; `step` returns the same state where nothing changes. */
+/**
+ * The sequential specification of an object. States are immutable; `step` returns the same state if nothing changes.
+ */
 export interface Model<State, Input, Output> {
   init(): State;
-  /** The state after `input` answered `output` (undefined: the answer is not known); undefined if that cannot be. */
+  /** Returns the state after `input` produced `output` (undefined if unknown), or undefined if that is impossible. */
   step(state: State, input: Input, output: Output | undefined): State | undefined;
-  /** Whether an `input` that answered `output` changes no state at all, whatever the state was. */
+  /** Whether an `input` that produced `output` leaves every possible state unchanged. */
   isReadOnly(input: Input, output: Output): boolean;
   /** Equal only for inputs that do the same to every state. */
   inputKey(input: Input): string;
   /** Equal exactly for equal states. */
   key(state: State): string | number;
-  /** Optional, for speed: what reads can tell of a state. */
+  /** An optional optimization: describes the values that reads can observe in a state. */
   readonly values?: ModelValues<State, Input, Output>;
 }
 
 interface ModelValues<State, Input, Output> {
   of(state: State): string;
-  /** The value that a state must have for `input` to answer `output`; undefined if that is not one certain value. */
+  /** The value that a state must have for `input` to produce `output`; undefined if no single value is required. */
   demanded(input: Input, output: Output): string | undefined;
-  /** The value that the operation leaves where it changes the state, or a test for it; undefined if it changes none. */
+  /** The value that the operation writes, or a predicate for it; undefined if it never changes the state. */
   supplied(input: Input, output: Output | undefined): string | ((value: string) => boolean) | undefined;
 }
 
@@ -44,9 +46,9 @@ export interface Operation<Input, Output> {
   readonly input: Input;
   /** Undefined if the outcome is unknown: it may take effect at any moment after the call, or never. */
   readonly output: Output | undefined;
-  /** Moments of one clock that all clients share. Equal moments count as overlapping. */
+  /** Timestamps from a clock that all clients share. Equal timestamps count as overlapping. */
   readonly call: number;
-  /** Not read where the outcome is unknown. */
+  /** Ignored if the outcome is unknown. */
   readonly return: number;
 }
 
@@ -56,15 +58,15 @@ export interface CheckResult<Input, Output> {
   readonly verdict: Verdict;
   /** Configurations tried. */
   readonly steps: number;
-  /** The longest order that fits, and what could not follow it: where to look when the verdict is bad. */
+  /** The longest valid order, and the operations that could not follow it. Start here to debug a violation. */
   readonly longest: readonly Operation<Input, Output>[];
   readonly stuck: readonly Operation<Input, Output>[];
 }
 
 export interface CheckLimits {
-  /** The verdict is 'unknown' after this. */
+  /** After this time, the verdict is 'unknown'. */
   readonly timeLimitMs: number;
-  /** The same, counted in `CheckResult.steps`: the verdict then doesn't depend on the speed of the machine. */
+  /** A limit on `CheckResult.steps`, which makes the verdict independent of the machine's speed. */
   readonly stepsMax?: number;
 }
 
@@ -108,7 +110,7 @@ export function check<State, Input, Output>(
   let unknownAt = 0;
   const result = (verdict: Verdict): CheckResult<Input, Output> => ({ verdict, steps, longest, stuck });
 
-  /** Not done yet, and no earlier one that would do the same is left: that could stand in for it. */
+  /** Whether the operation is still pending, with no equivalent earlier operation that could be used instead. */
   const mayHappen = (op: number): boolean => {
     const twin = twinOf[op] ?? NONE;
     return !done.has(false, op) && (twin === NONE || done.has(false, twin));
@@ -126,7 +128,7 @@ export function check<State, Input, Output>(
     unknownAt = 0;
   };
 
-  /** Takes the last choice back and moves on to the one after it. False if none is left. */
+  /** Undoes the last choice and advances to the next alternative. Returns false if none is left. */
   const backtrack = (): boolean => {
     for (;;) {
       const frame = path.pop();
@@ -204,13 +206,13 @@ interface Frame<State> {
   readonly isKnown: boolean;
   readonly op: number;
   readonly before: State;
-  /** Taking it was no choice, so there is nothing else to try here. */
+  /** Whether this step was forced, so that there is no alternative to try. */
   readonly forced: boolean;
   readonly event: number;
   readonly unknownAt: number;
 }
 
-/** For each key, the place of the last equal one before it. */
+/** Returns, for each key, the position of the previous equal key. */
 function earlierTwins(keys: readonly string[]): number[] {
   const lastAt = new Map<string, number>();
   return keys.map((key, i) => {
@@ -272,9 +274,9 @@ function linkEvents(known: readonly Operation<unknown, unknown>[]) {
 }
 
 /**
- * Which operations are done, and every configuration seen. Known operations are done nearly in order of their calls, so
- * a configuration is told by how many lead the row unbroken, a short window of bits after those, the bits of the
- * unknown ones, and the state.
+ * Tracks which operations are done, and every configuration seen. Operations with a known outcome complete roughly in
+ * call order, so a configuration is encoded as the length of the completed prefix, a short bit window after it, the
+ * bits of the operations with an unknown outcome, and the state.
  */
 function trackConfigurations(knownCount: number, unknownCount: number) {
   const known = new Uint16Array(Math.ceil(knownCount / 16) + 1);
@@ -308,7 +310,7 @@ function trackConfigurations(knownCount: number, unknownCount: number) {
   return {
     has: (isKnown: boolean, op: number) => (((isKnown ? known : unknown)[op >> 4] ?? 0) & (1 << (op & 15))) !== 0,
     flip,
-    /** Marks `op` done; false, and nothing is marked, where that configuration was seen before. */
+    /** Marks `op` as done. Returns false, and marks nothing, if that configuration was seen before. */
     enter(isKnown: boolean, op: number, stateNumber: number): boolean {
       flip(isKnown, op);
       const key = keyNow(stateNumber);

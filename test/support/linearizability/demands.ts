@@ -1,14 +1,17 @@
 import type { Model, Operation } from './checker.ts';
 
 /**
- * Prunes orders that overwrite a value for good while somebody still has to read it. Without this, a write that fits
- * anywhere is found to be misplaced only at the end of the read that it robbed, after every order of all in between.
+ * Prunes orders that permanently overwrite a value that a remaining operation still has to read. Without this, a
+ * misplaced write is detected only when that read returns, after trying every order of the operations in between.
  *
- * For each value that some operation demands it counts the operations left that demand it, and those left that could
- * bring it back. Leaving a value with demand and no supply leads nowhere.
+ * For each value, it counts the remaining operations that need it (demand) and those that could restore it (supply).
+ * Overwriting a value with demand but no supply is a dead end.
  */
 export interface Demands<State> {
-  /** Whether going from `before` to `after` by `op` leaves a value that is still needed and cannot come back. */
+  /**
+   * Whether the transition from `before` to `after` by `op` overwrites a value that is still needed and can't be
+   * restored.
+   */
   robs(before: State, after: State, isKnown: boolean, op: number): boolean;
   /** `op` is taken (`by` = -1) or put back (`by` = 1). */
   count(isKnown: boolean, op: number, by: 1 | -1): void;

@@ -2,12 +2,12 @@ import { applyCommand, isNumber } from '../reference-model.ts';
 import type { Model, Operation } from './checker.ts';
 
 /**
- * One key of memcached as its clients see it, for the linearizability checker: the reference model together with what a
- * client cannot know. A reply is the text of the wire without its last line end; a value that was read is its data,
- * with its cas unique where that was asked for. Flags are left out.
+ * Models one memcached key as clients see it, for the linearizability checker: the reference model plus what a client
+ * can't know. A reply is the wire text without its final line ending. A value that was read is its data, with its CAS
+ * value if that was requested. Flags are omitted.
  *
- * The server chooses the uniques, so the model learns them: a write makes the item's unknown until a read shows it.
- * Each is larger than every one seen on the key before, deletes included.
+ * The server chooses CAS values, so the model learns them: after a write, the item's CAS value is unknown until a read
+ * reveals it. Each is larger than all earlier ones for the key, even across deletes.
  */
 type Read = { readonly kind: 'get' | 'gets' | 'gat' | 'gats'; readonly key: string };
 type Write =
@@ -15,7 +15,7 @@ type Write =
   | { readonly kind: 'set' | 'add' | 'replace' | 'append' | 'prepend'; readonly key: string; readonly value: string }
   | { readonly kind: 'cas'; readonly key: string; readonly value: string; readonly unique: number }
   | { readonly kind: 'incr' | 'decr'; readonly key: string; readonly delta: number };
-/** No client sends it: the item that holds `value` may vanish at any time, because it was given an expiry. */
+/** A pseudo-operation that no client sends: the item that holds `value` has a TTL, and may expire at any time. */
 type Expiry = { readonly kind: 'expire'; readonly key: string; readonly value: string };
 export type MemcachedInput = Read | Write | Expiry;
 
@@ -31,11 +31,11 @@ interface State {
   readonly value: string | null;
   /** Null if no reply has shown it yet. */
   readonly unique: number | null;
-  /** The largest unique seen: any later write's is above. */
+  /** The largest CAS value seen. Any later write gets a larger one. */
   readonly floor: number;
 }
 
-/** Stands for no item among values; no value of a test contains it. */
+/** Represents a missing item. No test value contains this string. */
 const ABSENT = '\0absent';
 const UNCHANGING_REPLIES = ['NOT_STORED', 'EXISTS', 'NOT_FOUND', 'TOUCHED'];
 /**
@@ -90,7 +90,7 @@ function stepWrite(state: State, input: Write, output: MemcachedOutput | undefin
   return after === null ? without(state) : written(state, after);
 }
 
-/** Whether the item's unique, not yet seen, may turn out to be this one. */
+/** Whether the item's CAS value, which has not been observed yet, could be `unique`. */
 function mayHoldUnique(state: State, unique: number): boolean {
   return state.value !== null && state.unique === null && unique > state.floor;
 }

@@ -1,11 +1,11 @@
 import type { Model } from './checker.ts';
 
-/** A register that holds nil (null) at first. */
+/** A register whose initial value is nil (null). */
 export type RegisterInput =
   | { readonly kind: 'read' }
   | { readonly kind: 'write'; readonly value: number }
   | { readonly kind: 'cas'; readonly from: number; readonly to: number };
-/** What a read saw; whether a cas matched; a write answers true. */
+/** The value that a read saw, whether a cas matched, or true for a write. */
 export type RegisterOutput = number | null | boolean;
 
 export const registerModel: Model<number | null, RegisterInput, RegisterOutput> = {
@@ -39,7 +39,7 @@ export const registerModel: Model<number | null, RegisterInput, RegisterOutput> 
   },
 };
 
-/** A string that is empty at first; `get` answers it, `put` and `append` answer nothing of interest. */
+/** A string that is initially empty. `get` returns it; the results of `put` and `append` are ignored. */
 export interface KvInput {
   readonly kind: 'get' | 'put' | 'append';
   readonly key: string;

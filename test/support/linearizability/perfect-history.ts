@@ -14,9 +14,9 @@ const ITEM_BYTES_MAX = 1000;
 const VALUE = /^VALUE \S+ \d+ \d+(?: (?<unique>\d+))?\r\n(?<value>.*)\r\nEND\r\n$/;
 
 /**
- * What clients see of a perfect store of one key: each operation takes effect at some moment between its call and its
- * return, some outcomes are lost. The naive model answers, so a history that the checker rejects also shows where the
- * two models differ. The same seed gives the same history.
+ * Generates the history of an ideal single-key store: each operation takes effect between its call and its return, and
+ * some outcomes are lost. The naive model produces the replies, so a history that the checker rejects also shows where
+ * the two models differ. The same seed produces the same history.
  */
 export function perfectHistory(plan: HistoryPlan): MemcachedOperation[] {
   const { count, clients, outcomesPerLostOne, seed } = plan;
@@ -54,7 +54,7 @@ function chooseInput(choice: number, value: string, unique: number): MemcachedIn
 function perfectStore(random: Random): (input: MemcachedInput) => MemcachedOutput {
   const model = new NaiveModel(0, ITEM_BYTES_MAX);
   return (input) => {
-    // Writes of another key, so that the uniques of this one have gaps.
+    // Write to another key, so that this key's CAS values have gaps.
     for (let i = random.below(3); i > 0; i--) model.converse(requestText({ kind: 'set', key: 'other', value: '' }));
     const reply = model.converse(requestText(input));
     const item = VALUE.exec(reply)?.groups;
