@@ -69,7 +69,7 @@ export interface ClusterConfig {
   };
   /** The initial members. Add more later with `raftkv member add`. */
   readonly nodes: readonly {
-    /** The node's id. It never changes, and must never be reused for another node. */
+    /** The node's id. It never changes. After you remove a node, you can reuse its id with an empty data directory. */
     readonly id: number;
     /** The host name or IP address at which peers, clients and tools reach the node. */
     readonly host: string;

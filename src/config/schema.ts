@@ -46,7 +46,7 @@ const listenHostSchema = () => z.optional(checkedString('a host name or an IP ad
 
 export const nodeSchema = z.strictObject(
   {
-    /** The node's id. It never changes, and must never be reused for another node. */
+    /** The node's id. It never changes. After you remove a node, you can reuse its id with an empty data directory. */
     id: boundedInteger('a whole number', { min: 1, max: NODE_ID_MAX }),
     /** The host name or IP address at which peers, clients and tools reach the node. */
     host: checkedString('a host name or an IP address', isHost).check(
