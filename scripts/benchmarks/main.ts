@@ -37,7 +37,7 @@ const BENCHMARKS: readonly Benchmark[] = [
 ];
 
 const USAGE = [
-  'Usage: npm run bench:latency -- [--quick] [name...]',
+  'Usage: npx tsx scripts/benchmarks/main.ts [--quick] [name...]',
   '',
   'Runs the named benchmarks, or all of them. --quick uses tiny sizes, only to check that they work.',
   '',

@@ -115,7 +115,8 @@ function startAgain(): Promise<RaftkvError> {
 describe('a data directory from a newer version', () => {
   it('is tested for every file format', () => {
     const names = new Set(FORMATS.map(({ name }) => name));
-    const onDisk = [...names].filter((name) => name !== 'frame' && name !== 'protocol');
+    // Archives are not in a data directory; test/archive/faults.test.ts covers their newer formats.
+    const onDisk = [...names].filter((name) => !['frame', 'protocol', 'archive'].includes(name));
     expect(Object.keys(RAISE)).toEqual(onDisk);
   });
 

@@ -12,7 +12,7 @@ export const DEFAULT_CLIENT_LIMITS = {
   /** Buffered input per connection while its next request has to wait. Beyond this, the socket is paused. */
   heldInputBytesMax: 16 * KIB,
   /**
-   * Memory for the queued requests of one connection: half a KiB each, plus their keys and the values that they have
+   * Memory for the queued requests of one connection: nearly a KiB each, plus their keys and the values that they have
    * found or expect. Enough for one value of the maximum size, or to keep a pipeline busy during a slow fsync.
    */
   queuedBytesMax: MIB,

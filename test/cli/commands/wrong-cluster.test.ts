@@ -52,9 +52,15 @@ const COMMAND_LINES = [
   'snapshot save BACKUP',
   'snapshot save --stale BACKUP',
   'snapshot save -',
+  'snapshot save --at 1s BACKUP',
+  'slowlog',
+  'changes',
+  'undo --since 1s --apply',
 ];
 /** These read a configuration, but send no requests to a running cluster. */
 const LOCAL_COMMANDS = ['spawn', 'node', 'permissions check', 'certs', 'snapshot restore', 'recover'];
+/** These treat another cluster as an unreachable one, and go on. test/cli/archive covers them. */
+const ARCHIVE_COMMANDS = ['archive run', 'archive status', 'archive verify'];
 
 describe('a command whose configuration has the ports of another cluster', () => {
   let cluster: Cluster;
@@ -71,7 +77,7 @@ describe('a command whose configuration has the ports of another cluster', () =>
     ];
     const isTested = (name: string) => COMMAND_LINES.some((line) => `${line} `.startsWith(`${name} `));
     const untested = namesUnder(createProgram(), '').filter((name) => !isTested(name));
-    expect(untested.sort()).toEqual([...LOCAL_COMMANDS].sort());
+    expect(untested.sort()).toEqual([...LOCAL_COMMANDS, ...ARCHIVE_COMMANDS].sort());
   });
 
   it('is recognized without the admin port', async () => {

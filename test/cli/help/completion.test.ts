@@ -45,7 +45,7 @@ for (const shell of SHELLS) {
   const isMissing = spawnSync(shell, ['-c', 'true']).error !== undefined;
   describe.skipIf(isMissing)(`the completion of ${shell}${isMissing ? ', which is not installed' : ''}`, () => {
     it('offers commands and subcommands', () => {
-      expect(complete(shell, 'raftkv', 's')).toEqual(['snapshot', 'spawn', 'status']);
+      expect(complete(shell, 'raftkv', 's')).toEqual(['slowlog', 'snapshot', 'spawn', 'status']);
       expect(complete(shell, 'raftkv', 'member', '')).toEqual([
         'add',
         'list',
