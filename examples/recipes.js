@@ -64,10 +64,10 @@ export async function saveUser(store, user) {
 
 export async function placeOrder(store, order) {
   await store.transact(async (transaction) => {
-    for (const { article, count } of order.lines) {
-      const stock = Number(await transaction.get(`stock:${article}`)) - count;
-      if (stock < 0) throw new Error(`there is not enough ${article}`);
-      transaction.set(`stock:${article}`, `${stock}`);
+    for (const { product, count } of order.lines) {
+      const stock = Number(await transaction.get(`stock:${product}`)) - count;
+      if (stock < 0) throw new Error(`there is not enough ${product}`);
+      transaction.set(`stock:${product}`, `${stock}`);
     }
     transaction.setJson(`order:${order.id}`, order);
   });

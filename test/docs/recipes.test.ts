@@ -147,8 +147,8 @@ describe('the recipe', () => {
   it('for orders never oversells', async () => {
     await Promise.all([store.set('stock:tea', '5'), store.set('stock:milk', '100')]);
     const lines = [
-      { article: 'milk', count: 1 },
-      { article: 'tea', count: 1 },
+      { product: 'milk', count: 1 },
+      { product: 'tea', count: 1 },
     ];
     const placed = await Promise.allSettled(
       Array.from({ length: 8 }, (_, id) => recipes.placeOrder(newClient(), { id: `${id}`, lines })),
