@@ -22,7 +22,7 @@ export interface MessageTrace {
   readonly committedMs: number | null;
   readonly appliedMs: number | null;
   /** The end of the time axis, rounded up. The trip to a slow follower may extend beyond it. */
-  readonly endMs: number;
+  readonly axisEndMs: number;
   readonly description: string;
 }
 
@@ -79,7 +79,7 @@ function writeTrace(leader: number, write: Write, followers: Followers, voters: 
     key: `${index} ${atMs}`,
     atMs,
     ...{ leader, leaderDiskMs, trips, committedMs, appliedMs },
-    endMs: roundUpAxisEnd(doneMs === 0 ? lastMs : Math.min(lastMs, doneMs * AXIS_TO_COMMIT_RATIO_MAX)),
+    axisEndMs: roundUpAxisEnd(doneMs === 0 ? lastMs : Math.min(lastMs, doneMs * AXIS_TO_COMMIT_RATIO_MAX)),
     description: describeWrite(leader, write, followers, voters, committedMs),
   };
 }
@@ -140,7 +140,7 @@ function heartbeatTrace(leader: number, followers: Followers, atMs: number): Mes
       const middleMs = roundTripMs / 2;
       return { node: id, arrivedMs: middleMs, respondedMs: middleMs, responseMs: roundTripMs };
     }),
-    endMs: roundUpAxisEnd(lastMs),
+    axisEndMs: roundUpAxisEnd(lastMs),
     description: `The leader sends heartbeats. As long as they arrive, the followers do not start an election. The last response took ${listText(times)}. Send a write to see its path here.`,
   };
 }

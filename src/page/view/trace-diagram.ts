@@ -68,10 +68,10 @@ function laneNames({ leader, trips }: MessageTrace, { nodes }: ClusterView): Lan
 }
 
 function drawTrace(trace: MessageTrace, nodes: readonly number[], width: number): SVGElement[] {
-  const { endMs, kind } = trace;
-  const lanes = layoutLanes(nodes, width, (ms) => ms / endMs);
+  const { axisEndMs, kind } = trace;
+  const lanes = layoutLanes(nodes, width, (ms) => ms / axisEndMs);
   const times = Array.from({ length: AXIS_TICK_COUNT + 1 }, (_, i) => {
-    const ms = (endMs * i) / AXIS_TICK_COUNT;
+    const ms = (axisEndMs * i) / AXIS_TICK_COUNT;
     return { x: lanes.x(ms), text: i === 0 ? '0' : millisecondsText(ms) };
   });
   return drawLanes(lanes, nodes, drawAxis(times, lanes), [

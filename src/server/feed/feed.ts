@@ -139,7 +139,7 @@ export class ClusterFeed implements SampleHandler {
     }
     this.#watchers.add(watcher);
     this.#nodesWithHistorySent.clear();
-    this.#scheduleEarlyView();
+    this.#scheduleViewAfterChange();
     return () => {
       this.#watchers.delete(watcher);
       if (this.#watchers.size > 0) return;
@@ -169,10 +169,10 @@ export class ClusterFeed implements SampleHandler {
     }
     // Ignore connectivity until the first leader is known, because peers connect and reconnect during startup.
     if (this.#elections.length > 0) this.#historyRecorder.onConnectivityChanged(this.#peerConnectivity());
-    if (this.#watchers.size > 0) this.#scheduleEarlyView();
+    if (this.#watchers.size > 0) this.#scheduleViewAfterChange();
   }
 
-  #scheduleEarlyView(): void {
+  #scheduleViewAfterChange(): void {
     this.#hasChanged = true;
     if (this.#pendingPeers === null) this.#scheduleNext();
   }

@@ -51,7 +51,7 @@ export class SegmentRetention {
 
   hasSegmentBelow(number: number): boolean {
     const oldest = this.#sealedSegments[0];
-    return oldest !== undefined && oldest.number < number;
+    return oldest !== undefined && oldest.number < segmentNumber;
   }
 
   /** Hands a retired file over to the caller for reuse. Returns its path, or null if there is none. */
@@ -60,18 +60,18 @@ export class SegmentRetention {
   }
 
   /**
-   * Removes the segments below `number` from the log, oldest first and each durably before the next. A power loss thus
+   * Removes the segments below `segmentNumber` from the log, oldest first and each durably before the next. A power loss thus
    * cannot leave a gap in the numbering, which recovery would treat as corruption.
-   * @param wantedBytes how many bytes of segment files to keep for reuse
+   * @param bytesToKeepForReuse how many bytes of segment files to keep for reuse
    */
-  async removeBelow(number: number, wantedBytes: number): Promise<void> {
+  async removeBelow(segmentNumber: number, bytesToKeepForReuse: number): Promise<void> {
     for (
       let oldest = this.#sealedSegments[0];
-      oldest !== undefined && oldest.number < number;
+      oldest !== undefined && oldest.number < segmentNumber;
       oldest = this.#sealedSegments[0]
     ) {
       const path = join(this.#directory, segmentName(oldest.number));
-      const isWanted = this.#recyclablePaths.length * this.#segmentBytes < wantedBytes;
+      const isWanted = this.#recyclablePaths.length * this.#segmentBytes < bytesToKeepForReuse;
       const isReusable = isWanted && oldest.hasStamps && oldest.bytes === this.#segmentBytes;
       if (isReusable) await this.#disk.rename(path, retiredPath(path));
       else await this.#disk.remove(path);

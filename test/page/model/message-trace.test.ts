@@ -38,7 +38,7 @@ describe('the trace of a write', () => {
   });
 
   it('ends shortly after the commit, no matter how slow the last follower is', () => {
-    expect(traceWith({ lastWrite })?.endMs).toBe(4);
+    expect(traceWith({ lastWrite })?.axisEndMs).toBe(4);
   });
 
   it('names the node that received the write and the disks that committed it', () => {
@@ -74,7 +74,7 @@ it.each([
   ['after a minute without a write', { lastWrite: { ...lastWrite, atMs: -60_000 } }],
 ])('%s, a heartbeat to the responding followers is shown', (_when, changes) => {
   const trace = traceWith(changes);
-  expect(trace).toMatchObject({ kind: 'heartbeat', committedMs: null, endMs: 0.4 });
+  expect(trace).toMatchObject({ kind: 'heartbeat', committedMs: null, axisEndMs: 0.4 });
   expect(trace?.trips).toEqual([{ node: 2, arrivedMs: 0.2, respondedMs: 0.2, responseMs: 0.4 }]);
 });
 
