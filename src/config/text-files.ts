@@ -20,7 +20,7 @@ const UTF16_BOMS = [
  * Returns a file's text without byte-order marks. Lines may end in `\r\n`.
  * @param defaultEncoding applies to files without a byte-order mark. `latin1` accepts every byte, which suits formats
  * that are ASCII except for comments.
- * @throws Error whose message refers to the file as "it", for `messageOf`
+ * @throws Error whose message refers to the file as "it", for `describeFileError`
  */
 export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' = 'utf-8'): string {
   const bytes = readBounded(path);

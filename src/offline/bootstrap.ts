@@ -84,7 +84,7 @@ export async function bootstrapCluster(initial: InitialState, node: BootstrapTar
 
 function checkCounterHeadroom(counters: Readonly<Record<string, number>>): void {
   for (const [name, value] of Object.entries(counters)) {
-    // Counters grow with every write and are exact only up to twice COUNT_MAX. A maliciously crafted file could
+    // Counters grow with every write and are exact only up to twice COUNTER_VALUE_MAX. A maliciously crafted file could
     // otherwise make the very first write overflow.
     if (value <= COUNTER_VALUE_MAX) continue;
     throw new RaftkvError(

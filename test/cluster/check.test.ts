@@ -13,7 +13,7 @@ const FLIP = `import { Store } from '${BUILD}kv/items/store.js';
 const { insert } = Store.prototype;
 Store.prototype.insert = function (...args) {
   const item = insert.apply(this, args);
-  if (item.key === 'flipped') item.segment.bytes.write('?', item.valueAt);
+  if (item.key === 'flipped') item.segment.bytes.write('?', item.valueOffset);
   return item;
 };
 await import('${BUILD}cli/main.js');

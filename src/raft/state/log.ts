@@ -39,7 +39,7 @@ export function entryMemoryBytes(bytes: Buffer): number {
  *
  *     snapshotIndex ≤ appliedIndex ≤ commitIndex ≤ lastIndex
  *     snapshotIndex ≤ persistedIndex ≤ lastIndex
- *     snapshotIndex < cacheFrom ≤ persistedIndex + 1      evicted entries are on disk
+ *     snapshotIndex < firstCachedIndex ≤ persistedIndex + 1      evicted entries are on disk
  *
  * `commitIndex` can exceed `persistedIndex`, because followers can commit an entry before this node has persisted it
  * (§10.2.1). The entry is then applied from memory, so entries are evicted only after they are persisted.

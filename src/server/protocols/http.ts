@@ -89,7 +89,7 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
 
 /**
  * Returns the request properties that determine how the response is written, such as whether the method was HEAD. The
- * cast is safe because the HTTP protocol stores an `HttpForm` in every request slot (see `Protocol.capture`).
+ * cast is safe because the HTTP protocol stores `ResponseOptions` in every request slot (see `Protocol.capture`).
  */
 function slotResponseOptions(slot: Slot): ResponseOptions {
   return slot.protocolData as ResponseOptions;

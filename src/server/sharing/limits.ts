@@ -28,7 +28,7 @@ export const DEFAULT_CLIENT_LIMITS = {
    * write waits behind these in the log. A lower limit reduces the throughput of large values.
    */
   largeWriteBytesMax: 512 * KIB,
-  /** A command with a value of this size goes through the log in parts (`LongCommands`). */
+  /** A command with a value of this size goes through the log in parts (`CommandSplitter`). */
   longCommandBytes: MIB,
   /** The size of a part. Other writes wait for two parts, and each part costs a log entry. */
   partBytesMax: 256 * KIB,

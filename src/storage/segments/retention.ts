@@ -60,8 +60,8 @@ export class SegmentRetention {
   }
 
   /**
-   * Removes the segments below `segmentNumber` from the log, oldest first and each durably before the next. A power loss thus
-   * cannot leave a gap in the numbering, which recovery would treat as corruption.
+   * Removes the segments below `segmentNumber` from the log, oldest first and each durably before the next. A power
+   * loss thus cannot leave a gap in the numbering, which recovery would treat as corruption.
    * @param bytesToKeepForReuse how many bytes of segment files to keep for reuse
    */
   async removeBelow(segmentNumber: number, bytesToKeepForReuse: number): Promise<void> {

@@ -28,7 +28,7 @@ describe('a block spread over sectors', () => {
     );
   });
 
-  it('has each content byte at the position that positionOf returns', () => {
+  it('has each content byte at the position that filePositionOf returns', () => {
     fc.assert(
       fc.property(stamps, contents, fc.nat(), (stamp, content, seed) => {
         const sectors = new SectorLayout(stamp);
