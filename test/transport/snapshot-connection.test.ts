@@ -62,7 +62,7 @@ describe('a snapshot connection', () => {
 
   it('is reestablished after a failure or an invalid frame without affecting the main connection', async () => {
     const { one, two } = await startPair({
-      onSnapshotFrame() {
+      onBulkFrame() {
         throw new RaftkvError('MESSAGE_INVALID', 'not today');
       },
     });

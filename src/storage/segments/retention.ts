@@ -49,7 +49,7 @@ export class SegmentRetention {
     this.#sealedSegments.push(segment);
   }
 
-  hasSegmentBelow(number: number): boolean {
+  hasSegmentBelow(segmentNumber: number): boolean {
     const oldest = this.#sealedSegments[0];
     return oldest !== undefined && oldest.number < segmentNumber;
   }
