@@ -3,6 +3,7 @@ import type { Clock } from '../base/clock.ts';
 import { isError, RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
+import { pause } from '../client/pause.ts';
 import type { RestorableRange } from '../replay/history.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { bytesOf, chainsOf, rangeOf } from './catalog.ts';
@@ -97,7 +98,7 @@ export class Archiver {
           () => 0,
           (error) => this.#recoverFrom(error),
         );
-        await sleep(this.#options.clock, delayMs, signal);
+        await pause(delayMs, signal, this.#options.clock);
       }
       if (this.#isWriterOpen) await this.#writer?.finishLog();
     } finally {
@@ -112,7 +113,7 @@ export class Archiver {
     const cancel = clock.after(msMax, () => timeout.abort());
     const commitIndex = commitIndexOf(await this.#survey());
     while (!timeout.signal.aborted && (this.#writer?.position?.index ?? 0) < commitIndex)
-      await sleep(clock, DRAIN_POLL_MS, timeout.signal);
+      await pause(DRAIN_POLL_MS, timeout.signal, clock);
     cancel();
   }
 
@@ -211,17 +212,4 @@ export class Archiver {
     // Recovery does not rely on this file, so an error from closing it changes nothing.
     await this.#writer?.close().catch(() => {});
   }
-}
-
-function sleep(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) return resolve();
-    const wake = () => {
-      cancel();
-      signal.removeEventListener('abort', wake);
-      resolve();
-    };
-    const cancel = clock.after(delayMs, wake);
-    signal.addEventListener('abort', wake);
-  });
 }

@@ -1,8 +1,8 @@
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Sender } from '../client/nodes/failover.ts';
+import { base64Key } from '../memcached/encoding.ts';
 import type { SpillFile } from './spill-file.ts';
 import {
-  base64,
   commandCount,
   type Group,
   metaCommand,
@@ -106,7 +106,7 @@ async function commit(groups: readonly Group[], { sender, values }: ApplyJob): P
 /** Returns a check of a write's condition. It uses `me`, because `mg` could win the right to recache. */
 function holdsOn({ sender }: ApplyJob): (write: Write) => Promise<boolean> {
   return async ({ key, cas }) => {
-    const { line } = await sender.send([], Buffer.from(`me ${base64(key)} b\r\n`), 'read');
+    const { line } = await sender.send([], Buffer.from(`me ${base64Key(key)} b\r\n`), 'read');
     return cas === null ? line === 'EN' : line.includes(` cas=${cas} `);
   };
 }

@@ -1,6 +1,7 @@
 import { isTooLarge } from '../kv/items/store.ts';
 import { TRANSACTION_COMMANDS_MAX, TRANSACTION_EXTRA_BYTES_MAX } from '../kv/operations/command-list.ts';
-import { type Cas, RELATIVE_EXPTIME_SECONDS_MAX } from '../kv/operations/operations.ts';
+import type { Cas } from '../kv/operations/operations.ts';
+import { absoluteExptime, base64Key } from '../memcached/encoding.ts';
 import type { SpillFile } from './spill-file.ts';
 
 /** The conditional writes of an undo, their size limits, and their encoding in the memcached text protocol. */
@@ -26,15 +27,9 @@ export interface Write {
 /** Writes that take effect together or not at all. */
 export type Group = readonly Write[];
 
-/** The text protocol reads the 30 days before this Unix time as negative numbers, which would expire the item. */
-const NEGATIVE_EXPTIMES_END = 2 ** 32;
-
 /** Converts an expiration time to a Unix time in seconds, rounded up; 0 means never. */
 export function exptimeOf(expiresAtMs: number): number {
-  if (expiresAtMs === Number.POSITIVE_INFINITY) return 0;
-  const seconds = Math.ceil(expiresAtMs / 1000);
-  const isReadAsNegative = seconds >= NEGATIVE_EXPTIMES_END - RELATIVE_EXPTIME_SECONDS_MAX;
-  return isReadAsNegative ? Math.max(seconds, NEGATIVE_EXPTIMES_END) : seconds;
+  return absoluteExptime(Math.ceil(expiresAtMs / 1000));
 }
 
 /** Whether the key contains a separator of the text protocol. Only meta commands can send it, not transactions. */
@@ -88,11 +83,7 @@ export function transactionCommands({ key, cas, action }: Write, values: SpillFi
 
 /** Encodes a store or a delete as a meta command, which accepts any key. */
 export function metaCommand({ key, cas, action }: Write, values: SpillFile): string {
-  if (typeof action !== 'object') return `md ${base64(key)} b C${cas}\r\n`;
+  if (typeof action !== 'object') return `md ${base64Key(key)} b C${cas}\r\n`;
   const options = `b F${action.flags} T${action.exptime} ${cas === null ? 'ME' : `C${cas}`}`;
-  return `ms ${base64(key)} ${action.valueBytes} ${options}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
-}
-
-export function base64(key: string): string {
-  return Buffer.from(key, 'latin1').toString('base64');
+  return `ms ${base64Key(key)} ${action.valueBytes} ${options}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
 }

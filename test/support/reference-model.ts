@@ -1,6 +1,7 @@
 /**
  * The reference model of the protocol: what each of memcached's classic commands answers and does to one item, in an
- * order of commands that is known. Written from docs/reference/memcached-protocol.md; it imports nothing of the server. It has two users:
+ * order of commands that is known. Written from docs/reference/memcached-protocol.md; it imports nothing
+ * from the server. It has two users:
  *
  * - linearizability/memcached-model.ts adds what clients cannot know (uniques not yet seen, outcomes not received), for
  *   the histories of the simulator and of real clusters;

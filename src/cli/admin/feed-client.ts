@@ -9,6 +9,7 @@ import {
   clusterMismatch,
   explainFailure,
   isBody,
+  isDenial,
   isFailureBody,
   type OperatorAccess,
   readJson,
@@ -80,7 +81,7 @@ async function requireEventStream(response: IncomingMessage, { host, adminPort }
   if (statusCode === 200 && headers['content-type']?.startsWith('text/event-stream')) return;
   const body = await readJson(response);
   if (!isFailureBody(body)) throw new Error(`unexpected HTTP status ${statusCode}`);
-  if (statusCode !== 401 && statusCode !== 403) throw new Error(body.error);
+  if (!isDenial(statusCode)) throw new Error(body.error);
   throw new RaftkvError('ACCESS_REFUSED', `${hostAndPort(host, adminPort)}: ${body.error}`, body.remedy);
 }
 

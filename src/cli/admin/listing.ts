@@ -1,5 +1,6 @@
 import { parseMetaFlags } from '../../client/items.ts';
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
+import { base64Key } from '../../memcached/encoding.ts';
 import { UsageError } from '../terminal/output.ts';
 import type { TextConnection } from './text-connection.ts';
 
@@ -59,10 +60,6 @@ export function parseListingLine(line: string): ListingEntry {
     valueBytes: Number(words.get('s')),
     expiresAtMs: time === '-1' ? Number.POSITIVE_INFINITY : expiresAtMs,
   };
-}
-
-export function base64Key(key: string): string {
-  return Buffer.from(key, 'latin1').toString('base64');
 }
 
 /** Encodes the prefix argument of `list` and `follow`. */

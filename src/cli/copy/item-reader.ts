@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { isDenial } from '../../client/nodes/outcomes.ts';
-import { base64Key } from '../admin/listing.ts';
+import { base64Key } from '../../memcached/encoding.ts';
 import {
   connectServer,
   readStats,

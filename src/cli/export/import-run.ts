@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../kv/items/store.ts';
-import { base64Key } from '../admin/listing.ts';
+import { base64Key } from '../../memcached/encoding.ts';
 import type { LineFile } from '../copy/line-file.ts';
 import { settleAll } from '../copy/run.ts';
 import type { PortableItem } from './format.ts';

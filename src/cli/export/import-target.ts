@@ -2,7 +2,8 @@ import { RaftkvError } from '../../base/errors.ts';
 import { joinWithCrlf } from '../../client/items.ts';
 import type { Sender } from '../../client/nodes/failover.ts';
 import type { Reply } from '../../client/nodes/reply-reader.ts';
-import { base64Key, FLAG_UNSUPPORTED, parseListingLine } from '../admin/listing.ts';
+import { absoluteExptime, base64Key } from '../../memcached/encoding.ts';
+import { FLAG_UNSUPPORTED, parseListingLine } from '../admin/listing.ts';
 import { explainFullStore } from '../copy/target.ts';
 import { expirySeconds, type PortableItem } from './format.ts';
 
@@ -17,9 +18,6 @@ export interface ExistingItem {
 
 const LIST_LAST_LINE_PATTERN = /^EN/;
 const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
-/** The protocol treats the 30 days before this Unix time (in 2106) as negative exptimes. */
-const NEGATIVE_UNTIL_SECONDS = 2 ** 32;
-const NEGATIVE_FROM_SECONDS = NEGATIVE_UNTIL_SECONDS - 30 * 24 * 3600;
 /** The error of an expiration time that is derived from a remaining TTL, which is rounded and read a little later. */
 const TTL_TOLERANCE_SECONDS = 2;
 /** Transactions have no base64 keys, so they cannot name keys with these bytes. */
@@ -106,7 +104,5 @@ export class ImportTarget {
 
 /** Returns the exptime for an expiration time in the future: a Unix time, or 0 for never. */
 function exptimeOf(expiresAtMs: number): number {
-  const seconds = expirySeconds(expiresAtMs);
-  if (!Number.isFinite(seconds)) return 0;
-  return seconds >= NEGATIVE_FROM_SECONDS ? Math.max(seconds, NEGATIVE_UNTIL_SECONDS) : seconds;
+  return absoluteExptime(expirySeconds(expiresAtMs));
 }

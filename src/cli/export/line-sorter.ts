@@ -1,4 +1,4 @@
-import { base64Key } from '../admin/listing.ts';
+import { base64Key } from '../../memcached/encoding.ts';
 import { LineFile } from '../copy/line-file.ts';
 
 /** An external merge sort, for more items than fit in memory. */

@@ -6,6 +6,7 @@ import {
   createMembersClient,
   explainFailure,
   isBody,
+  isDenial,
   isFailureBody,
   type OperatorAccess,
   requestAdminJson,
@@ -94,7 +95,7 @@ async function queryNode<Body extends { readonly nodeId: number }>(
   try {
     const { status, body } = await requestAdminJson(access, node, { path, msMax: RESPONSE_MS_MAX });
     if (status === 404 && isFailureBody(body)) return failed('this command needs raftkv 0.3.0 or later on the node');
-    if (isFailureBody(body)) return failed(body.error, status === 401 || status === 403);
+    if (isFailureBody(body)) return failed(body.error, isDenial(status));
     if (!isBody<Body>(body, 'nodeId', field)) return failed('the server is not a raftkv node');
     const mismatch = clusterMismatch(body, access.cluster);
     if (mismatch !== null) return failed(mismatch);

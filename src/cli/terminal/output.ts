@@ -97,6 +97,12 @@ export function keyText(key: string): string {
   return isUtf8(bytes) ? bytes.toString() : key;
 }
 
+/** Returns the JSON field `name` for a latin1 string that holds UTF-8 text, and `nameBase64` for any other bytes. */
+export function bytesField(name: string, latin1: string): Record<string, string> {
+  const bytes = Buffer.from(latin1, 'latin1');
+  return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') };
+}
+
 /** Applies `printable` to each line, preserving the line breaks. */
 export function printableLines(text: string): string {
   return text.split(/\r?\n/).map(printable).join('\n');

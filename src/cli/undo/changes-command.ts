@@ -5,8 +5,8 @@ import { requireRange } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import { formatCountWithNoun, print, printError } from '../terminal/output.ts';
-import { bytesField, formatKey, formatLocalTime, formatState, formatUser, stateJson } from './format.ts';
+import { bytesField, formatCountWithNoun, print, printError } from '../terminal/output.ts';
+import { formatKey, formatLocalTime, formatState, formatUser, stateJson } from './format.ts';
 import { warnOfPendingFlush, withHistory } from './replay-access.ts';
 import { describeNoMatch, describeSelection, type SelectionOptions, selectionOf } from './selection.ts';
 

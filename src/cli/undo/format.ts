@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { printable } from '../../base/logger.ts';
 import type { ItemState } from '../../replay/change-tracer.ts';
 import { formatTime } from '../../replay/times.ts';
+import { bytesField } from '../terminal/output.ts';
 
 /** Formats stored keys and values, which are arbitrary bytes in latin1 strings, for terminals and for JSON. */
 
@@ -45,12 +46,6 @@ function quote(stored: string): string {
 /** Formats a local time without its zone, in a form that `--since` and `--until` accept. */
 export function formatLocalTime(timeMs: number): string {
   return formatTime(timeMs).replace(/Z$|[+-]\d\d:\d\d$/, '');
-}
-
-/** Returns `{ name }` for UTF-8 text and `{ nameBase64 }` for other bytes. */
-export function bytesField(name: 'key' | 'value', stored: string): Record<string, string> {
-  const bytes = Buffer.from(stored, 'latin1');
-  return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') };
 }
 
 export function stateJson(item: ItemState | null): object | null {

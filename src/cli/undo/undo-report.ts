@@ -3,8 +3,8 @@ import type { Selection } from '../../replay/changes.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { Cause, Plan } from '../../undo/plan.ts';
 import type { Group } from '../../undo/writes.ts';
-import { formatCountWithNoun, print } from '../terminal/output.ts';
-import { bytesField, formatKey, formatUser } from './format.ts';
+import { bytesField, formatCountWithNoun, print } from '../terminal/output.ts';
+import { formatKey, formatUser } from './format.ts';
 import { describeNoMatch } from './selection.ts';
 
 /** Prints the preview or the result of `raftkv undo`. */

@@ -1,6 +1,5 @@
-import { isUtf8 } from 'node:buffer';
 import { bytesText, countText, durationText, rateText } from '../../page/model/text.ts';
-import { formatCountWithNoun, formatTable, keyText } from '../terminal/output.ts';
+import { bytesField, formatCountWithNoun, formatTable, keyText } from '../terminal/output.ts';
 import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
 import type { ActivitySample } from './sample.ts';
@@ -132,10 +131,4 @@ function activityJson({ seconds, total, skipped, prefixes, keys, users, warnings
     keys: listJson('key', keys),
     users: listJson('user', users),
   };
-}
-
-/** As in exports, bytes that are not UTF-8 are in base64, with `Base64` appended to the field's name. */
-function bytesField(name: string, latin1: string): Record<string, string> {
-  const bytes = Buffer.from(latin1, 'latin1');
-  return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') };
 }

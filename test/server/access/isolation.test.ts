@@ -104,7 +104,7 @@ async function runOn({ items, traffic }: (typeof STORES)[number], protocol: Prot
   }
 }
 
-/** Removes statistics, log positions and times, which depend on the whole cluster. Both stores use the same CAS values. */
+/** Removes statistics, log positions and times, which are cluster-wide. Both stores use the same CAS values. */
 function withoutGlobalState(replies: string): string {
   return replies
     .replace(/^(STAT \S+) [\d.]+\r$/gm, '$1')
@@ -120,7 +120,7 @@ function requestsOf(protocol: ProtocolName, target: Target, user: UserName, name
   return samples.flatMap((sample) => sample(target)).map((request) => `${request}\r\n`);
 }
 
-/** Returns a description of each request that has changed `bank:`, or whose reply depends on it although it must not. */
+/** Describes each request that has changed `bank:`, or whose reply depends on it although it must not. */
 async function findLeaks(protocol: ProtocolName, user: UserName, name?: CommandName): Promise<string[]> {
   const leaks: string[] = [];
   for (const request of requestsOf(protocol, await targetOf('bank:'), user, name)) {
