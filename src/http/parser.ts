@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import type { ListingRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../requests/request.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
@@ -314,8 +315,8 @@ export class HttpParser<User = unknown> extends Request {
       closesConnection: isStream || this.responseOptions.closesConnection,
     };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
-    this.listing = { key, from, position, isExact: false };
-    return this.complete(isStream ? Command.follow : Command.list, consumed);
+    const listing: ListingRequest = { kind: 'listing', key, from, position, isExact: false };
+    return this.complete(isStream ? Command.follow : Command.list, consumed, listing);
   }
 
   #readTransaction({ fields }: RequestHead, consumed: number): number {
@@ -325,14 +326,7 @@ export class HttpParser<User = unknown> extends Request {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
       return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);
     }
-    const { commands, names } = read;
-    this.source = commands.bytes;
-    this.valueStart = 0;
-    this.valueEnd = commands.length;
-    this.argHigh = 0;
-    this.argLow = commands.count;
-    this.subject = names;
-    return this.complete(Command.transact, consumed);
+    return this.complete(Command.transact, consumed, read);
   }
 }
 

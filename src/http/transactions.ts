@@ -4,6 +4,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { CommandList, fitsTransaction } from '../kv/operations/command-list.ts';
 import { Op, WriteCommand } from '../kv/operations/operations.ts';
 import { decodeKey } from '../memcached/meta-flags.ts';
+import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { readTimeToLive, readUint64 } from './values.ts';
 
@@ -38,16 +39,10 @@ const COMMA = 0x2c;
 const OPEN_BRACE = 0x7b;
 const OPEN_BRACKET = 0x5b;
 
-export interface ParsedTransaction {
-  readonly commands: CommandList;
-  /** The `Command` of each operation, as one character. */
-  readonly names: string;
-}
-
 const scratchCommand = new WriteCommand();
 
 /** Returns an error message if the body is not a valid transaction. */
-export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ParsedTransaction | string {
+export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): TransactionRequest | string {
   if (!isWithinStructureLimit(body)) return 'the body has too many JSON elements';
   if (!isUtf8(body)) return 'the body is not valid UTF-8';
   let content: unknown;
@@ -58,22 +53,22 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
   }
   const operations: unknown = Object(content).operations;
   if (!Array.isArray(operations) || operations.length === 0) return 'the body must be {"operations": [ … ]}';
-  const commands = new CommandList(0, body.length);
-  let names = '';
+  const list = new CommandList(0, body.length);
+  const commands: Command[] = [];
   for (const operation of operations) {
     const fields: Readonly<Record<string, unknown>> = Object(operation);
     const op = fields['op'];
     const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
-    const fault =
+    const problem =
       traits === undefined
         ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}`
         : fillScratchCommand(traits, fields, nowMs);
-    if (traits === undefined || fault !== null) return `operation ${names.length + 1}: ${fault}`;
-    if (!fitsTransaction(commands, scratchCommand, itemBytesMax)) return 'the transaction is too large';
-    commands.add(scratchCommand);
-    names += String.fromCharCode(traits.command);
+    if (traits === undefined || problem !== null) return `operation ${commands.length + 1}: ${problem}`;
+    if (!fitsTransaction(list, scratchCommand, itemBytesMax)) return 'the transaction is too large';
+    list.add(scratchCommand);
+    commands.push(traits.command);
   }
-  return { commands, names };
+  return { kind: 'transaction', commands, encoded: list.bytes.subarray(0, list.length) };
 }
 
 /** Fills `scratchCommand`. Returns an error message, or null if the operation is valid. */

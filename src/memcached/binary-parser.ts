@@ -152,9 +152,10 @@ export class BinaryParser extends Request {
         this.argHigh = 0;
         this.argLow = this.extrasBytes === 0 ? 0 : buffer.readUInt32BE(extras);
         return this.complete(command, consumed);
-      case Command.stats:
-        this.subject = buffer.toString('latin1', this.keyStart, this.keyEnd);
-        return this.complete(statsCommandOf(this.subject), consumed);
+      case Command.stats: {
+        const subject = buffer.toString('latin1', this.keyStart, this.keyEnd);
+        return this.complete(statsCommandOf(subject), consumed, { kind: 'stats', subject });
+      }
       case Command.reply:
       case Command.lastReply:
       case Command.quit:

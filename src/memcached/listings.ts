@@ -48,8 +48,8 @@ export function readListing(
   // The smallest key that sorts after `after`.
   const from = after.length === 0 ? after : Buffer.concat([after, NUL_BYTE]);
   request.listingFlags = shown;
-  request.listing = { key, isExact, from, position: argument === 'P' ? value : null };
-  return request.complete(command, consumed);
+  const position = argument === 'P' ? value : null;
+  return request.complete(command, consumed, { kind: 'listing', key, isExact, from, position });
 }
 
 function parseKeyArgument(text: string, isEncoded: boolean): Buffer | null {

@@ -1,5 +1,6 @@
+import type { SessionRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
-import type { Request, SessionRequest } from '../requests/request.ts';
+import type { Request } from '../requests/request.ts';
 import { readListing } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
@@ -314,14 +315,12 @@ export class RequestParser extends TextRequest {
 
   #parseStats(buffer: Buffer, consumed: number): number {
     if (this.tokens.count > 1 && this.tokens.is(1, buffer, 'cachedump')) return this.#parseCacheDump(buffer, consumed);
-    this.#completeWithRestOfLine(Command.stats, buffer, consumed);
-    return this.complete(statsCommandOf(this.subject), consumed);
+    const subject = this.#restOfLine(buffer);
+    return this.complete(statsCommandOf(subject), consumed, { kind: 'stats', subject });
   }
 
   #parseSession(buffer: Buffer, consumed: number): number {
-    this.#completeWithRestOfLine(Command.session, buffer, consumed);
-    this.session = readSessionRequest(this.subject);
-    return consumed;
+    return this.complete(Command.session, consumed, readSessionRequest(this.#restOfLine(buffer)));
   }
 
   /** As in memcached, the streams may be repeated, and `fetchers` is the default. */
@@ -332,7 +331,7 @@ export class RequestParser extends TextRequest {
         return this.replyWith(ERROR, consumed);
       }
     }
-    return this.#completeWithRestOfLine(Command.watch, buffer, consumed);
+    return this.complete(Command.watch, consumed, { kind: 'watch', topics: this.#restOfLine(buffer) });
   }
 
   /** Only the dumps do anything. Expired items are removed without a crawler, so the other actions are no-ops. */
@@ -349,8 +348,8 @@ export class RequestParser extends TextRequest {
       tokens.is(2, buffer, 'all') || tokens.is(2, buffer, 'hash') || tokens.is(2, buffer, ONLY_SLAB_CLASS_ID);
     if (!isClass) return this.replyWith(BAD_SLAB_CLASS, consumed);
     if (action === 'crawl') return this.replyWith(OK, consumed);
-    this.subject = '';
-    return this.complete(action === 'metadump' ? Command.listKeys : Command.listMetaGets, consumed);
+    const command = action === 'metadump' ? Command.listKeys : Command.listMetaGets;
+    return this.complete(command, consumed, { kind: 'dump', itemsMax: Number.POSITIVE_INFINITY });
   }
 
   /** `stats cachedump <class> <limit>` */
@@ -362,8 +361,7 @@ export class RequestParser extends TextRequest {
     if (slabClass < 0 || limit < 0) return this.replyWith(BAD_LINE, consumed);
     if (slabClass >= SLAB_CLASSES) return this.replyWith(ILLEGAL_SLAB, consumed);
     if (!tokens.is(2, buffer, ONLY_SLAB_CLASS_ID)) return this.replyWith(END, consumed);
-    this.subject = String(limit);
-    return this.complete(Command.listSizes, consumed);
+    return this.complete(Command.listSizes, consumed, { kind: 'dump', itemsMax: limit || Number.POSITIVE_INFINITY });
   }
 
   /** Validates the line but changes nothing, because the only slab class has no pages to move. */
@@ -380,21 +378,20 @@ export class RequestParser extends TextRequest {
     return this.replyWith(second < 0 ? BAD_LINE : NO_SPARE_PAGES, consumed);
   }
 
-  /** Completes a request whose subject is the rest of its line. */
-  #completeWithRestOfLine(command: Command, buffer: Buffer, consumed: number): number {
+  /** Returns the line without its command name. */
+  #restOfLine(buffer: Buffer): string {
     const { tokens } = this;
-    this.subject = tokens.count === 1 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(tokens.count - 1));
-    return this.complete(command, consumed);
+    return tokens.count === 1 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(tokens.count - 1));
   }
 }
 
 /** Parses the rest of `session`, `session ID NEXT` or `session end`. */
 function readSessionRequest(words: string): SessionRequest {
-  if (words === '') return { action: 'open' };
-  if (words === 'end') return { action: 'end' };
+  if (words === '') return { kind: 'session', action: 'open' };
+  if (words === 'end') return { kind: 'session', action: 'end' };
   const [, clusterTag, id, next] = /^([0-9a-f]+)-([1-9]\d{0,15}) ([1-9]\d{0,15})$/.exec(words) ?? [];
-  if (clusterTag === undefined) return { action: 'malformed' };
-  return { action: 'resume', clusterTag, sessionId: Number(id), next: Number(next) };
+  if (clusterTag === undefined) return { kind: 'session', action: 'malformed' };
+  return { kind: 'session', action: 'resume', clusterTag, sessionId: Number(id), next: Number(next) };
 }
 
 /** A numbered write must have a reply, and one that can be rebuilt from the remembered result after a retry. */

@@ -27,7 +27,6 @@ export const Command = {
   gets: 15,
   /** A `set` whose item is too large. As in memcached, it deletes the old item and fails. */
   setTooLarge: 16,
-  /** `Request.subject` selects the statistics. */
   stats: 17,
   /** `lru_crawler metadump` */
   listKeys: 18,
@@ -49,17 +48,17 @@ export const Command = {
   metaDebug: 26,
   /** An ms of an item that is too large; like setTooLarge. */
   metaSetTooLarge: 27,
-  /** Opens a stream of log lines, and ends the connection's requests. `Request.subject` names the topics. */
+  /** Opens a stream of log lines, and ends the connection's requests. */
   watch: 28,
   /** Like `reply`; the connection is closed after it. */
   lastReply: 29,
   /** `lru_crawler mgdump` */
   listMetaGets: 30,
-  /** `stats cachedump`. `Request.subject` is the largest number of items, or 0 for all. */
+  /** `stats cachedump` */
   listSizes: 31,
-  /** Opens, resumes or ends a client session, as `Request.session` says. */
+  /** Opens, resumes or ends a client session. */
   session: 32,
-  /** Lists the items that `Request.listing` selects, in key order. */
+  /** Lists the selected items in key order. */
   list: 33,
   /** Opens a transaction: the following commands are buffered until `commit`. */
   begin: 34,
@@ -67,11 +66,11 @@ export const Command = {
   abort: 36,
   /** Compares a CAS value within a transaction. */
   check: 37,
-  /** Subscribes to the items that `Request.listing` selects. */
+  /** Subscribes to the selected items. */
   follow: 38,
   /** A subscriber asks to be told when its mirror contains all earlier writes. */
   current: 39,
-  /** A whole transaction in one request. `Request.subject` has the `Command` of each write, as one character. */
+  /** A whole transaction in one request. */
   transact: 40,
   /**
    * A `set` that leaves the existing item in place if it is rejected; memcached's own `set` removes it
@@ -106,11 +105,14 @@ export type Command = (typeof Command)[keyof typeof Command];
 
 /** One row of the command table. No property is optional, so the compiler reports an omission. */
 export interface CommandSpec {
+  /** The name that users know the command by, for the slow log. */
+  readonly displayName: string;
   /**
    * How the request is ordered within its connection. A `local` request does not involve the cluster, and `end` closes
    * the connection. A `read` may still go through the log: see `op`.
    */
   readonly kind: 'local' | 'read' | 'write' | 'end';
+  readonly handler: HandlerName;
   /**
    * The operation that represents this command in the Raft log, or null if the command never goes through the log.
    *
@@ -124,7 +126,7 @@ export interface CommandSpec {
    *
    * - `one`: `Request.key`.
    * - `many`: the same, or `Request.keyList` if `Request.hasMoreKeys` is set.
-   * - `prefix`: those that `Request.listing` selects.
+   * - `prefix`: those that its `ListingRequest` selects.
    * - `nested`: those of the commands in the transaction.
    */
   readonly keys: 'none' | 'one' | 'many' | 'prefix' | 'nested' | 'all';
@@ -140,21 +142,7 @@ export interface CommandSpec {
    */
   readonly permission: 'none' | 'read' | 'write' | 'readOrWrite' | 'anyWrite' | 'perCommand' | 'flush' | 'admin';
   readonly level: LevelRule;
-  /**
-   * The `stats` counters that the result updates, in addition to the get counters of a reply that returns items.
-   * `byFlags`: the reply writer chooses them, because they depend on the meta flags.
-   */
-  readonly counters:
-    | 'none'
-    | 'set'
-    | 'oversizedSet'
-    | 'cas'
-    | 'delete'
-    | 'incr'
-    | 'decr'
-    | 'touch'
-    | 'flush'
-    | 'byFlags';
+  readonly counters: CounterGroup;
   /** The `stats detail` counter of the key's prefix, in addition to the get counters. */
   readonly prefixCounter: 'sets' | 'deletes' | null;
   /** Whether the arguments are in `Request.meta`. */
@@ -168,6 +156,48 @@ export interface CommandSpec {
 }
 
 /**
+ * The code that runs an admitted request (`server/clients/handlers.ts`). A command that only reads or writes items uses
+ * `read` or `write`. `none` is for commands that the connection or its open transaction consumes without queueing them.
+ */
+export type HandlerName =
+  | 'read'
+  | 'refresh'
+  | 'write'
+  | 'reply'
+  | 'stats'
+  | 'notice'
+  | 'session'
+  | 'begin'
+  | 'commit'
+  | 'transact'
+  | 'watch'
+  | 'follow'
+  | 'sync'
+  | 'none';
+
+/** The `stats` counters that a command updates (`server/requests/counters.ts`). */
+export type CounterGroup =
+  | 'none'
+  // Counted once per request.
+  | 'set'
+  | 'oversizedSet'
+  | 'oversizedMetaSet'
+  | 'cas'
+  | 'delete'
+  | 'incr'
+  | 'decr'
+  | 'touch'
+  | 'flush'
+  // The same, but the meta flags or the commands of the transaction select the counters.
+  | 'setOrCas'
+  | 'incrOrDecr'
+  | 'perCommand'
+  // Counted once per key. As in memcached, `mg` with T counts only as a touch.
+  | 'get'
+  | 'getAndTouch'
+  | 'metaTouch';
+
+/**
  * The cluster level that a command needs (docs/internals/formats.md). Every node skips a batch that contains an
  * operation above the cluster level, including the writes of other clients, so such an operation must never be
  * proposed.
@@ -179,17 +209,18 @@ interface LevelRule {
    *
    * - a `Command`: that command runs instead.
    * - a `LevelRejection`: the request fails with an error that asks for an upgrade.
-   * - `unavailable`: the request fails with a temporary error.
+   * - `transactionsUnavailable`: the request fails with a temporary error.
    * - `catchUp`: the node performs a linearizable read instead, and the reply depends on the level that it then has.
    * - `admit`: nothing is checked, because every cluster has the level, or because `begin` has checked it.
    *
-   * The first two apply only once the node has caught up, and so knows the level. `unavailable` and `catchUp` also
-   * apply while the disks are full.
+   * The first two apply only once the node has caught up, and so knows the level. The next two also apply while the
+   * disks are full.
    */
-  readonly whenBelowMin: Command | LevelRejection | 'unavailable' | 'catchUp' | 'admit';
+  readonly whenBelowMin: Command | LevelRejection | 'transactionsUnavailable' | 'catchUp' | 'admit';
 }
 
 export interface LevelRejection {
+  readonly kind: 'needsUpgrade';
   /** Completes the error message "cannot …". */
   readonly action: string;
 }
@@ -221,12 +252,14 @@ export type ReplyShape =
   | 'none';
 
 const ANY_CLUSTER_LEVEL: LevelRule = { min: FIRST_LEVEL, whenBelowMin: 'admit' };
-const KEEP_TTL_REJECTION: LevelRejection = { action: 'keep the TTL' };
+const KEEP_TTL_REJECTION: LevelRejection = { kind: 'needsUpgrade', action: 'keep the TTL' };
 
 /** Rows are written out in full, so that a new property has to be decided for every command. */
 const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.reply]: {
+    displayName: 'reply',
     kind: 'local',
+    handler: 'reply',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -238,7 +271,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.set]: {
+    displayName: 'set',
     kind: 'write',
+    handler: 'write',
     op: Op.set,
     keys: 'one',
     permission: 'write',
@@ -250,7 +285,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.add]: {
+    displayName: 'add',
     kind: 'write',
+    handler: 'write',
     op: Op.add,
     keys: 'one',
     permission: 'write',
@@ -262,7 +299,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.replace]: {
+    displayName: 'replace',
     kind: 'write',
+    handler: 'write',
     op: Op.replace,
     keys: 'one',
     permission: 'write',
@@ -274,7 +313,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.append]: {
+    displayName: 'append',
     kind: 'write',
+    handler: 'write',
     op: Op.append,
     keys: 'one',
     permission: 'write',
@@ -286,7 +327,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.prepend]: {
+    displayName: 'prepend',
     kind: 'write',
+    handler: 'write',
     op: Op.prepend,
     keys: 'one',
     permission: 'write',
@@ -298,7 +341,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.cas]: {
+    displayName: 'cas',
     kind: 'write',
+    handler: 'write',
     op: Op.cas,
     keys: 'one',
     permission: 'write',
@@ -310,7 +355,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.put]: {
+    displayName: 'set',
     kind: 'write',
+    handler: 'write',
     op: Op.put,
     keys: 'one',
     permission: 'write',
@@ -322,7 +369,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.putKeepTtl]: {
+    displayName: 'set',
     kind: 'write',
+    handler: 'write',
     op: Op.putKeepTtl,
     keys: 'one',
     permission: 'write',
@@ -334,7 +383,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.putKeepTtlOrFail]: {
+    displayName: 'set',
     kind: 'write',
+    handler: 'write',
     op: Op.putKeepTtl,
     keys: 'one',
     permission: 'write',
@@ -346,7 +397,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.casKeepTtl]: {
+    displayName: 'cas',
     kind: 'write',
+    handler: 'write',
     op: Op.casKeepTtl,
     keys: 'one',
     permission: 'write',
@@ -358,7 +411,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.casKeepTtlOrFail]: {
+    displayName: 'cas',
     kind: 'write',
+    handler: 'write',
     op: Op.casKeepTtl,
     keys: 'one',
     permission: 'write',
@@ -371,7 +426,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   },
   // A `set` that fails must not leave the old value behind.
   [Command.setTooLarge]: {
+    displayName: 'set',
     kind: 'write',
+    handler: 'write',
     op: Op.delete,
     keys: 'one',
     permission: 'write',
@@ -383,7 +440,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'tooLarge',
   },
   [Command.delete]: {
+    displayName: 'delete',
     kind: 'write',
+    handler: 'write',
     op: Op.delete,
     keys: 'one',
     permission: 'write',
@@ -395,7 +454,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.incr]: {
+    displayName: 'incr',
     kind: 'write',
+    handler: 'write',
     op: Op.incr,
     keys: 'one',
     permission: 'write',
@@ -407,7 +468,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.decr]: {
+    displayName: 'decr',
     kind: 'write',
+    handler: 'write',
     op: Op.decr,
     keys: 'one',
     permission: 'write',
@@ -419,7 +482,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.touch]: {
+    displayName: 'touch',
     kind: 'write',
+    handler: 'write',
     op: Op.touch,
     keys: 'one',
     permission: 'write',
@@ -431,31 +496,37 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.gat]: {
+    displayName: 'gat',
     kind: 'write',
+    handler: 'write',
     op: Op.getAndTouch,
     keys: 'many',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'touch',
+    counters: 'getAndTouch',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'values',
   },
   [Command.gats]: {
+    displayName: 'gats',
     kind: 'write',
+    handler: 'write',
     op: Op.getAndTouch,
     keys: 'many',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'touch',
+    counters: 'getAndTouch',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'valuesWithCas',
   },
   [Command.flushAll]: {
+    displayName: 'flush_all',
     kind: 'write',
+    handler: 'write',
     op: Op.flushAll,
     keys: 'all',
     permission: 'flush',
@@ -467,115 +538,135 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'status',
   },
   [Command.get]: {
+    displayName: 'get',
     kind: 'read',
+    handler: 'read',
     op: Op.get,
     keys: 'many',
     permission: 'read',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'values',
   },
   [Command.gets]: {
+    displayName: 'gets',
     kind: 'read',
+    handler: 'read',
     op: Op.get,
     keys: 'many',
     permission: 'read',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'valuesWithCas',
   },
   [Command.probe]: {
+    displayName: 'get',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'none',
     permission: 'none',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'values',
   },
   [Command.metaGet]: {
+    displayName: 'mg',
     kind: 'read',
+    handler: 'read',
     op: Op.metaGet,
     keys: 'one',
     permission: 'readOrWrite',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: true,
     canBeNumbered: false,
     reply: 'metaItem',
   },
   [Command.metaPeek]: {
+    displayName: 'mg',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'one',
     permission: 'read',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: true,
     canBeNumbered: false,
     reply: 'metaItem',
   },
   [Command.metaRefresh]: {
+    displayName: 'mg',
     kind: 'read',
+    handler: 'refresh',
     op: Op.metaGet,
     keys: 'one',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'none',
+    counters: 'get',
     prefixCounter: null,
     isMeta: true,
     canBeNumbered: false,
     reply: 'metaItem',
   },
   [Command.metaTouch]: {
+    displayName: 'mg',
     kind: 'write',
+    handler: 'write',
     op: Op.metaGet,
     keys: 'one',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'touch',
+    counters: 'metaTouch',
     prefixCounter: null,
     isMeta: true,
     canBeNumbered: false,
     reply: 'metaItem',
   },
   [Command.metaSet]: {
+    displayName: 'ms',
     kind: 'write',
+    handler: 'write',
     op: Op.metaSet,
     keys: 'one',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'byFlags',
+    counters: 'setOrCas',
     prefixCounter: 'sets',
     isMeta: true,
     canBeNumbered: true,
     reply: 'metaStored',
   },
   [Command.metaSetTooLarge]: {
+    displayName: 'ms',
     kind: 'write',
+    handler: 'write',
     op: Op.delete,
     keys: 'one',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'byFlags',
+    counters: 'oversizedMetaSet',
     prefixCounter: 'sets',
     isMeta: true,
     canBeNumbered: true,
     reply: 'metaTooLarge',
   },
   [Command.metaDelete]: {
+    displayName: 'md',
     kind: 'write',
+    handler: 'write',
     op: Op.metaDelete,
     keys: 'one',
     permission: 'write',
@@ -587,19 +678,23 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'metaDeleted',
   },
   [Command.metaArithmetic]: {
+    displayName: 'ma',
     kind: 'write',
+    handler: 'write',
     op: Op.metaArithmetic,
     keys: 'one',
     permission: 'write',
     level: ANY_CLUSTER_LEVEL,
-    counters: 'byFlags',
+    counters: 'incrOrDecr',
     prefixCounter: null,
     isMeta: true,
     canBeNumbered: true,
     reply: 'metaNumber',
   },
   [Command.metaDebug]: {
+    displayName: 'me',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'one',
     permission: 'read',
@@ -611,7 +706,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'metaDebug',
   },
   [Command.list]: {
+    displayName: 'list',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'prefix',
     permission: 'read',
@@ -623,7 +720,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'page',
   },
   [Command.follow]: {
+    displayName: 'follow',
     kind: 'read',
+    handler: 'follow',
     op: null,
     keys: 'prefix',
     permission: 'read',
@@ -635,7 +734,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'subscription',
   },
   [Command.current]: {
+    displayName: 'mn',
     kind: 'read',
+    handler: 'sync',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -647,7 +748,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'sync',
   },
   [Command.listKeys]: {
+    displayName: 'lru_crawler',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'all',
     permission: 'read',
@@ -659,7 +762,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'keyDump',
   },
   [Command.listMetaGets]: {
+    displayName: 'lru_crawler',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'all',
     permission: 'read',
@@ -671,7 +776,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'mgDump',
   },
   [Command.listSizes]: {
+    displayName: 'stats',
     kind: 'read',
+    handler: 'read',
     op: null,
     keys: 'all',
     permission: 'read',
@@ -683,7 +790,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'sizeDump',
   },
   [Command.watch]: {
+    displayName: 'watch',
     kind: 'local',
+    handler: 'watch',
     op: null,
     keys: 'all',
     permission: 'read',
@@ -695,7 +804,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.stats]: {
+    displayName: 'stats',
     kind: 'local',
+    handler: 'stats',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -707,7 +818,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'stats',
   },
   [Command.statsOfOthers]: {
+    displayName: 'stats',
     kind: 'local',
+    handler: 'stats',
     op: null,
     keys: 'all',
     permission: 'read',
@@ -719,7 +832,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'stats',
   },
   [Command.statsControl]: {
+    displayName: 'stats',
     kind: 'local',
+    handler: 'stats',
     op: null,
     keys: 'none',
     permission: 'admin',
@@ -731,7 +846,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'stats',
   },
   [Command.session]: {
+    displayName: 'session',
     kind: 'write',
+    handler: 'session',
     op: Op.beginSession,
     keys: 'none',
     permission: 'anyWrite',
@@ -743,7 +860,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.begin]: {
+    displayName: 'begin',
     kind: 'write',
+    handler: 'begin',
     op: Op.transaction,
     keys: 'none',
     permission: 'none',
@@ -755,7 +874,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.check]: {
+    displayName: 'check',
     kind: 'write',
+    handler: 'none',
     op: Op.check,
     keys: 'one',
     permission: 'read',
@@ -767,19 +888,23 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'none',
   },
   [Command.commit]: {
+    displayName: 'commit',
     kind: 'write',
+    handler: 'commit',
     op: Op.transaction,
     keys: 'nested',
     permission: 'none',
     level: { min: 5, whenBelowMin: 'admit' },
-    counters: 'none',
+    counters: 'perCommand',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: true,
     reply: 'transaction',
   },
   [Command.abort]: {
+    displayName: 'abort',
     kind: 'local',
+    handler: 'none',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -791,19 +916,23 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'none',
   },
   [Command.transact]: {
+    displayName: 'commit',
     kind: 'write',
+    handler: 'transact',
     op: Op.transaction,
     keys: 'nested',
     permission: 'perCommand',
-    level: { min: 5, whenBelowMin: 'unavailable' },
-    counters: 'none',
+    level: { min: 5, whenBelowMin: 'transactionsUnavailable' },
+    counters: 'perCommand',
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
     reply: 'transaction',
   },
   [Command.noop]: {
+    displayName: 'mn',
     kind: 'local',
+    handler: 'reply',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -815,7 +944,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.notice]: {
+    displayName: 'mn',
     kind: 'local',
+    handler: 'notice',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -827,7 +958,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.lastReply]: {
+    displayName: 'lastReply',
     kind: 'local',
+    handler: 'reply',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -839,7 +972,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'fixed',
   },
   [Command.quit]: {
+    displayName: 'quit',
     kind: 'end',
+    handler: 'none',
     op: null,
     keys: 'none',
     permission: 'none',
@@ -851,7 +986,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     reply: 'none',
   },
   [Command.hangUp]: {
+    displayName: 'hangUp',
     kind: 'end',
+    handler: 'none',
     op: null,
     keys: 'none',
     permission: 'none',

@@ -17,6 +17,7 @@ function copyUint64(source: Uint64, target: Uint64): void {
  * command accepts all letters, and ignores those that have no meaning for it.
  */
 export class MetaFlags {
+  readonly kind = 'meta';
   /** T */
   exptimeSeconds = 0;
   /** N */
@@ -61,6 +62,11 @@ export class MetaFlags {
     copy.#lowercaseFlagBits = this.#lowercaseFlagBits;
     copy.#uppercaseFlagBits = this.#uppercaseFlagBits;
     return copy;
+  }
+
+  /** For `ma`: whether the mode subtracts the delta. */
+  get isDecrement(): boolean {
+    return this.mode === 'D' || this.mode === '-';
   }
 
   has(letter: string): boolean {

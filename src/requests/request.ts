@@ -1,3 +1,4 @@
+import type { Argument } from './arguments.ts';
 import { Command } from './commands.ts';
 import { KeyList } from './key-list.ts';
 import { MetaFlags } from './meta-flags.ts';
@@ -20,23 +21,6 @@ export interface ParserLimits {
    */
   readonly multiGetLineBytesMax: number;
 }
-
-/** The items that a `list` or `follow` selects. */
-export interface ListingRequest {
-  /** The key prefix or, if `isExact` is set, the key. */
-  readonly key: Buffer;
-  readonly isExact: boolean;
-  /** The first key to list; empty to start at the beginning. */
-  readonly from: Buffer;
-  /** The position of the client's existing mirror; null if it has none. */
-  readonly position: string | null;
-}
-
-/** The argument of `session`. */
-export type SessionRequest =
-  | { readonly action: 'open' | 'end' | 'malformed' }
-  /** `next` is the sequence number of the first write that the client will send or retry. */
-  | { readonly action: 'resume'; readonly clusterTag: string; readonly sessionId: number; readonly next: number };
 
 /**
  * What a request of an anonymous client means for its login.
@@ -81,11 +65,8 @@ export abstract class Request {
    * null.
    */
   decodedKey: Buffer | null = null;
-  /** For `stats` and `watch`: the rest of the line, such as `detail on`. For dumps: the item limit, or empty. */
-  subject = '';
-  session: SessionRequest = { action: 'malformed' };
-  /** For list and follow. */
-  listing: ListingRequest | null = null;
+  /** Read it with `argumentOf`. */
+  argument: Argument | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
   swallowBytes = -1;
   /** The length of the line ending after the skipped block, or SKIP_CRLF_OR_LF. */
@@ -138,8 +119,9 @@ export abstract class Request {
   }
 
   /** Ends a request that the server must execute. */
-  complete(command: Command, consumed: number): number {
+  complete(command: Command, consumed: number, argument: Argument | null = null): number {
     this.command = command;
+    this.argument = argument;
     return consumed;
   }
 

@@ -1,5 +1,6 @@
 import type { Clock } from '../../src/base/clock.ts';
 import type { HttpParser } from '../../src/http/parser.ts';
+import { argumentOf } from '../../src/requests/arguments.ts';
 import { Command } from '../../src/requests/commands.ts';
 import { RequestReader } from '../../src/server/clients/request-reader.ts';
 import { createHttpProtocol } from '../../src/server/protocols/http.ts';
@@ -36,7 +37,7 @@ export function readRequests(chunks: readonly Buffer[]): string[] {
 }
 
 function describeRequest(parser: HttpParser, input: Buffer): string {
-  const { command, reply, keyStart, keyEnd, valueStart, valueEnd, exptimeSeconds, argHigh, argLow, listing } = parser;
+  const { command, reply, keyStart, keyEnd, valueStart, valueEnd, exptimeSeconds, argHigh, argLow } = parser;
   const bytes = parser.source ?? input;
   const end = parser.isLastOnConnection ? ' last' : '';
   const key = bytes.toString('latin1', keyStart, keyEnd);
@@ -44,10 +45,14 @@ function describeRequest(parser: HttpParser, input: Buffer): string {
     case Command.reply:
       return `${reply.toString('latin1', 0, 3)}${end}`;
     case Command.list:
-    case Command.follow:
-      return `${nameOf(command)} ${listing?.key} ${listing?.from} ${listing?.position}${end}`;
-    case Command.transact:
-      return `transact ${argLow} ${valueEnd - valueStart}${end}`;
+    case Command.follow: {
+      const listing = argumentOf(parser, 'listing');
+      return `${nameOf(command)} ${listing.key} ${listing.from} ${listing.position}${end}`;
+    }
+    case Command.transact: {
+      const { commands, encoded } = argumentOf(parser, 'transaction');
+      return `transact ${commands.length} ${encoded.length}${end}`;
+    }
     case Command.gets:
     case Command.delete:
       return `${nameOf(command)} ${key}${end}`;

@@ -7,7 +7,7 @@ const ITEM_BYTES_MAX = 16 * 1024 * 1024;
 function read(operation: string, encoding: BufferEncoding = 'utf8'): number | string {
   const body = Buffer.from(`{"operations":[${operation}]}`, encoding);
   const transaction = readTransaction(body, ITEM_BYTES_MAX, 0);
-  return typeof transaction === 'string' ? transaction : transaction.commands.count;
+  return typeof transaction === 'string' ? transaction : transaction.commands.length;
 }
 
 describe('the body of a transaction', () => {

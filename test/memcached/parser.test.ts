@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { LINE_BYTES_MAX, RequestParser } from '../../src/memcached/parser.ts';
 import { BAD_LINE, ERROR } from '../../src/memcached/replies.ts';
+import { argumentOf } from '../../src/requests/arguments.ts';
 import { Command } from '../../src/requests/commands.ts';
 import type { KeyList } from '../../src/requests/key-list.ts';
 import { EMPTY_REPLY, SKIP_CRLF_OR_LF } from '../../src/requests/request.ts';
@@ -29,7 +30,7 @@ function describeRequest(parser: RequestParser, bytes: Buffer): string {
     case Command.stats:
     case Command.statsControl:
     case Command.statsOfOthers:
-      return `stats ${parser.subject}`;
+      return `stats ${argumentOf(parser, 'stats').subject}`;
     case Command.quit:
     case Command.hangUp:
     case Command.listKeys:

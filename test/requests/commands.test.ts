@@ -31,6 +31,16 @@ describe('the command table', () => {
     }
   });
 
+  it('has a handler for exactly the commands that get a reply of their own', () => {
+    expect(namesWhere(({ handler, reply }) => (handler === 'none') !== (reply === 'none'))).toEqual([]);
+  });
+
+  it('uses the plain read and write handlers only for commands of that kind', () => {
+    expect(namesWhere(({ handler, kind }) => (handler === 'read' || handler === 'write') && handler !== kind)).toEqual(
+      [],
+    );
+  });
+
   it('counts a write by prefix only if it has exactly one key', () => {
     expect(namesWhere(({ prefixCounter, keys }) => prefixCounter !== null && keys !== 'one')).toEqual([]);
   });

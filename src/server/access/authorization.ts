@@ -1,7 +1,8 @@
 import { CommandReader } from '../../kv/operations/command-reader.ts';
+import { argumentOf, type ListingRequest, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import { PROBE_KEY } from '../../requests/probe-key.ts';
-import { EMPTY_REPLY, type ListingRequest, type Request } from '../../requests/request.ts';
+import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import type { MissingPermission } from './denials.ts';
 import type { Grants } from './grants.ts';
 
@@ -16,31 +17,36 @@ const SPACE = 0x20;
 type KeyAccess = 'read' | 'write';
 
 /**
- * Returns null if the grants allow the request. Two reads are replaced instead of denied: see `Command.metaPeek` and
+ * Returns the command that the request runs as. Two reads are downgraded instead of denied: see `Command.metaPeek` and
  * `Command.probe`.
+ */
+export function downgrade(command: Command, request: Request, input: Buffer, grants: Grants): Command {
+  if (commandSpecOf(command).permission === 'readOrWrite') {
+    const mayWrite = grants.write.covers(request.decodedKey ?? input, request.keyStart, request.keyEnd);
+    return mayWrite || !grants.isEnforced ? command : Command.metaPeek;
+  }
+  const isDeniedProbe = isHealthProbe(request, input) && !grants.read.covers(input, request.keyStart, request.keyEnd);
+  return isDeniedProbe ? Command.probe : command;
+}
+
+/**
+ * Returns null if the grants allow the request to run as `command`.
  * @param input the buffer that the request's ranges refer to
  */
-export function authorize(request: Request, input: Buffer, grants: Grants): MissingPermission | null {
-  const { permission } = commandSpecOf(request.command);
+export function authorize(command: Command, request: Request, input: Buffer, grants: Grants): MissingPermission | null {
+  const { permission } = commandSpecOf(command);
   switch (permission) {
     case 'none':
       return null;
     case 'write':
       return checkKeys(request, input, grants, 'write');
-    case 'read': {
-      const missing = checkKeys(request, input, grants, 'read');
-      if (missing === null || !isHealthProbe(request, input)) return missing;
-      request.command = Command.probe;
-      return null;
-    }
+    case 'read':
     case 'readOrWrite':
-      if (grants.write.covers(request.decodedKey ?? input, request.keyStart, request.keyEnd)) return null;
-      if (grants.isEnforced) request.command = Command.metaPeek;
       return checkKeys(request, input, grants, 'read');
     case 'anyWrite':
       return grants.write.prefixes.length > 0 ? null : { permission: 'write', target: 'a session' };
     case 'perCommand':
-      return checkTransaction(input.subarray(request.valueStart, request.valueEnd), request.subject, grants);
+      return checkTransaction(argumentOf(request, 'transaction'), grants);
     case 'flush':
       return grants.flush ? null : { permission, target: 'flush_all' };
     case 'admin':
@@ -48,8 +54,10 @@ export function authorize(request: Request, input: Buffer, grants: Grants): Miss
   }
 }
 
-function isHealthProbe(request: Request, input: Buffer): boolean {
-  return request.command === Command.get && !request.hasMoreKeys && request.key(input) === PROBE_KEY;
+function isHealthProbe({ command, hasMoreKeys, keyStart, keyEnd }: Request, input: Buffer): boolean {
+  if (command !== Command.get || hasMoreKeys || keyEnd - keyStart !== PROBE_KEY.length) return false;
+  for (let i = 0; i < PROBE_KEY.length; i++) if (input[keyStart + i] !== PROBE_KEY.charCodeAt(i)) return false;
+  return true;
 }
 
 function checkKeys(request: Request, input: Buffer, grants: Grants, access: KeyAccess): MissingPermission | null {
@@ -58,7 +66,7 @@ function checkKeys(request: Request, input: Buffer, grants: Grants, access: KeyA
   if (keys === 'one' || keys === 'many') {
     return checkKey(request.decodedKey ?? input, request.keyStart, request.keyEnd, grants, access);
   }
-  return checkSelection(keys === 'prefix' ? request.listing : null, grants, access);
+  return checkSelection(keys === 'prefix' ? argumentOf(request, 'listing') : null, grants, access);
 }
 
 function checkKeyList(request: Request, input: Buffer, grants: Grants, access: KeyAccess): MissingPermission | null {
@@ -94,15 +102,12 @@ export function checkSelection(
 
 const reader = new CommandReader();
 
-/**
- * @param commands the encoded commands of a transaction
- * @param names the `Command` of each, as one character
- */
-export function checkTransaction(commands: Buffer, names: string, grants: Grants): MissingPermission | null {
-  for (let offset = 0, index = 0; offset < commands.length; index++) {
-    offset = reader.read(commands, offset);
-    const access = commandSpecOf(names.charCodeAt(index) as Command).permission === 'read' ? 'read' : 'write';
-    const missing = checkKey(commands, reader.keyStart, reader.valueStart, grants, access);
+export function checkTransaction({ commands, encoded }: TransactionRequest, grants: Grants): MissingPermission | null {
+  let offset = 0;
+  for (const [index, command] of commands.entries()) {
+    offset = reader.read(encoded, offset);
+    const access = commandSpecOf(command).permission === 'read' ? 'read' : 'write';
+    const missing = checkKey(encoded, reader.keyStart, reader.valueStart, grants, access);
     if (missing !== null) return { ...missing, position: index + 1 };
   }
   return null;

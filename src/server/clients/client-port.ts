@@ -6,7 +6,7 @@ import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
 import { Connection } from './connection.ts';
-import { type ClientPortOptions, type ConnectionHost, createSharedState } from './connection-host.ts';
+import { type ClientPortOptions, type ConnectionHost, createPortServices } from './connection-host.ts';
 import { ConnectionSet } from './connection-set.ts';
 import { openListener } from './listener.ts';
 
@@ -107,7 +107,7 @@ export function createConnectionHost(
   clients: ConnectionSet,
 ): ConnectionHost<Connection> {
   return {
-    ...createSharedState(options, limits, clients),
+    ...createPortServices(options, limits, clients),
     serveSoon: createScheduler(),
     onEstablished: (connection) => clients.markEstablished(connection),
     onClosed: (connection) => clients.remove(connection),

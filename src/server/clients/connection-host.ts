@@ -1,3 +1,4 @@
+import type { Clock } from '../../base/clock.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
@@ -6,9 +7,9 @@ import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import { createProtocols, type HttpAccess, WATCH_FORMAT } from '../protocols/protocols.ts';
-import { newCounters } from '../requests/counters.ts';
+import { type Counters, newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
-import type { ConnectionInfo } from '../requests/protocol.ts';
+import type { ConnectionInfo, Protocol } from '../requests/protocol.ts';
 import { SlotPool } from '../requests/slots.ts';
 import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
@@ -47,8 +48,43 @@ interface OpenConnections extends Iterable<MemoryHolder> {
 const MEMORY_LIMIT_REACHED =
   'the memory limit for clients was reached; closed the connections that held the most memory for the longest time';
 
-/** Creates the state that all connections of a node share. */
-export function createSharedState(options: ClientPortOptions, limits: ClientLimits, clients: OpenConnections) {
+/** What all connections of a node share. Each part of a connection picks the services that it uses. */
+export interface PortServices {
+  readonly clock: Clock;
+  readonly replica: Replica;
+  readonly limits: ClientLimits;
+  readonly protocols: Readonly<Record<'clientPort' | 'httpPort', Protocol>>;
+
+  // Admission.
+  readonly flushGuard: FlushGuard;
+  readonly denials: Denials;
+
+  // Fairness: memory, CPU time and the log each have one arbiter.
+  readonly memory: PortMemory;
+  readonly scheduler: Replica['scheduler'];
+  readonly largeWrites: LargeWrites;
+  readonly commandSplitter: CommandSplitter;
+
+  // Reused memory.
+  readonly slots: SlotPool;
+  /** Collects the replies of whichever connection is being served. */
+  readonly output: Output;
+
+  // Streams.
+  readonly watchers: Watchers;
+  readonly subscribers: Subscribers;
+
+  // Statistics.
+  readonly counters: Counters;
+  readonly prefixes: PrefixCounts;
+  readonly slowRequests: SlowRequests | null;
+}
+
+export function createPortServices(
+  options: ClientPortOptions,
+  limits: ClientLimits,
+  clients: OpenConnections,
+): PortServices {
   const { clock, replica } = options;
   const counters = newCounters();
   const rateLimitedLog = createRateLimitedLog(clock, options.logger);
@@ -62,7 +98,6 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     replica,
     limits,
     counters,
-    /** Collects the replies of whichever connection is being served. */
     output: new Output(),
     watchers: new Watchers(replica, limits, counters, WATCH_FORMAT),
     subscribers: new Subscribers(replica, clock, memory),
@@ -84,7 +119,7 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
 }
 
 /** What a connection needs from its port. */
-export interface ConnectionHost<Connection> extends ReturnType<typeof createSharedState> {
+export interface ConnectionHost<Connection> extends PortServices {
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
   /** Called when the client has logged in or, if it does not have to, has sent its first byte. */

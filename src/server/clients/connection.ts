@@ -9,6 +9,7 @@ import type { Counters } from '../requests/counters.ts';
 import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
 import type { MemoryHolder } from '../sharing/memory.ts';
+import { ClientState } from './client-state.ts';
 import type { ConnectionHost } from './connection-host.ts';
 import {
   hasInputEnded,
@@ -55,7 +56,8 @@ export class Connection implements ReplyContext, MemoryHolder {
   readonly #host: ConnectionHost<Connection>;
   readonly #reader: RequestReader;
   readonly #writer: SocketWriter;
-  readonly #pipeline: Pipeline<Connection>;
+  readonly #client: ClientState;
+  readonly #pipeline: Pipeline;
   #inputState: InputState = 'reading';
   #outputState: OutputState = 'serving';
   /** Whether there has been any I/O since the last idle check. */
@@ -75,9 +77,10 @@ export class Connection implements ReplyContext, MemoryHolder {
     );
     this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
-      host.serveSoon(this);
+      this.serveSoon();
     });
-    this.#pipeline = new Pipeline<Connection>(this, host);
+    this.#client = new ClientState(this, host);
+    this.#pipeline = new Pipeline(this, this.#client, host);
     socket.setNoDelay(true);
     socket.on('data', (chunk: Buffer) => this.#handleData(chunk));
     socket.on('end', () => this.#endInput());
@@ -100,11 +103,13 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   get activity(): ConnectionActivity {
     if (this.#inputState === 'stopped') return 'closing';
-    if (this.#pipeline.stream !== null) return 'streaming';
+    if (this.#client.stream !== null) return 'streaming';
     if (this.#reader.isSkippingDataBlock) return 'skipping';
     if (this.#socket.writableLength > 0) return 'writing';
     return this.#pipeline.head === null ? 'reading' : 'waiting';
   }
+
+  readonly serveSoon = (): void => this.#host.serveSoon(this);
 
   /** Writes the replies that are ready, retries a waiting request, and sends all output in one write. */
   serve(): void {
@@ -118,7 +123,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     while (hasWaitingRequest(this.#inputState) && !scheduler.isPostponed(this) && this.#submitRequests()) {
       this.#writeReplies();
     }
-    const { stream } = this.#pipeline;
+    const { stream } = this.#client;
     if (stream !== null && hasInputEnded(this.#inputState)) stream.finish();
     while (stream?.sendNext(this.#writer, this)) this.#writeReplies();
     this.#writer.send();
@@ -128,13 +133,13 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Executes the requests that have arrived, refuses later ones, and then closes the connection. */
   drain(): void {
     this.#applyOutputEvent('drain');
-    this.#host.serveSoon(this);
+    this.serveSoon();
   }
 
   /** Like `drain`, but also refuses the requests that are waiting in the input buffer. */
   refuseRequests(): void {
     this.#applyOutputEvent('refuse');
-    this.#host.serveSoon(this);
+    this.serveSoon();
   }
 
   destroy(): void {
@@ -149,16 +154,19 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   /** Closes the connection if its user was removed, or may no longer read its stream. */
   reauthorize(): void {
-    if (!this.#pipeline.reauthorize()) this.evict();
+    if (!this.#client.reauthorize()) this.evict();
   }
 
   heldBytes(): number {
-    return this.#reader.input.heldBytes + this.#pipeline.heldBytes() + this.#writer.heldBytes();
+    return (
+      this.#reader.input.heldBytes + this.#client.heldBytes() + this.#pipeline.heldBytes() + this.#writer.heldBytes()
+    );
   }
 
   /** Called at regular intervals. Returns how many consecutive checks have found the connection idle. */
   checkIdle(): number {
-    const { stream, head } = this.#pipeline;
+    const { stream } = this.#client;
+    const { head } = this.#pipeline;
     const awaitsStream = stream !== null && this.#socket.writableLength === 0;
     const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
@@ -171,7 +179,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   get idleTimeoutMs(): number {
     const { loginMsMax, transactionIdleMsMax, connectionIdleMsMax } = this.#host.limits;
     if (!this.#reader.isLoggedIn) return loginMsMax;
-    if (this.#pipeline.isInTransaction) return transactionIdleMsMax;
+    if (this.#client.transaction.isOpen) return transactionIdleMsMax;
     return connectionIdleMsMax === 0 ? Number.POSITIVE_INFINITY : connectionIdleMsMax;
   }
 
@@ -222,7 +230,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.#noteArrival(chunk.length);
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
-    if (this.#pipeline.head?.pendingResultCount === 0) this.#host.serveSoon(this);
+    if (this.#pipeline.head?.pendingResultCount === 0) this.serveSoon();
     this.#advanceStates();
   }
 
@@ -238,7 +246,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Thousands of clients may disconnect at once, so closing their connections is time-sliced. */
   #endInput(): void {
     this.#applyInputEvent('endOfInput');
-    if (this.mayContinue()) this.#host.serveSoon(this);
+    if (this.mayContinue()) this.serveSoon();
   }
 
   #handleClose(): void {
@@ -246,6 +254,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.#applyInputEvent('stop');
     this.#reader.input.clear();
     this.#writer.release();
+    this.#client.close();
     this.#pipeline.abandon();
     this.#host.onClosed(this);
   }
@@ -295,20 +304,20 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Returns false if the request that the parser holds has to wait. */
   #submitParsed(buffer: Buffer): boolean {
     const { parser } = this.protocol;
-    const pipeline = this.#pipeline;
+    const client = this.#client;
     if (commandKindOf(parser.command) === 'end') {
       this.#applyInputEvent('stop');
-      if (pipeline.stream !== null) this.#host.serveSoon(this);
+      if (client.stream !== null) this.serveSoon();
       return true;
     }
     const isRefusing = this.#outputState === 'refusing' || this.#outputState === 'closing';
-    if (!pipeline.submit(parser.source ?? buffer, this.#reader.requestBytes, isRefusing)) return false;
+    if (!this.#pipeline.submit(parser.source ?? buffer, this.#reader.requestBytes, isRefusing)) return false;
     this.traffic.requests++;
     if (commandKindOf(parser.command) === 'write') this.traffic.writes++;
     this.#reader.consumeRequest();
-    if (pipeline.stream === null) {
+    if (client.stream === null) {
       if (parser.isLastOnConnection) this.#applyInputEvent('stop');
-    } else if (parser.isLastOnConnection || !pipeline.stream.allowsRequests) this.#applyInputEvent('takeOver');
+    } else if (parser.isLastOnConnection || !client.stream.allowsRequests) this.#applyInputEvent('takeOver');
     return true;
   }
 
@@ -340,10 +349,10 @@ export class Connection implements ReplyContext, MemoryHolder {
    */
   #scheduleClose(): void {
     const { clock, limits } = this.#host;
-    if (this.#pipeline.wantsShutdownNotice && !hasInputEnded(this.#inputState)) {
+    if (this.#client.wantsShutdownNotice && !hasInputEnded(this.#inputState)) {
       this.#pipeline.queueReply(this.protocol.encodeStatus('stopped'));
       this.#applyInputEvent('stop');
-      this.#host.serveSoon(this);
+      this.serveSoon();
     } else if (this.#pipeline.head === null) {
       // Waits one more event loop iteration, to read the requests that arrived while this process was busy.
       clock.after(limits.shutdownGraceMs, () => clock.endOfIteration(() => this.#endInput()));

@@ -32,11 +32,9 @@ export class PendingReads {
   /** Registers the read at the tail of the queue. */
   add(slot: Slot, replica: Replica): void {
     this.#firstPendingSlot ??= slot;
-    slot.ownsReadConfirmation = !this.#isConfirmationRequested;
     if (this.#isConfirmationRequested) return;
     this.#isConfirmationRequested = true;
-    slot.pendingResultCount = 1;
-    replica.read(slot);
+    slot.requestReadConfirmation(replica);
   }
 
   /**

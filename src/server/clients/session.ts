@@ -1,8 +1,8 @@
 import { AUTHOR_LEVEL, Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
-import { Command } from '../../requests/commands.ts';
-import { EMPTY_REPLY, type Request, type SessionRequest } from '../../requests/request.ts';
-import { propose } from '../requests/proposals.ts';
+import type { SessionRequest } from '../../requests/arguments.ts';
+import { EMPTY_REPLY } from '../../requests/request.ts';
+import type { Proposer } from '../requests/proposals.ts';
 import { type ConnectionReplyStatus, clusterTagOf } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 
@@ -14,14 +14,14 @@ const scratchCommand = new WriteCommand();
  */
 export class ConnectionSession {
   readonly #replica: Replica;
-  readonly #writeProposer: Pick<Replica, 'propose'>;
+  readonly #writeProposer: Proposer;
   /** Null until the client has opened or resumed a session on this connection. */
   #sessionPosition: { sessionId: number; epoch: number; number: number } | null = null;
   /** Whether the pending `session` command has a user, but may reach the log without an author. */
   #mayLackAuthor = false;
 
-  constructor(replica: Replica, writes: Pick<Replica, 'propose'>) {
-    this.#writeProposer = writes;
+  constructor(replica: Replica, writeProposer: Proposer) {
+    this.#writeProposer = writeProposer;
     this.#replica = replica;
   }
 
@@ -29,15 +29,15 @@ export class ConnectionSession {
     return this.#sessionPosition !== null;
   }
 
-  /** Proposes a numbered write or a `session` command. Returns a status instead if there is nothing to propose. */
-  submit(slot: Slot, parser: Request, input: Buffer): ConnectionReplyStatus | null {
-    if (parser.command === Command.session) return this.#submitSessionCommand(slot, parser.session);
-    if (this.#sessionPosition === null) return 'noSession';
-    this.#sessionPosition.number = parser.number;
-    propose(slot, parser, input, this);
-    // A retry gets the remembered result, which has no item, and its reply must be the same.
-    slot.found = null;
-    return null;
+  /**
+   * Returns what proposes the next write, or null if the write has a sequence number but no session is open.
+   * @param number the write's sequence number; 0 for none
+   */
+  proposerFor(number: number): Proposer | null {
+    if (number === 0) return this.#writeProposer;
+    if (this.#sessionPosition === null) return null;
+    this.#sessionPosition.number = number;
+    return this;
   }
 
   propose(write: WriteCommand, completion: WriteCompletion): void {
@@ -62,7 +62,8 @@ export class ConnectionSession {
     return { kind: 'sessionOpened', clusterTag: clusterTagOf(this.#replica), sessionId, last };
   }
 
-  #submitSessionCommand(slot: Slot, request: SessionRequest): ConnectionReplyStatus | null {
+  /** Proposes a `session` command. Returns the reply instead if there is nothing to propose. */
+  startSessionCommand(slot: Slot, request: SessionRequest): ConnectionReplyStatus | null {
     switch (request.action) {
       case 'open':
         return this.#proposeSessionCommand(slot, Op.beginSession, null);
@@ -80,9 +81,9 @@ export class ConnectionSession {
     }
   }
 
-  #proposeSessionCommand(slot: Slot, op: Op, place: SessionPosition | null): null {
+  #proposeSessionCommand(slot: Slot, op: Op, position: SessionPosition | null): null {
     scratchCommand.begin(op, EMPTY_REPLY, 0, 0);
-    scratchCommand.session = place;
+    scratchCommand.session = position;
     this.#mayLackAuthor = slot.user !== null && !this.#replica.mayPropose(Op.author);
     slot.pendingResultCount = 1;
     this.#replica.propose(scratchCommand, slot);

@@ -1,12 +1,9 @@
 import type { Socket } from 'node:net';
 import type { Job } from '../../base/background-scheduler.ts';
 import type { LargeValue } from '../../requests/output.ts';
-import type { ConnectionHost } from './connection-host.ts';
+import type { PortServices } from './connection-host.ts';
 
-type WriterHost = Pick<
-  ConnectionHost<unknown>,
-  'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'scheduler'
->;
+type WriterHost = Pick<PortServices, 'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'scheduler'>;
 
 /**
  * Moves the replies of one connection from the shared output buffer to its socket. A large value is sent in pieces,

@@ -1,23 +1,20 @@
 import { CommandList, fitsTransaction } from '../../kv/operations/command-list.ts';
 import { Op, opTraits } from '../../kv/operations/operations.ts';
+import type { TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
-import { admit, type Client } from '../access/admission.ts';
+import { admit, type Client, isAdmitted } from '../access/admission.ts';
 import { checkTransaction } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
 import type { Grants } from '../access/grants.ts';
 import { buildWriteCommand } from '../requests/proposals.ts';
 import type { ConnectionReplyStatus } from '../requests/protocol.ts';
-import type { Slot } from '../requests/slots.ts';
-import type { ConnectionHost } from './connection-host.ts';
+import type { PortServices } from './connection-host.ts';
 
 /** Enough for a few small commands. */
 const CAPACITY_BYTES_INITIAL = 256;
 
-type TransactionHost = Pick<
-  ConnectionHost<unknown>,
-  'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'
->;
+type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
 
 /**
  * The open transaction of one connection (docs/reference/memcached-protocol.md). Its commands get neither slots nor
@@ -28,9 +25,8 @@ export class ConnectionTransaction {
   readonly #client: Client;
   readonly #host: TransactionHost;
   /** Null while no transaction is open. */
-  #commands: CommandList | null = null;
-  /** The `Command` of each buffered command, as one character. */
-  #commandKindCodes = '';
+  #encoded: CommandList | null = null;
+  #commands: Command[] = [];
   /** A cluster never loses support for transactions, so once this is true, `begin` succeeds even with full disks. */
   #isSupported = false;
   /** The error that `commit` will report; null while all commands are valid. */
@@ -42,16 +38,16 @@ export class ConnectionTransaction {
   }
 
   get isOpen(): boolean {
-    return this.#commands !== null;
+    return this.#encoded !== null;
   }
 
   get heldBytes(): number {
-    return this.#commands?.bytes.length ?? 0;
+    return this.#encoded?.bytes.length ?? 0;
   }
 
   /** The encoded size of the buffered commands. */
   get length(): number {
-    return this.#commands?.length ?? 0;
+    return this.#encoded?.length ?? 0;
   }
 
   /**
@@ -60,7 +56,7 @@ export class ConnectionTransaction {
    */
   tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | null {
     const { command } = parser;
-    if (this.#commands === null) {
+    if (this.#encoded === null) {
       if (command === Command.commit || command === Command.abort || command === Command.check) return 'noTransaction';
       if (command !== Command.begin) return null;
       this.#isSupported ||= this.#host.replica.mayPropose(Op.transaction);
@@ -76,7 +72,7 @@ export class ConnectionTransaction {
       this.discard();
       return 'ok';
     }
-    this.#bufferCommand(this.#commands, parser, input);
+    this.#bufferCommand(this.#encoded, parser, input);
     return 'queued';
   }
 
@@ -86,56 +82,54 @@ export class ConnectionTransaction {
     return this.#isSupported ? this.#begin() : 'transactionsUnavailable';
   }
 
-  /** Ends the transaction and returns its encoded commands, which become the value of the `commit` request. */
-  commit(slot: Slot, parser: Request): Buffer {
-    const { bytes, length, count } = this.#commands ?? new CommandList(0, 0);
-    parser.valueStart = 0;
-    parser.valueEnd = length;
-    parser.argHigh = 0;
-    parser.argLow = count;
-    slot.argument = this.#commandKindCodes;
+  /** Ends the transaction and returns its commands. */
+  commit(): TransactionRequest {
+    const transaction = this.#toRequest();
     this.discard();
-    return bytes;
+    return transaction;
   }
 
   /** Makes `commit` fail if new grants no longer allow one of the buffered commands. */
   reauthorize(user: User, grants: Grants): void {
-    if (this.#commands === null || this.#commitError !== null) return;
-    const missing = checkTransaction(this.#commands.bytes.subarray(0, this.length), this.#commandKindCodes, grants);
+    if (this.#encoded === null || this.#commitError !== null) return;
+    const missing = checkTransaction(this.#toRequest(), grants);
     const cause = missing && this.#host.denials.record(user, this.#client.remoteAddress, missing);
     if (cause !== null) this.#commitError = { kind: 'notCommitted', position: cause.position ?? 1, cause };
   }
 
   /** Discards the open transaction, if any. */
   discard(): void {
-    if (this.#commands === null) return;
+    if (this.#encoded === null) return;
     this.#host.memory.add(-this.heldBytes);
-    this.#commands = null;
-    this.#commandKindCodes = '';
+    this.#encoded = null;
+    this.#commands = [];
     this.#commitError = null;
   }
 
+  #toRequest(): TransactionRequest {
+    const encoded = this.#encoded?.bytes.subarray(0, this.length) ?? Buffer.alloc(0);
+    return { kind: 'transaction', commands: this.#commands, encoded };
+  }
+
   #begin(): ConnectionReplyStatus {
-    this.#commands = new CommandList(0, CAPACITY_BYTES_INITIAL);
+    this.#encoded = new CommandList(0, CAPACITY_BYTES_INITIAL);
     this.#host.memory.add(this.heldBytes);
     return 'ok';
   }
 
   #bufferCommand(commands: CommandList, parser: Request, input: Buffer): void {
     if (this.#commitError !== null) return;
-    this.#commandKindCodes += String.fromCharCode(parser.command);
+    this.#commands.push(parser.command);
     const cause = transactionRejectionOf(parser) ?? this.#admitAndEncode(commands, parser, input);
-    if (cause !== null) this.#commitError = { kind: 'notCommitted', position: this.#commandKindCodes.length, cause };
+    if (cause !== null) this.#commitError = { kind: 'notCommitted', position: this.#commands.length, cause };
   }
 
   #admitAndEncode(commands: CommandList, parser: Request, input: Buffer): ConnectionReplyStatus | null {
     const { limits, memory, prefixes } = this.#host;
-    const verdict = admit(parser, input, this.#client, this.#host);
-    if (typeof verdict === 'object')
-      return 'kind' in verdict ? verdict : { kind: 'needsUpgrade', action: verdict.action };
-    // Admission may have replaced the command with its fallback.
-    const op = transactionOpOf(parser.command);
-    if (verdict !== 'admitted' || op === null) return 'notInTransaction';
+    const verdict = admit(parser.command, parser, input, this.#client, this.#host);
+    if (typeof verdict === 'object') return verdict;
+    const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
+    if (op === null) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return 'transactionTooLarge';
     const heldBytes = this.heldBytes;

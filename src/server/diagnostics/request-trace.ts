@@ -1,4 +1,5 @@
 import { CommandReader } from '../../kv/operations/command-reader.ts';
+import { argumentOf } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 
@@ -27,20 +28,22 @@ export class RequestTrace {
     this.submittedAtMs = submittedAtMs;
     const { keys } = commandSpecOf(parser.command);
     if (keys === 'one' || keys === 'many') this.#copyKey(parser.decodedKey ?? input, parser.keyStart, parser.keyEnd);
-    else if (keys === 'prefix' && parser.listing) this.#copyKey(parser.listing.key, 0, parser.listing.key.length);
-    else this.#keyLength = 0;
+    else if (keys === 'prefix') {
+      const { key } = argumentOf(parser, 'listing');
+      this.#copyKey(key, 0, key.length);
+    } else this.#keyLength = 0;
   }
 
-  /** Notes the first key of a transaction, whose encoded commands are the request's value in `source`. */
-  noteTransaction({ valueStart, valueEnd }: Request, source: Buffer): void {
-    if (valueStart === valueEnd) return;
-    reader.read(source, valueStart);
-    this.#copyKey(source, reader.keyStart, reader.valueStart);
+  /** Notes the first key of a transaction's encoded commands. */
+  noteTransaction(encoded: Buffer): void {
+    if (encoded.length === 0) return;
+    reader.read(encoded, 0);
+    this.#copyKey(encoded, reader.keyStart, reader.valueStart);
   }
 
   describe() {
     return {
-      command: commandName(this.command),
+      command: commandSpecOf(this.command).displayName,
       key: String.fromCharCode(...this.#key.subarray(0, this.#keyLength)),
       isKeyTruncated: this.#keyLength > TRACED_KEY_BYTES_MAX,
     };
@@ -53,26 +56,4 @@ export class RequestTrace {
     // For a short key, a loop is faster than a call into native code.
     for (let i = 0; i < length; i++) key[i] = bytes[start + i] as number;
   }
-}
-
-/** The commands that users know under another name than the one in `Command`. */
-const ALIASES: Readonly<Record<string, readonly Command[]>> = {
-  get: [Command.probe],
-  set: [Command.put, Command.putKeepTtl, Command.putKeepTtlOrFail, Command.setTooLarge],
-  cas: [Command.casKeepTtl, Command.casKeepTtlOrFail],
-  commit: [Command.transact],
-  flush_all: [Command.flushAll],
-  lru_crawler: [Command.listKeys, Command.listMetaGets],
-  stats: [Command.listSizes, Command.statsOfOthers, Command.statsControl],
-  mg: [Command.metaGet, Command.metaTouch, Command.metaRefresh, Command.metaPeek],
-  ms: [Command.metaSet, Command.metaSetTooLarge],
-  md: [Command.metaDelete],
-  ma: [Command.metaArithmetic],
-  me: [Command.metaDebug],
-  mn: [Command.noop, Command.notice, Command.current],
-};
-
-function commandName(command: Command): string {
-  const alias = Object.entries(ALIASES).find(([, commands]) => commands.includes(command));
-  return (alias ?? Object.entries(Command).find(([, value]) => value === command))?.[0] ?? '';
 }

@@ -23,17 +23,15 @@ import {
 import { BinaryParser } from '../../memcached/binary-parser.ts';
 import { SaslParser } from '../../memcached/login.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, RESET, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
+import { argumentOf } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
-import { countWrite } from '../requests/counters.ts';
+import { itemReadBySlot, recordFetch, recordTouch } from '../requests/fetches.ts';
 import {
   type ConnectionReplyStatus,
-  countGet,
   type FailureReplies,
-  itemReadBySlot,
   type Protocol,
   type ReplyContext,
-  recordFetch,
   unreachableStatus,
 } from '../requests/protocol.ts';
 import type { ProtocolData, Slot } from '../requests/slots.ts';
@@ -97,7 +95,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'values':
       return writeReadReply(slot, header, context);
     case 'stats':
-      writeStatsReply(context.output, header, stats(slot.subject));
+      writeStatsReply(context.output, header, stats(argumentOf(slot, 'stats').subject));
       return true;
     case 'fixed':
       if (slot.reply === TOO_LARGE) context.counters.store_too_large++;
@@ -116,18 +114,14 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
 }
 
 function writeReadReply(slot: Slot, header: RequestHeader, context: ReplyContext): boolean {
-  const { output, counters } = context;
-  const item = itemReadBySlot(slot, context.replica);
+  const { output } = context;
+  const item = itemReadBySlot(slot, context);
   const returnsValue = header.opcode !== Opcode.touch;
   if (returnsValue && item !== null && !context.mayWriteValue(item.valueLength)) return false;
-  countWrite(slot.command, item === null ? 'notFound' : 'value', counters);
-  if (returnsValue) countGet(slot.key, item, context);
-  if (item === null) {
-    writeMiss(output, header, slot.key);
-    return true;
-  }
-  writeItem(output, header, slot.key, item, opcodeTraits(header.opcode).showsKey, returnsValue);
-  recordFetch(slot.key, item, context);
+  if (item === null) writeMiss(output, header, slot.key);
+  else writeItem(output, header, slot.key, item, opcodeTraits(header.opcode).showsKey, returnsValue);
+  if (returnsValue) recordFetch(slot, slot.key, item, context);
+  else recordTouch(slot.key, item, context);
   return true;
 }
 
@@ -146,12 +140,10 @@ function writeStatsReply(output: Output, header: RequestHeader, reply: StatsRepl
   else writeStatPackets(output, header, [['detailed', reply.toString('latin1')]]);
 }
 
-function writeResult(slot: Slot, header: RequestHeader, { output, counters }: ReplyContext): void {
+function writeResult(slot: Slot, header: RequestHeader, { output }: ReplyContext): void {
   const { command, code, cas } = slot;
-  const { isMeta, reply } = commandSpecOf(command);
+  const { reply } = commandSpecOf(command);
   const traits = opcodeTraits(header.opcode);
-  // A request that was translated to a meta command counts as the command that the client sent.
-  countWrite(isMeta ? traits.command : command, code, counters);
   const refusal = reply === 'tooLarge' ? TOO_LARGE : rejectionReplyOf(code, traits.command);
   if (refusal !== null) writeResponse(output, header, refusal);
   else if (traits.isQuiet) return;

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { CHUNK_END, chunkHeader, LAST_CHUNK } from '../../http/chunks.ts';
 import { itemsPageUrl } from '../../http/uri.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
-import type { ListingRequest } from '../../requests/request.ts';
+import type { ListingRequest } from '../../requests/arguments.ts';
 import { Page, type PageChunk, type PageFormat, totalChunkBytes } from '../requests/page.ts';
 
 /** JSON takes several times as long to encode as the lines of `list`, so its pages are smaller. */

@@ -18,16 +18,13 @@ import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { DENIAL_REMEDY } from '../access/denials.ts';
-import { countCommit, countWrite } from '../requests/counters.ts';
+import { itemReadBySlot, recordFetch } from '../requests/fetches.ts';
 import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
 import { totalChunkBytes } from '../requests/page.ts';
 import {
   type ConnectionReplyStatus,
-  countGet,
-  itemReadBySlot,
   type Protocol,
   type ReplyContext,
-  recordFetch,
   unreachableStatus,
 } from '../requests/protocol.ts';
 import type { FoundItem, Slot } from '../requests/slots.ts';
@@ -78,6 +75,7 @@ export function createHttpProtocol(
 
 function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'stopping') return NODE_STOPPING_REPLY;
+  if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
   return errorReply({
     status: 403,
@@ -132,9 +130,9 @@ const SSE_UNAVAILABLE_MESSAGE = `: this node is temporarily unavailable\n${SSE_R
  * Writes a response that is already encoded. A temporary error for a stream request becomes an empty stream instead, so
  * that browsers reconnect.
  */
-function writeEncodedResponse(slot: Slot, made: Buffer, context: ReplyContext): void {
+function writeEncodedResponse(slot: Slot, response: Buffer, context: ReplyContext): void {
   const { output } = context;
-  const isTemporary = made.toString('latin1', 0, 3) === '503';
+  const isTemporary = response.toString('latin1', 0, 3) === '503';
   if (slotResponseOptions(slot).isStream && isTemporary) {
     writeHead(slot, '200 OK\r\n', context);
     output.latin1(
@@ -142,17 +140,17 @@ function writeEncodedResponse(slot: Slot, made: Buffer, context: ReplyContext): 
     );
     return;
   }
-  const statusEnd = made.indexOf('\r\n') + 2;
-  writeHead(slot, made.toString('latin1', 0, statusEnd), context);
-  const end = slotResponseOptions(slot).isHead ? made.indexOf('\r\n\r\n') + 4 : made.length;
-  output.bytes(made.subarray(statusEnd, end));
+  const statusEnd = response.indexOf('\r\n') + 2;
+  writeHead(slot, response.toString('latin1', 0, statusEnd), context);
+  const end = slotResponseOptions(slot).isHead ? response.indexOf('\r\n\r\n') + 4 : response.length;
+  output.bytes(response.subarray(statusEnd, end));
 }
 
 /** Writes the status line and the headers that depend on the request. The caller adds the rest of the head. */
 function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext): void {
   output.latin1(`HTTP/1.1 ${status}date: ${formatHttpDate(nowMs)}\r\n`);
-  const { closesConnection: closes, origin } = slotResponseOptions(slot);
-  if (closes) output.latin1('connection: close\r\n');
+  const { closesConnection, origin } = slotResponseOptions(slot);
+  if (closesConnection) output.latin1('connection: close\r\n');
   if (origin === '') return;
   output.latin1(`access-control-allow-origin: ${origin}\r\naccess-control-allow-credentials: true\r\n`);
   output.latin1('access-control-expose-headers: etag\r\nvary: origin\r\n');
@@ -169,15 +167,11 @@ function formatHttpDate(nowMs: number): string {
 }
 
 function writeReadReply(slot: Slot, context: ReplyContext): boolean {
-  const item = itemReadBySlot(slot, context.replica);
+  const item = itemReadBySlot(slot, context);
   if (item !== null && !context.mayWriteValue(item.valueLength)) return false;
-  countGet(slot.key, item, context);
-  if (item === null) {
-    writeEncodedResponse(slot, missingItemReply(slot), context);
-  } else {
-    writeItem(slot, item, context);
-    recordFetch(slot.key, item, context);
-  }
+  if (item === null) writeEncodedResponse(slot, missingItemReply(slot), context);
+  else writeItem(slot, item, context);
+  recordFetch(slot, slot.key, item, context);
   return true;
 }
 
@@ -196,11 +190,11 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
     return;
   }
   const { output } = context;
-  const isKnown = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
-  writeHead(slot, isKnown ? '304 Not Modified\r\n' : '200 OK\r\n', context);
+  const isNotModified = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
+  writeHead(slot, isNotModified ? '304 Not Modified\r\n' : '200 OK\r\n', context);
   output.latin1(`etag: "${item.cas}"\r\n`);
-  output.latin1(isKnown ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
-  if (!isKnown && !isHead) output.value(slot.key, item);
+  output.latin1(isNotModified ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
+  if (!isNotModified && !isHead) output.value(slot.key, item);
 }
 
 function writeListing(slot: Slot, context: ReplyContext): boolean {
@@ -228,8 +222,7 @@ const STORE_FULL = errorReply({ status: 507, error: 'the store is full', remedy:
 const TOO_LARGE = errorReply({ status: 413, error: 'the item is too large', remedy: TOO_LARGE_REMEDY });
 
 function writeResult(slot: Slot, context: ReplyContext): void {
-  const { command, code, cas } = slot;
-  countWrite(command, code, context.counters);
+  const { code, cas } = slot;
   const refusal = rejectionReplyOf(slot, code);
   if (refusal !== null) {
     writeEncodedResponse(slot, refusal, context);
@@ -265,7 +258,6 @@ const TRANSACTIONS_UNAVAILABLE = notDoneReply(
 
 function writeTransaction(slot: Slot, context: ReplyContext): void {
   const { detail } = slot;
-  countCommit(detail, slot.subject, context.counters);
   if (detail?.kind === 'commit') {
     const results = detail.results.map(({ code, text }) => (code === 'number' ? text : code));
     writeEncodedResponse(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);

@@ -9,10 +9,10 @@ import {
   writeMetaStatus,
 } from '../../memcached/items.ts';
 import { OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
-import { Command, commandSpecOf, type ReplyShape } from '../../requests/commands.ts';
-import { countRefusal, countTouch, countWrite } from '../requests/counters.ts';
+import { Command, type ReplyShape } from '../../requests/commands.ts';
+import { recordFetch } from '../requests/fetches.ts';
 import { proposeMetaRead } from '../requests/meta-proposals.ts';
-import { countGet, type ReplyContext, recordFetch } from '../requests/protocol.ts';
+import type { ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem, ProtocolData, Slot } from '../requests/slots.ts';
 import { REPLIES_BY_RESULT, SESSION_REFUSALS } from './text-replies.ts';
 
@@ -66,9 +66,7 @@ function writeReplyForShape(slot: Slot, shape: MetaShape, context: ReplyContext)
       writeMetaArithmeticReply(slot, context);
       return true;
     case 'metaTooLarge':
-      if (writeRejection(slot.code, context)) return true;
-      context.counters.store_too_large++;
-      context.output.bytes(OBJECT_TOO_LARGE);
+      if (!writeRejection(slot.code, context)) context.output.bytes(OBJECT_TOO_LARGE);
       return true;
     case 'metaDeleted':
       writeMetaDeleteReply(slot, context);
@@ -91,12 +89,11 @@ function writeReadReply(slot: Slot, context: ReplyContext): boolean {
     return true;
   }
   if (!context.mayWriteValue(item.valueLength)) return false;
-  countGet(slot.key, item, context);
   const { key } = slot;
   const result = buildMetaResult(item, null, isKnown(slot, item));
   const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
   writeMetaHit(context.output, replyOptionsOf(slot).flags, key, item, result, nowMs);
-  if (!slot.meta.has('u')) item.accessedAtSeconds = Math.trunc(context.nowMs / 1000);
+  recordFetch(slot, key, item, context);
   return true;
 }
 
@@ -112,31 +109,19 @@ function mayWinRecache(slot: Slot, item: Item, context: ReplyContext): boolean {
 function writeLoggedMetaGetReply(slot: Slot, context: ReplyContext): boolean {
   const found = slot.found?.[0] ?? null;
   if (found === null) {
-    countRefusal(slot.code, context.counters);
     if (!writeRejection(slot.code, context)) writeMiss(slot, context);
     return true;
   }
   if (!context.mayWriteValue(found.valueLength)) return false;
-  countFetch(slot, found, context);
   const result = buildMetaResult(found, slot.detail, isKnown(slot, found));
   writeMetaHit(context.output, replyOptionsOf(slot).flags, slot.key, found, result, freshNowMs(context));
-  if (slot.updatesAccessTime) recordFetch(slot.key, found, context);
+  recordFetch(slot, slot.key, found, context);
   return true;
 }
 
-/** As in memcached, an mg with T counts as a touch, not as a get. */
-function countFetch(slot: Slot, item: FoundItem | null, context: ReplyContext): void {
-  if (commandSpecOf(slot.command).counters !== 'touch') {
-    countGet(slot.key, item, context);
-    return;
-  }
-  countTouch(item !== null, context.counters);
-  context.onKeyFetched(slot.key, item);
-}
-
 function writeMiss(slot: Slot, context: ReplyContext): void {
-  countFetch(slot, null, context);
   if (!replyOptionsOf(slot).isQuiet) writeMetaStatus(context.output, 'EN', replyOptionsOf(slot).flags, slot.key);
+  recordFetch(slot, slot.key, null, context);
 }
 
 function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boolean {
@@ -149,7 +134,6 @@ function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boole
 
 function writeMetaSetReply(slot: Slot, context: ReplyContext): void {
   const { code, key } = slot;
-  countWrite(slot.meta.has('C') ? Command.cas : Command.set, code, context.counters);
   if (writeRejection(code, context) || (code === 'stored' && replyOptionsOf(slot).isQuiet)) return;
   const item = slot.found?.[0] ?? null;
   const valueBytes = item === null ? replyOptionsOf(slot).valueBytes : item.valueLength;
@@ -164,20 +148,16 @@ function writeMetaSetReply(slot: Slot, context: ReplyContext): void {
 }
 
 function writeMetaDeleteReply(slot: Slot, context: ReplyContext): void {
-  const { counters, output } = context;
+  const { output } = context;
   const { code, key } = slot;
   if (writeRejection(code, context)) return;
-  if (code === 'deleted') counters.delete_hits++;
-  else counters.delete_misses++;
   if (code === 'deleted' && replyOptionsOf(slot).isQuiet) return;
   writeMetaStatus(output, metaStatusCodeOf(code), replyOptionsOf(slot).flags, key);
 }
 
 function writeMetaArithmeticReply(slot: Slot, context: ReplyContext): void {
-  const { counters, output } = context;
+  const { output } = context;
   const { code, key } = slot;
-  const isDown = slot.meta.has('M') && 'D-'.includes(slot.meta.mode);
-  countWrite(isDown ? Command.decr : Command.incr, code, counters);
   if (writeRejection(code, context)) return;
   if (code !== 'number') {
     writeMetaStatus(output, metaStatusCodeOf(code), replyOptionsOf(slot).flags, key);
@@ -210,8 +190,8 @@ function stripMetaGetOnlyFlags(flags: string): string {
 
 /** Writes the error line that a classic command would get, if the result has one. Returns whether it did. */
 function writeRejection(code: ResultCode, { output }: ReplyContext): boolean {
-  const isOfItem = code === 'tooLarge' || code === 'outOfMemory' || code === 'nonNumeric';
-  if (!isOfItem && !(code in SESSION_REFUSALS)) return false;
+  const isItemError = code === 'tooLarge' || code === 'outOfMemory' || code === 'nonNumeric';
+  if (!isItemError && !(code in SESSION_REFUSALS)) return false;
   output.bytes(REPLIES_BY_RESULT[code]);
   return true;
 }

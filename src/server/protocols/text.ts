@@ -10,11 +10,12 @@ import {
 import { TextLoginParser } from '../../memcached/login.ts';
 import { RequestParser } from '../../memcached/parser.ts';
 import { END, META_NOOP, OBJECT_TOO_LARGE, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
+import { argumentOf } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
-import { countCommit, countWrite } from '../requests/counters.ts';
+import { recordFetch } from '../requests/fetches.ts';
 import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
-import { countGet, type Protocol, type ReplyContext, recordFetch } from '../requests/protocol.ts';
+import type { Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { MemcachedOptions } from './memcached-stats.ts';
@@ -68,7 +69,6 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
         : writeFoundItems(slot, shape === 'valuesWithCas', context);
     case 'status':
     case 'tooLarge':
-      countWrite(slot.command, slot.code, context.counters);
       if (!slot.noreply) writeResult(slot, shape === 'tooLarge', context.output);
       return true;
     case 'fixed':
@@ -83,7 +83,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'metaDebug':
       return writeMetaReply(slot, shape, context);
     case 'stats': {
-      const reply = stats(slot.subject);
+      const reply = stats(argumentOf(slot, 'stats').subject);
       if (Buffer.isBuffer(reply)) context.output.bytes(reply);
       else writeStats(context.output, reply);
       return true;
@@ -116,7 +116,6 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
   const { output, replica } = context;
   const { keys, progress } = slot;
   let { keyCount, valueBytes } = progress?.kind === 'values' ? progress : NO_PROGRESS;
-  const accessedAtSeconds = Math.trunc(context.nowMs / 1000);
   const hasManyKeys = keys !== null && keys.bytes.length >= THRESHOLDS.largeKeyListBytes;
   if (hasManyKeys && keyCount === 0 && !context.mayContinue()) return false;
   for (;;) {
@@ -130,11 +129,8 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
     }
     keyCount++;
     valueBytes += itemBytes;
-    countGet(key, item, context);
-    if (item !== null) {
-      writeValue(output, key, item, withCas);
-      item.accessedAtSeconds = accessedAtSeconds;
-    }
+    if (item !== null) writeValue(output, key, item, withCas);
+    recordFetch(slot, key, item, context);
     if (keys === null || keys.isAtEnd) break;
     // A large value, after which nothing may be written until it is sent, always exceeds the byte threshold.
     const isLargeRead = keyCount >= THRESHOLDS.atomicReadKeysMax || valueBytes > THRESHOLDS.atomicReadBytesMax;
@@ -147,7 +143,7 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
 /** Writes the items that a request found when it was applied from the log. */
 function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
   const { output } = context;
-  const { found, command, keys, progress } = slot;
+  const { found, keys, progress } = slot;
   const total = found === null ? 0 : found.length;
   let keyCount = progress?.kind === 'values' ? progress.keyCount : 0;
   while (keyCount < total) {
@@ -155,12 +151,8 @@ function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): b
     if (item !== null && !context.mayWriteValue(item.valueLength)) return saveProgressAndYield(slot, keyCount, 0);
     const key = keys === null ? slot.key : keys.next();
     keyCount++;
-    countGet(key, item, context);
-    countWrite(command, item === null ? 'notFound' : 'value', context.counters);
-    if (item !== null) {
-      writeValue(output, key, item, withCas);
-      recordFetch(key, item, context);
-    }
+    if (item !== null) writeValue(output, key, item, withCas);
+    recordFetch(slot, key, item, context);
     if (keyCount < total && !context.mayWriteMore()) return saveProgressAndYield(slot, keyCount, 0);
   }
   output.bytes(END);
@@ -173,24 +165,24 @@ function saveProgressAndYield(slot: Slot, keyCount: number, valueBytes: number):
 }
 
 /** The iterator stays valid while the store changes. It skips items that are deleted in the meantime. */
-function writeDump(slot: Slot, listing: DumpFormat, context: ReplyContext): boolean {
+function writeDump(slot: Slot, format: DumpFormat, context: ReplyContext): boolean {
   if (slot.progress?.kind !== 'dump') {
-    context.output.bytes(listing.begin);
+    context.output.bytes(format.begin);
     slot.progress = { kind: 'dump', entries: context.replica.view.entries(), itemCount: 0 };
   }
   const { progress } = slot;
-  const itemsMax = Number(slot.subject) || Number.POSITIVE_INFINITY;
+  const { itemsMax } = argumentOf(slot, 'dump');
   while (progress.itemCount < itemsMax) {
     const next = progress.entries.next();
     if (next.done) break;
     const [key, item] = next.value;
     const { length } = context.output;
-    listing.writeItem(context.output, key, item);
+    format.writeItem(context.output, key, item);
     // An item that this format cannot show does not count against the limit.
     if (context.output.length > length) progress.itemCount++;
     if (!context.mayWriteMore()) return false;
   }
-  context.output.bytes(listing.end);
+  context.output.bytes(format.end);
   return true;
 }
 
@@ -212,9 +204,8 @@ function writeResult(slot: Slot, isTooLarge: boolean, output: Output): void {
   }
 }
 
-function writeCommit(slot: Slot, { output, counters }: ReplyContext): void {
+function writeCommit(slot: Slot, { output }: ReplyContext): void {
   const { detail } = slot;
-  countCommit(detail, slot.subject, counters);
   if (detail?.kind === 'commit') {
     for (const { code, text } of replyOptionsOf(slot).isQuiet ? [] : detail.results) {
       if (code === 'number') output.latin1(`${text}\r\n`);

@@ -1,6 +1,9 @@
-import type { ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
+import type { ResultCode } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
-import { Command, commandSpecOf } from '../../requests/commands.ts';
+import { argumentOf } from '../../requests/arguments.ts';
+import { Command, type CounterGroup, commandSpecOf } from '../../requests/commands.ts';
+import type { MetaFlags } from '../../requests/meta-flags.ts';
+import type { Slot } from './slots.ts';
 
 function zeroFailureCounts(): Record<Failure, number> {
   return { timeout: 0, stopping: 0, overtaken: 0, outOfService: 0, diskFull: 0 };
@@ -50,72 +53,93 @@ export function newCounters() {
 
 export type Counters = ReturnType<typeof newCounters>;
 
-/** Counts a write with this result. If the counters depend on meta flags, pass the equivalent classic command. */
-export function countWrite(command: Command, code: ResultCode, counters: Counters): void {
-  const hit = code !== 'notFound';
-  countRefusal(code, counters);
-  const group = commandSpecOf(command).counters;
+/** Counts a request that has been answered, in any protocol. `recordFetch` counts the keys that it has read. */
+export function countResult(slot: Slot, counters: Counters): void {
+  count(commandSpecOf(slot.command).counters, slot.code, slot, counters);
+}
+
+function count(group: CounterGroup, code: ResultCode, slot: Slot, counters: Counters): void {
+  const isHit = code !== 'notFound';
   switch (group) {
+    case 'setOrCas':
+      count(isCompareAndSet(slot.meta) ? 'cas' : 'set', code, slot, counters);
+      return;
+    case 'incrOrDecr':
+      count(slot.meta.isDecrement ? 'decr' : 'incr', code, slot, counters);
+      return;
+    case 'perCommand':
+      countTransaction(slot, counters);
+      return;
     case 'set':
       counters.cmd_set++;
-      return;
+      break;
     case 'oversizedSet':
       counters.cmd_set++;
       counters.store_too_large++;
-      return;
-    case 'delete':
-      if (hit) counters.delete_hits++;
-      else counters.delete_misses++;
-      return;
-    case 'incr':
-      if (hit) counters.incr_hits++;
-      else counters.incr_misses++;
-      return;
-    case 'decr':
-      if (hit) counters.decr_hits++;
-      else counters.decr_misses++;
-      return;
-    case 'touch':
-      countTouch(hit, counters);
-      return;
-    case 'flush':
-      counters.cmd_flush++;
-      return;
+      break;
+    case 'oversizedMetaSet':
+      counters.store_too_large++;
+      break;
     case 'cas':
       counters.cmd_set++;
       if (code === 'stored') counters.cas_hits++;
       else if (code === 'exists') counters.cas_badval++;
-      else if (!hit) counters.cas_misses++;
-      return;
-    case 'byFlags':
+      else if (!isHit) counters.cas_misses++;
+      break;
+    case 'delete':
+      if (code === 'deleted') counters.delete_hits++;
+      else if (code === 'exists' || !isHit) counters.delete_misses++;
+      break;
+    case 'incr':
+      if (isHit) counters.incr_hits++;
+      else counters.incr_misses++;
+      break;
+    case 'decr':
+      if (isHit) counters.decr_hits++;
+      else counters.decr_misses++;
+      break;
+    case 'touch':
+      countTouch(isHit, counters);
+      break;
+    case 'flush':
+      counters.cmd_flush++;
+      break;
+    case 'get':
+    case 'getAndTouch':
+    case 'metaTouch':
     case 'none':
-      return;
+      break;
     default:
       group satisfies never;
   }
+  if (code === 'tooLarge') counters.store_too_large++;
+  else if (code === 'outOfMemory') counters.store_no_memory++;
 }
 
-export function countRefusal(code: ResultCode, counters: Counters): void {
-  if (code === 'tooLarge') counters.store_too_large++;
-  if (code === 'outOfMemory') counters.store_no_memory++;
+/** As in memcached, appending or prepending with a CAS value does not count as a `cas`. */
+function isCompareAndSet(meta: MetaFlags): boolean {
+  return meta.has('C') && meta.mode !== 'A' && meta.mode !== 'P';
+}
+
+/** Counts each command of a committed transaction, or the command that made it fail. */
+function countTransaction(slot: Slot, counters: Counters): void {
+  const { detail } = slot;
+  const { commands } = argumentOf(slot, 'proposedTransaction');
+  // A retry in a session gets the remembered refusal even if it has fewer commands. A missing one counts as a `set`.
+  const groupAt = (index: number) => commandSpecOf(commands[index] ?? Command.set).counters;
+  if (detail?.kind === 'commit') {
+    for (const [index, { code }] of detail.results.entries()) count(groupAt(index), code, slot, counters);
+  } else if (detail?.kind === 'refusal') count(groupAt(detail.position - 1), detail.reason, slot, counters);
+}
+
+export function countGet(isHit: boolean, counters: Counters): void {
+  counters.cmd_get++;
+  if (isHit) counters.get_hits++;
+  else counters.get_misses++;
 }
 
 export function countTouch(isHit: boolean, counters: Counters): void {
   counters.cmd_touch++;
   if (isHit) counters.touch_hits++;
   else counters.touch_misses++;
-}
-
-/**
- * Counts each command of a committed transaction, or the command that made it fail.
- * @param commands the `Command` of each, as one character
- */
-export function countCommit(detail: ResultDetail | null, commands: string, counters: Counters): void {
-  // A retry in a session gets the remembered refusal even if it has fewer commands. A missing one counts as a `set`.
-  const commandAt = (index: number) => (commands.charCodeAt(index) || Command.set) as Command;
-  if (detail?.kind === 'commit') {
-    for (const [index, { code }] of detail.results.entries()) countWrite(commandAt(index), code, counters);
-  } else if (detail?.kind === 'refusal') {
-    countWrite(commandAt(detail.position - 1), detail.reason, counters);
-  }
 }

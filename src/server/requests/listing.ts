@@ -1,5 +1,6 @@
 import { ensureKeyOrder, findResumeKey, writeSelectedItems } from '../../kv/items/mirror-cursor.ts';
-import type { ListingRequest } from '../../requests/request.ts';
+import type { ListingRequest } from '../../requests/arguments.ts';
+import { argumentOf } from '../../requests/arguments.ts';
 import { type Page, type PageChunk, totalChunkBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
 import type { Slot } from './slots.ts';
@@ -15,8 +16,8 @@ export function buildListingPage(
   context: ReplyContext,
   createPage: (listing: ListingRequest, nowMs: number) => Page,
 ): readonly PageChunk[] | null {
-  const { listing, progress } = slot;
-  if (listing === null) throw new Error(`command ${slot.command} has no listing`);
+  const { progress } = slot;
+  const listing = argumentOf(slot, 'listing');
   const { store, timeMs } = context.replica.view;
   // A single key is no more work than a `get`.
   if (!listing.isExact) {

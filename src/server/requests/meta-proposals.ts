@@ -88,7 +88,7 @@ function proposeClassic(slot: Slot, parser: Request, input: Buffer, replica: Pic
     scratchCommand.setStorageFields(meta.clientFlags, meta.exptimeSeconds, parser.valueStart, parser.valueEnd);
   } else {
     scratchCommand.begin(
-      isDelete ? Op.delete : isDecrement(meta) ? Op.decr : Op.incr,
+      isDelete ? Op.delete : meta.isDecrement ? Op.decr : Op.incr,
       decodedKey ?? input,
       keyStart,
       keyEnd,
@@ -129,7 +129,7 @@ function fillMetaBlock(meta: MetaFlags, command: Command): void {
     (meta.has('E') ? MetaFlag.newCas : 0) |
     (meta.has('I') ? MetaFlag.invalidate : 0) |
     (meta.has('x') ? MetaFlag.removeValue : 0) |
-    (isDecrement(meta) ? MetaFlag.decrement : 0) |
+    (meta.isDecrement ? MetaFlag.decrement : 0) |
     (meta.isRecacheBeforeTtl ? MetaFlag.recacheFirst : 0) |
     (meta.vivifyLast ? MetaFlag.vivifyLast : 0);
   scratchMetaBlock.mode = command === Command.metaSet ? modeOf(meta) : MetaMode.set;
@@ -145,8 +145,4 @@ function fillMetaBlock(meta: MetaFlags, command: Command): void {
 
 function modeOf(meta: MetaFlags): MetaMode {
   return META_MODES_BY_LETTER[meta.mode] ?? MetaMode.set;
-}
-
-function isDecrement({ mode }: MetaFlags): boolean {
-  return mode === 'D' || mode === '-';
 }

@@ -1,21 +1,22 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { TransactionRequest } from '../../requests/arguments.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import { copyMetaArgumentsToSlot, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
 import type { Slot } from './slots.ts';
 
-type Proposer = Pick<Replica, 'propose'>;
+export type Proposer = Pick<Replica, 'propose'>;
 
 /** Reused, so that a request allocates no object. */
 const scratchCommand = new WriteCommand();
 
 /** Proposes the admitted write that the parser holds. Its ranges refer to `input`. */
 export function propose(slot: Slot, parser: Request, input: Buffer, replica: Proposer): void {
-  const { op, isMeta, reply } = commandSpecOf(parser.command);
-  if (op === null) throw new Error(`command ${parser.command} has no operation to propose`);
+  const { op, isMeta, reply } = commandSpecOf(slot.command);
+  if (op === null) throw new Error(`command ${slot.command} has no operation to propose`);
   if (isMeta) {
     proposeMeta(slot, op, parser, input, replica);
   } else if (reply === 'values' || reply === 'valuesWithCas') {
@@ -27,15 +28,20 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
   }
 }
 
+/** Proposes a transaction as one write, whose value is the encoded commands. */
+export function proposeTransaction(slot: Slot, { commands, encoded }: TransactionRequest, replica: Proposer): void {
+  slot.argument = { kind: 'proposedTransaction', commands };
+  slot.pendingResultCount = 1;
+  scratchCommand.begin(Op.transaction, encoded, 0, 0).setStorageFields(0, 0, 0, encoded.length);
+  replica.propose(scratchCommand.setArg(0, commands.length), slot);
+}
+
 /** Returns the classic write that the parser holds. The object is valid until the next call. */
 export function buildWriteCommand(op: Op, parser: Request, input: Buffer): WriteCommand {
   const { hasKey, storesValue, hasExptime } = opTraits(op);
   scratchCommand.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
   if (storesValue)
     scratchCommand.setStorageFields(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
-  // A transaction's value is its commands. The parser's other fields are left over from an earlier request, and must
-  // not reach the log.
-  else if (op === Op.transaction) scratchCommand.setStorageFields(0, 0, parser.valueStart, parser.valueEnd);
   else if (hasExptime) scratchCommand.exptimeSeconds = parser.exptimeSeconds;
   return scratchCommand.setArg(parser.argHigh, parser.argLow);
 }
@@ -82,7 +88,7 @@ export function copyArguments(slot: Slot, parser: Request, input: Buffer): void 
     case 'many':
       if (parser.hasMoreKeys) {
         const list = parser.keyList(input);
-        slot.argument = list;
+        slot.keys = list;
         // The keys may retain a buffer of up to twice their length.
         slot.chargeMemory(2 * list.bytes.length);
       } else slot.key = parser.key(input);
@@ -92,10 +98,8 @@ export function copyArguments(slot: Slot, parser: Request, input: Buffer): void 
       else slot.key = parser.key(input);
       return;
     case 'prefix':
-      slot.argument = parser.listing;
-      return;
     case 'all':
-      slot.argument = parser.subject;
+      slot.argument = parser.argument;
       return;
     case 'nested':
     case 'none':

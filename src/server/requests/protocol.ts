@@ -1,7 +1,7 @@
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { Command } from '../../requests/commands.ts';
+import type { Command, LevelRejection } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import type { AnonymousRequestKind, Request } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
@@ -32,7 +32,7 @@ export interface Protocol {
   capture(command: Command, input: Buffer, recycled: ProtocolData | null): ProtocolData | null;
   /** Returns the format for the `follow` request that the parser holds; null if the protocol has no such request. */
   subscriptionFormat(): PageFormat | null;
-  /** Writes and counts the reply to a completed request. Returns false if it must be called again to finish. */
+  /** Writes the reply to a completed request. Returns false if it must be called again to finish. */
   writeReply(slot: Slot, context: ReplyContext): boolean;
   /** Returns the reply for a slot of `Command.reply`. */
   encodeStatus(status: ConnectionReplyStatus): Buffer;
@@ -91,7 +91,7 @@ export type ExtensionStatus =
   | 'stopped'
   | { readonly kind: 'noticePromised'; readonly clusterTag: string }
   | { readonly kind: 'sessionOpened'; readonly clusterTag: string; readonly sessionId: number; readonly last: number }
-  | { readonly kind: 'needsUpgrade'; readonly action: string }
+  | LevelRejection
   /** `position` counts the commands of the transaction from 1. */
   | { readonly kind: 'notCommitted'; readonly position: number; readonly cause: ConnectionReplyStatus }
   /** A transaction contains a request that the parser replies to by itself, usually with a syntax error. */
@@ -139,27 +139,4 @@ export interface ReplyContext {
   mayWriteMore(): boolean;
   /** Call before writing a value of this size. */
   mayWriteValue(bytes: number): boolean;
-}
-
-/** Returns the item of a single-key read, or null for a miss. */
-export function itemReadBySlot({ found, key }: Slot, replica: Replica): FoundItem | null {
-  return (found === null ? replica.get(key) : found[0]) ?? null;
-}
-
-/** Updates the access time of an item that a reply contains, unless the item has been written since it was found. */
-export function recordFetch(key: string, found: FoundItem, { replica, nowMs }: ReplyContext): void {
-  const isInStore = found.copyValue !== undefined;
-  const item = isInStore ? found : replica.get(key);
-  // `Slot.written` has made the access time positive, and a later write makes it negative again.
-  const isFetched = isInStore || (item !== undefined && item.accessedAtSeconds > 0);
-  if (item !== undefined && isFetched) item.accessedAtSeconds = Math.trunc(nowMs / 1000);
-}
-
-/** Counts the read of one key; `item` is null for a miss. */
-export function countGet(key: string, item: FoundItem | null, context: ReplyContext): void {
-  const { counters } = context;
-  counters.cmd_get++;
-  if (item === null) counters.get_misses++;
-  else counters.get_hits++;
-  context.onKeyFetched(key, item);
 }

@@ -2,10 +2,11 @@ import type { ScanProgress } from '../../kv/items/mirror-cursor.ts';
 import type { Cas, Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion, Replica, WriteCompletion } from '../../replica/replica.ts';
+import { type Argument, argumentOf } from '../../requests/arguments.ts';
 import { Command } from '../../requests/commands.ts';
-import { KeyList } from '../../requests/key-list.ts';
-import { MetaFlags } from '../../requests/meta-flags.ts';
-import { EMPTY_REPLY, type ListingRequest } from '../../requests/request.ts';
+import type { KeyList } from '../../requests/key-list.ts';
+import type { MetaFlags } from '../../requests/meta-flags.ts';
+import { EMPTY_REPLY } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { RequestTrace } from '../diagnostics/request-trace.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
@@ -17,7 +18,6 @@ import { bytesSharedWithStore, type PageChunk } from './page.ts';
  * key and its entry in the replica's queue.
  */
 const SLOT_OVERHEAD_BYTES = 896;
-const NO_FLAGS = new MetaFlags();
 
 /** The pipeline that a slot belongs to. */
 export interface SlotOwner {
@@ -60,8 +60,10 @@ export class Slot implements WriteCompletion, ReadCompletion {
   noreply = false;
   /** The key of a single-key read or of a meta command. */
   key = '';
-  /** The command's other argument, if any. The getters below narrow it. */
-  argument: KeyList | MetaFlags | ListingRequest | Buffer | string | null = null;
+  /** The keys of a request with several. */
+  keys: KeyList | null = null;
+  /** Read it with `argumentOf`. */
+  argument: Argument | null = null;
   /** Survives `reset`, so that the protocol can reuse the object. */
   protocolData: ProtocolData | null = null;
   readonly trace = new RequestTrace();
@@ -84,12 +86,14 @@ export class Slot implements WriteCompletion, ReadCompletion {
   cas: Cas = 0;
   /** For a request that returns items and goes through the log: the item of each key, or null for a miss. */
   found: (FoundItem | null)[] | null = null;
+  /** The encoded reply, for the reply shape `fixed`. */
+  reply: Buffer = EMPTY_REPLY;
   progress: ReplyProgress | null = null;
 
   // Its memory.
   heldBytes = 0;
   /** The size of a write that counts against the limit for large writes; otherwise 0. */
-  largeWriteBytes = 0;
+  #largeWriteBytes = 0;
   /** The estimated size of the values that its pending operations will find. */
   #reservedValueBytes = 0;
 
@@ -103,42 +107,24 @@ export class Slot implements WriteCompletion, ReadCompletion {
     return this.user === null ? null : this.user.name;
   }
 
-  /** The keys of a request with several. */
-  get keys(): KeyList | null {
-    return this.argument instanceof KeyList ? this.argument : null;
-  }
-
+  /** The flags of a meta command. */
   get meta(): MetaFlags {
-    return this.argument instanceof MetaFlags ? this.argument : NO_FLAGS;
-  }
-
-  get listing(): ListingRequest | null {
-    const { argument } = this;
-    return typeof argument === 'object' && argument !== null && 'isExact' in argument ? argument : null;
-  }
-
-  /** See `Request.subject`. */
-  get subject(): string {
-    return typeof this.argument === 'string' ? this.argument : '';
-  }
-
-  /** The encoded reply, for the reply shape `fixed`. */
-  get reply(): Buffer {
-    return Buffer.isBuffer(this.argument) ? this.argument : EMPTY_REPLY;
+    return argumentOf(this, 'meta');
   }
 
   /** Replaces the command's normal reply with an encoded one. */
   replaceReply(reply: Buffer): void {
     this.command = Command.reply;
-    this.argument = this.noreply ? EMPTY_REPLY : reply;
+    this.reply = this.noreply ? EMPTY_REPLY : reply;
   }
 
-  /** Prepares the slot for the next request. `written` always overwrites `text` and `cas`. */
+  /** Prepares the slot for the next request. `onWriteResult` always overwrites `text` and `cas`. */
   reset(): void {
     this.owner = null;
     this.trace.command = Command.reply;
     this.noreply = false;
     this.key = '';
+    this.keys = null;
     this.argument = null;
     this.ownsReadConfirmation = false;
     this.updatesAccessTime = false;
@@ -146,6 +132,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.code = 'ok';
     this.detail = null;
     this.found = null;
+    this.reply = EMPTY_REPLY;
     this.progress = null;
     this.heldBytes = 0;
   }
@@ -155,6 +142,12 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.heldBytes += bytes;
     this.owner?.addQueuedBytes(bytes);
     this.#pool.memory.add(bytes);
+  }
+
+  /** Counts a proposed write against the limit for large writes, until its last result arrives. */
+  chargeLargeWrite(bytes: number): void {
+    this.#largeWriteBytes = bytes;
+    this.#pool.largeWrites.onWriteProposed(bytes);
   }
 
   /**
@@ -187,8 +180,16 @@ export class Slot implements WriteCompletion, ReadCompletion {
   abandon(): void {
     this.owner = null;
     this.found = null;
+    this.keys = null;
     this.argument = null;
     this.chargeMemory(SLOT_OVERHEAD_BYTES - this.heldBytes);
+  }
+
+  /** Asks the replica to confirm a linearizable read (ReadIndex) before this request is answered. */
+  requestReadConfirmation(replica: Pick<Replica, 'read'>): void {
+    this.ownsReadConfirmation = true;
+    this.pendingResultCount = 1;
+    replica.read(this);
   }
 
   onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
@@ -226,9 +227,9 @@ export class Slot implements WriteCompletion, ReadCompletion {
   #handleResult(): void {
     this.pendingResultCount--;
     if (this.pendingResultCount > 0) return;
-    if (this.largeWriteBytes > 0) {
-      this.#pool.largeWrites.onWriteCompleted(this.largeWriteBytes, this.failure);
-      this.largeWriteBytes = 0;
+    if (this.#largeWriteBytes > 0) {
+      this.#pool.largeWrites.onWriteCompleted(this.#largeWriteBytes, this.failure);
+      this.#largeWriteBytes = 0;
     }
     if (this.#reservedValueBytes > 0) {
       this.owner?.addQueuedBytes(-this.#reservedValueBytes);
@@ -249,7 +250,7 @@ function copyFoundItem({
   tokens,
   accessedAtSeconds,
 }: Item): FoundItem {
-  return { stableValue: stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds };
+  return { stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds };
 }
 
 export class SlotPool {
@@ -257,13 +258,13 @@ export class SlotPool {
   static readonly POOLED_MAX = 4096;
   readonly replica: Pick<Replica, 'get'>;
   readonly memory: Pick<PortMemory, 'add' | 'reclaim'>;
-  readonly largeWrites: Pick<LargeWrites, 'onWriteCompleted'>;
+  readonly largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>;
   readonly #freeSlots: Slot[] = [];
 
   constructor(
     replica: Pick<Replica, 'get'>,
     memory: Pick<PortMemory, 'add' | 'reclaim'>,
-    largeWrites: Pick<LargeWrites, 'onWriteCompleted'>,
+    largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>,
   ) {
     this.replica = replica;
     this.memory = memory;

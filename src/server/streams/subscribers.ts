@@ -2,7 +2,7 @@ import { type Clock, coalesceInMicrotask } from '../../base/clock.ts';
 import { type KeySelection, MirrorCursor } from '../../kv/items/mirror-cursor.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { ListingRequest } from '../../requests/request.ts';
+import type { ListingRequest } from '../../requests/arguments.ts';
 import { PAGE_BYTES_MAX, type PageFormat } from '../requests/page.ts';
 import { clusterTagOf } from '../requests/protocol.ts';
 import type { PortMemory } from '../sharing/memory.ts';

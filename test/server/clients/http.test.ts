@@ -490,6 +490,13 @@ describe('access over HTTP', () => {
     expect((await ask('OPTIONS /items/a', { headers: { origin: 'null' } })).status).toBe(403);
   });
 
+  it('counts a delete whose condition fails as a miss', async () => {
+    const { ask, server } = await serveHttp();
+    await ask('PUT /items/a', { body: '1' });
+    expect((await ask('DELETE /items/a', { headers: { 'if-match': '"99"' } })).status).toBe(412);
+    expect(server.counters).toMatchObject({ delete_hits: 0, delete_misses: 1 });
+  });
+
   it('needs a password with each request if there are users', async () => {
     const credentials = createCredentials([{ user: 'ada', password: 'love:lace' }]);
     const { ask, port, server } = await serveHttp({ credentials });

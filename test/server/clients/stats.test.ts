@@ -86,6 +86,12 @@ describe('stats', () => {
     });
   });
 
+  it('counts an append with a CAS value as a set, not as a cas', async () => {
+    const { port } = await serveStore();
+    await converse(port, 'set a 0 0 1\r\n5\r\nms a 1 MA C99\r\n1\r\nms a 1 MP C99\r\n1\r\nms a 1 C99\r\n1\r\n');
+    expect(statsOf(await converse(port, 'stats\r\n'))).toMatchObject({ cmd_set: '4', cas_badval: '1' });
+  });
+
   it('counts what the clients of this node did', async () => {
     const { port } = await serveStore({ itemBytesMax: 1000 });
     await converse(

@@ -10,7 +10,7 @@ import { collectGarbage } from '../../support/garbage.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 
-const ALL = { key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
+const ALL = { kind: 'listing', key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
 const FORMATS = { lines: lineFormat('v'), events: serverSentEventsFormat(false) };
 
 function newSubscribers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {

@@ -53,10 +53,10 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'probe-reads-its-key',
     fault: 'shows every user the item that has the key of the health probe',
-    file: 'server/access/authorization.ts',
-    within: 'authorize',
-    find: 'request.command = Command.probe;',
-    replace: '',
+    file: 'server/clients/pipeline.ts',
+    within: '#execute',
+    find: 'isAdmitted(verdict) ? verdict : command',
+    replace: 'isAdmitted(verdict) && verdict !== Command.probe ? verdict : command',
     test: ISOLATION,
   },
   {
@@ -71,7 +71,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'stream-outlives-grant',
     fault: 'keeps a subscription open after its user has lost the grant',
-    file: 'server/clients/pipeline.ts',
+    file: 'server/clients/client-state.ts',
     within: 'reauthorize',
     find: 'if (!user.grants.isEnforced) return true;',
     replace: 'if (!user.grants.isEnforced || this.stream !== null) return true;',
@@ -80,16 +80,16 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'transaction-outlives-grant',
     fault: 'commits a transaction after its user has lost the grant',
-    file: 'server/clients/pipeline.ts',
+    file: 'server/clients/client-state.ts',
     within: 'reauthorize',
-    find: 'this.#transaction.reauthorize(user, user.grants);',
+    find: 'this.transaction.reauthorize(user, user.grants);',
     replace: '',
     test: PERMISSIONS,
   },
   {
     name: 'login-outlives-password',
     fault: 'keeps a connection open after its password was removed',
-    file: 'server/clients/pipeline.ts',
+    file: 'server/clients/client-state.ts',
     within: 'reauthorize',
     find: 'if (user.isRevoked) return false;',
     replace: '',

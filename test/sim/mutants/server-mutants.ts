@@ -5,10 +5,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'copy-without-leader',
     fault: 'reports a mirror as current without confirming that with the leader',
-    file: 'server/clients/pipeline.ts',
-    within: '#startRead',
-    find: 'this.#pendingReads.add(slot, this.#host.replica);',
-    replace: 'if (slot.listing === null) this.#pendingReads.add(slot, this.#host.replica);',
+    file: 'server/clients/handlers.ts',
+    within: 'startRead',
+    find: 'pendingReads.add(slot, replica);',
+    replace: "if (slot.argument?.kind !== 'listing') pendingReads.add(slot, replica);",
   },
   {
     name: 'put-before-level',
@@ -23,9 +23,8 @@ export const serverMutants: readonly Mutant[] = [
     fault: 'serves reads from its applied state without confirming them with the leader',
     file: 'server/clients/pending-reads.ts',
     within: 'add',
-    find: `slot.pendingResultCount = 1;
-    replica.read(slot);`,
-    replace: 'slot.pendingResultCount = 0;',
+    find: 'slot.requestReadConfirmation(replica);',
+    replace: 'slot.ownsReadConfirmation = true;',
   },
   {
     name: 'read-goes-by-old-confirmation',
@@ -39,20 +38,19 @@ export const serverMutants: readonly Mutant[] = [
     name: 'write-overtakes-read',
     fault: 'proposes a write before the preceding reads are executed',
     file: 'server/clients/pipeline.ts',
-    within: '#execute',
-    find: 'if (followsReads && !this.#pendingReads.propose(this.#queue, replica, this.hasCapacity)) return false;',
-    replace: '',
+    within: '#proposeEarlierReads',
+    find: 'return pendingReads.propose(this.#queue, replica, this.hasCapacity);',
+    replace: 'return true;',
   },
   {
     name: 'refused-and-done',
     fault: 'rejects a write because it is shutting down, but executes it anyway',
     file: 'server/clients/pipeline.ts',
     within: 'submit',
-    find: `this.#queueStatus('stopping', parser);
-return true;`,
-    replace: `this.#queueStatus('stopping', parser);
-if (commandKindOf(parser.command) !== 'write') return true;
-parser.noreply = true;`,
+    find: "return this.#queueStatus('stopping', request);",
+    replace: `this.#queueStatus('stopping', request);
+if (commandKindOf(command) !== 'write') return true;
+request.noreply = true;`,
   },
   {
     name: 'reply-to-another-request',
@@ -84,17 +82,16 @@ parser.noreply = true;`,
     fault: 'proposes a request before all parts of the preceding write',
     file: 'server/clients/pipeline.ts',
     within: '#execute',
-    find: 'if (this.#host.commandSplitter.isInParts(slot)) this.#barrierSlot = slot;',
+    find: '|| commandSplitter.isInParts(slot)',
     replace: '',
   },
   {
     name: 'read-behind-its-write',
     fault: 'proposes a read after a write that arrived later',
     file: 'server/clients/pipeline.ts',
-    within: '#execute',
-    find: 'if (followsReads && !this.#pendingReads.propose(this.#queue, replica, this.hasCapacity)) return false;',
-    replace:
-      'if (followsReads) setImmediate(() => this.#pendingReads.propose(this.#queue, replica, this.hasCapacity));',
+    within: '#proposeEarlierReads',
+    find: 'return pendingReads.propose(this.#queue, replica, this.hasCapacity);',
+    replace: 'setImmediate(() => pendingReads.propose(this.#queue, replica, this.hasCapacity)); return true;',
     test: 'test/server/clients/order.test.ts',
   },
   {
@@ -134,11 +131,11 @@ parser.noreply = true;`,
   },
   {
     name: 'commit-with-fields-of-others',
-    fault: 'proposes a transaction with the expiration time of an earlier line, which may be none at all',
+    fault: 'proposes a transaction with the invalid expiration time of an earlier line',
     file: 'server/requests/proposals.ts',
-    within: 'buildWriteCommand',
-    find: 'scratchCommand.setStorageFields(0, 0,',
-    replace: 'scratchCommand.setStorageFields(parser.flags, parser.exptimeSeconds,',
+    within: 'proposeTransaction',
+    find: '.setStorageFields(0, 0,',
+    replace: '.setStorageFields(0, Number.NaN,',
     test: 'test/server/clients/transaction.test.ts',
   },
 ];

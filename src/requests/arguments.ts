@@ -1,0 +1,57 @@
+import { RaftkvError } from '../base/errors.ts';
+import type { Command } from './commands.ts';
+import type { MetaFlags } from './meta-flags.ts';
+
+/**
+ * The arguments of the commands that need more than a key, a value and a few numbers. They do not refer to the input
+ * buffer, so they stay valid until the reply is written. Plain reads and writes have none, and so allocate nothing.
+ */
+export type Argument =
+  | MetaFlags
+  | ListingRequest
+  | SessionRequest
+  | TransactionRequest
+  /** A transaction that has been proposed, and no longer needs its bytes. */
+  | { readonly kind: 'proposedTransaction'; readonly commands: readonly Command[] }
+  /** `subject` is the rest of the line, such as `detail on`. */
+  | { readonly kind: 'stats'; readonly subject: string }
+  /** `topics` are separated by spaces. */
+  | { readonly kind: 'watch'; readonly topics: string }
+  | { readonly kind: 'dump'; readonly itemsMax: number };
+
+/** The items that a `list` or `follow` selects. */
+export interface ListingRequest {
+  readonly kind: 'listing';
+  /** The key prefix or, if `isExact` is set, the key. */
+  readonly key: Buffer;
+  readonly isExact: boolean;
+  /** The first key to list; empty to start at the beginning. */
+  readonly from: Buffer;
+  /** The position of the client's existing mirror; null if it has none. */
+  readonly position: string | null;
+}
+
+export type SessionRequest = { readonly kind: 'session' } & (
+  | { readonly action: 'open' | 'end' | 'malformed' }
+  /** `next` is the sequence number of the first write that the client will send or retry. */
+  | { readonly action: 'resume'; readonly clusterTag: string; readonly sessionId: number; readonly next: number }
+);
+
+export interface TransactionRequest {
+  readonly kind: 'transaction';
+  readonly commands: readonly Command[];
+  /** The log operation of each command. */
+  readonly encoded: Buffer;
+}
+
+/**
+ * Returns the argument of a request or slot.
+ * @throws RaftkvError INVARIANT_BROKEN if the command's parser has not supplied an argument of that kind
+ */
+export function argumentOf<Kind extends Argument['kind']>(
+  { argument, command }: { readonly argument: Argument | null; readonly command: Command },
+  kind: Kind,
+): Extract<Argument, { kind: Kind }> {
+  if (argument?.kind === kind) return argument as Extract<Argument, { kind: Kind }>;
+  throw new RaftkvError('INVARIANT_BROKEN', `command ${command} has no argument of kind "${kind}"`);
+}

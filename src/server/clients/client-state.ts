@@ -1,0 +1,107 @@
+import type { ListingRequest } from '../../requests/arguments.ts';
+import type { Client } from '../access/admission.ts';
+import { checkSelection } from '../access/authorization.ts';
+import type { User } from '../access/credentials.ts';
+import type { Protocol } from '../requests/protocol.ts';
+import type { Stream } from '../streams/stream.ts';
+import { Subscription } from '../streams/subscribers.ts';
+import type { PortServices } from './connection-host.ts';
+import { LevelCheck } from './level-check.ts';
+import { PendingReads } from './pending-reads.ts';
+import { ConnectionSession } from './session.ts';
+import { ConnectionTransaction } from './transaction.ts';
+
+interface ClientConnection {
+  readonly protocol: Protocol;
+  readonly remoteAddress: string;
+  readonly user: User | null;
+  /** Schedules the connection to be served. May be called without `this`. */
+  readonly serveSoon: () => void;
+  /** Called when the request that should have opened a stream has failed. */
+  handleStreamFailure(): void;
+}
+
+/** The state that a connection's requests set up for later ones. Command handlers (`handlers.ts`) operate on it. */
+export class ClientState implements Client {
+  /** Whether the client has sent `mn notice`. */
+  wantsShutdownNotice = false;
+  readonly replica: PortServices['replica'];
+  readonly counters: PortServices['counters'];
+  readonly pendingReads = new PendingReads();
+  readonly levelCheck: LevelCheck;
+  readonly session: ConnectionSession;
+  readonly transaction: ConnectionTransaction;
+  #stream: Stream | null = null;
+  readonly #connection: ClientConnection;
+  readonly #services: Pick<PortServices, 'denials' | 'subscribers' | 'watchers'>;
+
+  constructor(connection: ClientConnection, services: PortServices) {
+    this.#connection = connection;
+    this.#services = services;
+    this.replica = services.replica;
+    this.counters = services.counters;
+    this.levelCheck = new LevelCheck(connection.serveSoon);
+    this.session = new ConnectionSession(services.replica, services.commandSplitter);
+    this.transaction = new ConnectionTransaction(this, services);
+  }
+
+  get remoteAddress(): string {
+    return this.#connection.remoteAddress;
+  }
+
+  get user(): User | null {
+    return this.#connection.user;
+  }
+
+  get hasCaughtUp(): boolean {
+    return this.levelCheck.isDone || this.transaction.isOpen;
+  }
+
+  get stream(): Stream | null {
+    return this.#stream;
+  }
+
+  /** Creates the stream for `watch`. Returns false if the node has too many watchers. */
+  watch(topics: string): boolean {
+    this.#stream = this.#services.watchers.add(topics, this.#connection.serveSoon);
+    return this.#stream !== null;
+  }
+
+  /** Creates the stream for `follow`. */
+  subscribe(listing: ListingRequest): void {
+    const { protocol, serveSoon } = this.#connection;
+    const format = protocol.subscriptionFormat();
+    if (format === null) throw new Error('the parser has accepted a subscription that its protocol cannot send');
+    this.#stream = new Subscription(this.#services.subscribers, listing, format, serveSoon);
+  }
+
+  /** Drops a stream that has not started. */
+  cancelStream(): void {
+    this.#stream = null;
+    this.#connection.handleStreamFailure();
+  }
+
+  /**
+   * Applies new grants to what was admitted earlier and is still open: a transaction or a stream. Returns false if the
+   * connection must be closed.
+   */
+  reauthorize(): boolean {
+    const { user } = this;
+    if (user === null || user.grants === null) return true;
+    if (user.isRevoked) return false;
+    if (!user.grants.isEnforced) return true;
+    this.transaction.reauthorize(user, user.grants);
+    const missing = this.#stream && checkSelection(this.#stream.selection, user.grants, 'read');
+    return missing === null || this.#services.denials.record(user, this.remoteAddress, missing) === null;
+  }
+
+  /** The memory that `close` would free. */
+  heldBytes(): number {
+    return this.transaction.heldBytes + (this.#stream?.heldBytes() ?? 0);
+  }
+
+  close(): void {
+    this.#stream?.close();
+    this.transaction.discard();
+  }
+}

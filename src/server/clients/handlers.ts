@@ -1,0 +1,151 @@
+import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
+import { Command, commandSpecOf, type HandlerName } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import { copyArguments, propose, proposeTransaction } from '../requests/proposals.ts';
+import { type ConnectionReplyStatus, clusterTagOf } from '../requests/protocol.ts';
+import type { Slot } from '../requests/slots.ts';
+import type { ClientState } from './client-state.ts';
+
+/**
+ * What each command does once it is admitted. The command table names a command's handler, and the pipeline calls it:
+ *
+ *   start ─▶ wait for the replica and for earlier replies ─▶ finish or fail ─▶ the protocol writes the reply
+ */
+
+/** A reply that replaces the command's normal one and ends its handling; null to continue. */
+type EarlyReply = ConnectionReplyStatus | null;
+
+interface CommandHandler {
+  /** Whether later requests wait for this one, because its outcome decides what they mean. */
+  readonly isBarrier: boolean;
+  /**
+   * Passes the request to the replica, and copies into the slot whatever the reply needs. It is skipped for the verdict
+   * `catchUp`.
+   * @param input the buffer that the request's ranges refer to. It is reused after this call, and so is `request`.
+   */
+  start(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply;
+  /** Applies the result to the connection. It is called again whenever a partly written reply is resumed. */
+  finish(slot: Slot, client: ClientState): EarlyReply;
+  /** Cleans up after the replica has failed the request. Returns `reads` if it is certain to have changed nothing. */
+  fail(slot: Slot, client: ClientState): 'reads' | 'writes';
+}
+
+const NO_OP: CommandHandler = { isBarrier: false, start: () => null, finish: () => null, fail: () => 'reads' };
+const READ: CommandHandler = { ...NO_OP, start: startRead };
+const WRITE: CommandHandler = { ...NO_OP, start: startWrite, fail: () => 'writes' };
+
+const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
+  none: NO_OP,
+  read: READ,
+  write: WRITE,
+  // Once in the log, an `mg` with N may create the item, and one with R may win its recache token.
+  refresh: { ...READ, fail: (slot) => (slot.found === null ? 'reads' : 'writes') },
+  reply: {
+    ...NO_OP,
+    start(slot, _client, request) {
+      slot.reply = request.reply;
+      return null;
+    },
+  },
+  stats: {
+    ...NO_OP,
+    start(slot, _client, request) {
+      slot.argument = request.argument;
+      return null;
+    },
+  },
+  notice: {
+    ...NO_OP,
+    start(_slot, client) {
+      client.wantsShutdownNotice = true;
+      return { kind: 'noticePromised', clusterTag: clusterTagOf(client.replica) };
+    },
+  },
+  session: {
+    isBarrier: true,
+    start: (slot, { session }, request) => session.startSessionCommand(slot, argumentOf(request, 'session')),
+    finish(slot, { session, counters }) {
+      if (slot.code === 'tooManySessions') counters.sessions_refused++;
+      return session.finishSessionCommand(slot);
+    },
+    // With the verdict `catchUp`, the command runs as a read and is never proposed.
+    fail: (slot) => (slot.ownsReadConfirmation ? 'reads' : 'writes'),
+  },
+  // `begin` is queued only if the node must catch up to learn whether the cluster supports transactions.
+  begin: { ...NO_OP, isBarrier: true, finish: (_slot, { transaction }) => transaction.finishBegin() },
+  commit: {
+    ...WRITE,
+    start: (slot, client, request) => startTransaction(slot, client, request, client.transaction.commit()),
+  },
+  transact: {
+    ...WRITE,
+    start: (slot, client, request) => startTransaction(slot, client, request, argumentOf(request, 'transaction')),
+  },
+  watch: {
+    ...NO_OP,
+    start: (_slot, client, request) => (client.watch(argumentOf(request, 'watch').topics) ? null : 'tooManyWatchers'),
+    finish(_slot, { stream }) {
+      stream?.start();
+      return 'ok';
+    },
+  },
+  follow: {
+    isBarrier: false,
+    start(slot, client, request, input) {
+      client.subscribe(argumentOf(request, 'listing'));
+      return startRead(slot, client, request, input);
+    },
+    finish(_slot, { stream }) {
+      stream?.start();
+      return null;
+    },
+    fail(_slot, client) {
+      client.cancelStream();
+      return 'reads';
+    },
+  },
+  sync: {
+    ...READ,
+    finish(_slot, { stream }) {
+      stream?.sync();
+      return null;
+    },
+  },
+};
+
+/** Resolved once, because a lookup by number is cheaper than one by name. */
+const HANDLERS_BY_COMMAND = Object.fromEntries(
+  Object.values(Command).map((command) => [command, HANDLERS[commandSpecOf(command).handler]]),
+) as Readonly<Record<Command, CommandHandler>>;
+
+export function handlerOf(command: Command): CommandHandler {
+  return HANDLERS_BY_COMMAND[command];
+}
+
+function startRead(slot: Slot, { pendingReads, replica }: ClientState, request: Request, input: Buffer): EarlyReply {
+  copyArguments(slot, request, input);
+  pendingReads.add(slot, replica);
+  return null;
+}
+
+function startWrite(slot: Slot, { session }: ClientState, request: Request, input: Buffer): EarlyReply {
+  const proposer = session.proposerFor(request.number);
+  if (proposer === null) return 'noSession';
+  propose(slot, request, input, proposer);
+  // The retry of a numbered write gets the remembered result, which has no item, and its reply must be the same.
+  if (request.number > 0) slot.found = null;
+  return null;
+}
+
+function startTransaction(
+  slot: Slot,
+  { session }: ClientState,
+  request: Request,
+  transaction: TransactionRequest,
+): EarlyReply {
+  slot.trace.noteTransaction(transaction.encoded);
+  const proposer = session.proposerFor(request.number);
+  if (proposer === null) return 'noSession';
+  proposeTransaction(slot, transaction, proposer);
+  return null;
+}
