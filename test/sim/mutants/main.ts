@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -12,10 +12,12 @@ import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
 
 /**
- * npm run sim:mutants [-- --only name,name] [--seeds 5000] [--from N] [--jobs J]
+ * npm run sim:mutants [-- --only name,name] [--seeds 5000] [--from N] [--jobs J] [--record]
  *
  * Plants each bug in a copy of the source, and verifies that the simulator, or the unit test that the mutant names,
  * detects it. An undetected bug means that the simulator lacks a fault or a check. The production code is not changed.
+ *
+ * The seed that last detected a bug is tried first. `--record` updates those seeds in known-seeds.json.
  */
 const { values: options } = parseArgs({
   options: {
@@ -23,6 +25,7 @@ const { values: options } = parseArgs({
     seeds: { type: 'string', default: '5000' },
     from: { type: 'string', default: '1' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
+    record: { type: 'boolean', default: false },
   },
 });
 
@@ -30,12 +33,19 @@ interface Finding {
   readonly mutant: Mutant;
   /** How many seeds it took to detect the mutant; null if none did. */
   readonly seeds: number | null;
+  /** The simulator seed that detected the mutant, if any. */
+  readonly seed?: number;
   /** The check that detected the mutant. Otherwise, why it could not be run, or empty. */
   readonly check: string;
 }
 
+const KNOWN_SEEDS_FILE = join(import.meta.dirname, 'known-seeds.json');
+const knownSeeds: Record<string, number> = JSON.parse(readFileSync(KNOWN_SEEDS_FILE, 'utf8'));
+
 const only = options.only === '' ? null : options.only.split(',');
 const mutants = allMutants.filter(({ name }) => only?.includes(name) ?? true);
+const unknown = only?.filter((name) => !mutants.some((mutant) => mutant.name === name)) ?? [];
+if (unknown.length > 0) throw new Error(`no such planted bug: ${unknown.join(', ')}`);
 
 // Fail early: a mutant that no longer applies to the source must be fixed, not skipped.
 for (const mutant of mutants) patched(mutant);
@@ -44,15 +54,16 @@ const findings: Finding[] = [];
 await Promise.all(Array.from({ length: Number(options.jobs) }, work));
 report();
 
-/** Runs mutants one by one in the same copy of the project, so that type checking is incremental. */
+/** Runs mutants one by one in the same copy of the project. */
 async function work(): Promise<void> {
   const copy = temporaryFolder();
   copyProject(copy, new Map());
-  const { seeds, check } = await firstViolation(copy, 1);
+  const { seeds, check } = await firstViolation(copy, [Number(options.from)]);
   if (seeds !== null) throw new Error(`the source fails without a fault: ${check}`);
   for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
     const finding = await hunt(mutant, copy);
     findings.push(finding);
+    if (options.record && finding.seed !== undefined) recordSeed(mutant, finding.seed);
     process.stderr.write(`${line(finding)}\n`);
   }
 }
@@ -73,28 +84,42 @@ async function hunt(mutant: Mutant, copy: string): Promise<Finding> {
 
 type Outcome = Omit<Finding, 'mutant'>;
 
-async function tryOut({ test }: Mutant, folder: string): Promise<Outcome> {
-  await checkTypes(folder);
-  return test === undefined ? await firstViolation(folder, Number(options.seeds)) : await foundBy(test, folder);
+async function tryOut(mutant: Mutant, folder: string): Promise<Outcome> {
+  await checkTypes(mutant, folder);
+  return mutant.test === undefined ? firstViolation(folder, seedsFor(mutant)) : foundBy(mutant.test, folder);
+}
+
+function seedsFor({ name }: Mutant): number[] {
+  const seeds = Array.from({ length: Number(options.seeds) }, (_, i) => Number(options.from) + i);
+  const known = knownSeeds[name];
+  return known === undefined ? seeds : [...new Set([known, ...seeds])];
+}
+
+function recordSeed(mutant: Mutant, seed: number): void {
+  knownSeeds[mutant.name] = seed;
+  const names = allMutants.filter(({ test }) => test === undefined).map(({ name }) => name);
+  writeFileSync(KNOWN_SEEDS_FILE, `${JSON.stringify(knownSeeds, names.sort(), 2)}\n`);
 }
 
 /**
  * Throws if the mutant refers to names that no longer exist. The simulator would report the resulting crash as a
  * detection.
  */
-async function checkTypes(folder: string): Promise<void> {
+async function checkTypes(mutant: Mutant, folder: string): Promise<void> {
   // A planted bug may leave unreachable or unused code behind.
   const allowed = ['--allowUnreachableCode', 'true', '--noUnusedLocals', 'false', '--noUnusedParameters', 'false'];
-  const known = ['--incremental', '--tsBuildInfoFile', 'types.json'];
+  // Checking only the changed files and their imports is much faster than checking the project.
+  const files = changesOf(mutant).map(({ file }) => `src/${file}`);
+  writeFileSync(join(folder, 'mutant.json'), JSON.stringify({ extends: './tsconfig.json', include: files }));
   const tsc = join(root, 'node_modules/typescript/bin/tsc');
-  const output = await outputOf([tsc, '--noEmit', '-p', 'tsconfig.json', ...known, ...allowed], folder);
+  const output = await outputOf([tsc, '--noEmit', '-p', 'mutant.json', ...allowed], folder);
   if (output !== '') throw new Error(`not valid TypeScript:\n${output}`);
 }
 
 /** Runs a unit test to see whether it detects the mutant. A detection counts as one seed. */
 async function foundBy(test: string, folder: string): Promise<Outcome> {
   const vitest = join(root, 'node_modules/vitest/vitest.mjs');
-  const output = await outputOf([vitest, 'run', '--project', 'unit', test, '--reporter=json'], folder);
+  const output = await outputOf([vitest, 'run', '--project', 'unit', test, '--bail=1', '--reporter=json'], folder);
   const { numFailedTests, numTotalTests } = JSON.parse(output.slice(output.indexOf('{'))) as TestReport;
   if (numTotalTests === 0) throw new Error(`${test} has no tests`);
   return numFailedTests > 0 ? { seeds: 1, check: test } : { seeds: null, check: '' };
@@ -112,16 +137,14 @@ async function outputOf(args: readonly string[], cwd: string): Promise<string> {
   return output;
 }
 
-async function firstViolation(folder: string, seeds: number): Promise<Outcome> {
-  const first = Number(options.from);
-  const end = first + seeds;
-  let next = first;
+async function firstViolation(folder: string, seeds: readonly number[]): Promise<Outcome> {
+  let tried = 0;
   let found: Outcome | null = null;
   await runSeeds(
     await bundleSimulator(folder, folder),
-    () => (next < end && found === null ? next++ : null),
+    () => (found === null ? (seeds[tried++] ?? null) : null),
     ({ seed, violation }) => {
-      if (violation !== null) found = { seeds: seed - first + 1, check: violation.check };
+      if (violation !== null) found = { seeds: tried, seed, check: violation.check };
     },
   );
   return found ?? { seeds: null, check: '' };
