@@ -53,7 +53,7 @@ export class BinaryParser extends Request {
   parse(buffer: Buffer, start: number, end: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
-    this.swallowBytes = -1;
+    this.skipBytes = -1;
     if (buffer[start] !== REQUEST_MAGIC) return this.complete(Command.hangUp, end - start);
     if (end - start < PACKET_HEADER_BYTES) return this.#reportIncomplete(PACKET_HEADER_BYTES);
     this.readHeader(buffer, start);
@@ -85,8 +85,8 @@ export class BinaryParser extends Request {
   /** Rejects a request, and has its body skipped. */
   #rejectAndSkipBody(reply: Buffer, bodyBytes: number, consumed: number): number {
     this.reply = reply;
-    this.swallowBytes = bodyBytes === 0 ? -1 : bodyBytes;
-    this.swallowEndBytes = 0;
+    this.skipBytes = bodyBytes === 0 ? -1 : bodyBytes;
+    this.skipEndBytes = 0;
     return this.complete(Command.reply, consumed);
   }
 

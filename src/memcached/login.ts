@@ -158,13 +158,13 @@ export class SaslParser<User> extends LoginParser<BinaryParser, User> {
     parser.readHeader(buffer, start);
     const { opcode, keyBytes, extrasBytes, bodyBytes } = parser;
     const isLogin = opcode === Opcode.saslAuth || opcode === Opcode.saslStep;
-    const isQuestion = opcode === Opcode.saslList || opcode === Opcode.version;
-    if (!isLogin && !isQuestion) return this.replyWith('hangUp', AUTHENTICATION_ERROR, end - start);
+    const isQuery = opcode === Opcode.saslList || opcode === Opcode.version;
+    if (!isLogin && !isQuery) return this.replyWith('hangUp', AUTHENTICATION_ERROR, end - start);
     const isValid = isLogin ? keyBytes > 0 && keyBytes <= bodyBytes && extrasBytes === 0 : bodyBytes === 0;
     if (!isValid || bodyBytes > SASL_BODY_BYTES_MAX) return this.replyWith('hangUp', INVALID_ARGUMENTS, end - start);
     const consumed = PACKET_HEADER_BYTES + bodyBytes;
     if (end - start < consumed) return 0;
-    if (isQuestion)
+    if (isQuery)
       return this.replyWith('refused', opcode === Opcode.version ? VERSION_TEXT : SASL_MECHANISMS_RESPONSE, consumed);
     const messageStart = start + PACKET_HEADER_BYTES + keyBytes;
     const mechanism = buffer.toString('latin1', start + PACKET_HEADER_BYTES, messageStart);

@@ -74,7 +74,7 @@ export class RequestParser extends TextRequest {
     if (next - 1 - start > LINE_BYTES_MAX && this.#isTooLong(buffer, start, next - 1))
       return this.#closeConnection(end - start);
     this.noreply = false;
-    this.swallowBytes = -1;
+    this.skipBytes = -1;
     this.decodedKey = null;
     this.number = 0;
     const first = buffer[this.tokens.start(0)] ?? 0;
@@ -113,7 +113,7 @@ export class RequestParser extends TextRequest {
 
   #closeConnection(consumed: number): number {
     this.command = Command.hangUp;
-    this.swallowBytes = -1;
+    this.skipBytes = -1;
     return consumed;
   }
 

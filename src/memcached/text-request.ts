@@ -80,8 +80,8 @@ export abstract class TextRequest extends Request {
 
   /** Ends a request whose data block of `bytes` must be skipped. */
   completeAndSkipBlock(command: Command, bytes: number, consumed: number): number {
-    this.swallowBytes = bytes;
-    this.swallowEndBytes = this.tokens.endsInCrlf ? 2 : SKIP_CRLF_OR_LF;
+    this.skipBytes = bytes;
+    this.skipEndBytes = this.tokens.endsInCrlf ? 2 : SKIP_CRLF_OR_LF;
     return this.complete(command, consumed);
   }
 

@@ -187,9 +187,9 @@ export class Output {
 
   /** Writes a non-negative integer, big-endian. It must be a bigint from 2^53 on. */
   writeUint64(value: number | bigint): void {
-    const isLong = typeof value === 'bigint';
-    this.writeUint32(isLong ? Number(value >> 32n) : value / TWO_TO_32);
-    this.writeUint32(isLong ? Number(value & 0xffff_ffffn) : value);
+    const isBigInt = typeof value === 'bigint';
+    this.writeUint32(isBigInt ? Number(value >> 32n) : value / TWO_TO_32);
+    this.writeUint32(isBigInt ? Number(value & 0xffff_ffffn) : value);
   }
 
   #writeDecimal(value: number | bigint): void {

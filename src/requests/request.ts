@@ -68,9 +68,9 @@ export abstract class Request {
   /** Read it with `argumentOf`. */
   argument: Argument | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
-  swallowBytes = -1;
+  skipBytes = -1;
   /** The length of the line ending after the skipped block, or SKIP_CRLF_OR_LF. */
-  swallowEndBytes = 0;
+  skipEndBytes = 0;
   /** After `parse` returned 0: the length of the whole request, or 0 if its line is incomplete. */
   needBytes = 0;
   /** After `parse` returned 0: the number of bytes that contain no line end; 0 if the line is complete. */
@@ -91,7 +91,7 @@ export abstract class Request {
    * Parses the request that begins at `start`. Its fields describe this request until the next call.
    * @param end where the received bytes end
    * @param scanned `scannedBytes` after the last attempt to parse this request; 0 at the first attempt
-   * @returns the length of the request, without a block to be skipped (`swallowBytes`); 0 if it is incomplete
+   * @returns the length of the request, without a block to be skipped (`skipBytes`); 0 if it is incomplete
    */
   abstract parse(buffer: Buffer, start: number, end: number, scanned: number): number;
 

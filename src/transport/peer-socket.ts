@@ -297,9 +297,9 @@ export class PeerSocket {
   }
 
   #handleRefusal(payload: Buffer): void {
-    const localRefusal = decodeRefusal(payload);
-    if (this.#dialTarget !== null) this.#remoteRefusal = localRefusal;
-    this.close(refusalError(localRefusal, 'peer'));
+    const refusal = decodeRefusal(payload);
+    if (this.#dialTarget !== null) this.#remoteRefusal = refusal;
+    this.close(refusalError(refusal, 'peer'));
   }
 
   #checkCertificate(claimedId: number): Refusal | null {

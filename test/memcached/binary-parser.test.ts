@@ -137,7 +137,7 @@ describe('BinaryParser', () => {
     expect(parser.parse(large, 0, 24)).toBe(0);
     expect(parser.needBytes).toBe(24 + 8 + 1);
     expect(parser.parse(large, 0, 33)).toBe(33);
-    expect(parser).toMatchObject({ command: Command.setTooLarge, swallowBytes: 2000, swallowEndBytes: 0 });
+    expect(parser).toMatchObject({ command: Command.setTooLarge, skipBytes: 2000, skipEndBytes: 0 });
     expect(wholeRequestsOf(storage(Opcode.set, 'a', 'x'.repeat(2000), { cas: 1n }) + NOOP)).toEqual([
       JSON.stringify(['reply', Opcode.set, 0, '\0\x03Too large.']),
       JSON.stringify(['reply', Opcode.noop, 0, '\0\0']),

@@ -156,15 +156,15 @@ describe('RequestParser', () => {
   });
 
   it('skips the data block of a rejected request, with either line ending', () => {
-    expect(parsed('set a x 0 10\r\n').parser).toMatchObject({ swallowBytes: 10, swallowEndBytes: 2 });
+    expect(parsed('set a x 0 10\r\n').parser).toMatchObject({ skipBytes: 10, skipEndBytes: 2 });
     expect(parsed('set a x 0 10\n').parser).toMatchObject({
-      swallowBytes: 10,
-      swallowEndBytes: SKIP_CRLF_OR_LF,
+      skipBytes: 10,
+      skipEndBytes: SKIP_CRLF_OR_LF,
       reply: BAD_LINE,
     });
-    expect(parsed('set a x 0 10 noreply\r\n').parser).toMatchObject({ swallowBytes: 10, reply: EMPTY_REPLY });
-    expect(parsed('set a 0 0 -1\r\n').parser).toMatchObject({ swallowBytes: -1, reply: BAD_LINE });
-    expect(parsed('set a 0\r\n').parser).toMatchObject({ swallowBytes: -1, reply: BAD_LINE });
+    expect(parsed('set a x 0 10 noreply\r\n').parser).toMatchObject({ skipBytes: 10, reply: EMPTY_REPLY });
+    expect(parsed('set a 0 0 -1\r\n').parser).toMatchObject({ skipBytes: -1, reply: BAD_LINE });
+    expect(parsed('set a 0\r\n').parser).toMatchObject({ skipBytes: -1, reply: BAD_LINE });
   });
 
   it('distinguishes an oversized set, which must delete the old value', () => {

@@ -1,6 +1,6 @@
 import { Command } from '../../src/requests/commands.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { SkippedDataBlock } from '../../src/requests/swallowed-block.ts';
+import { SkippedDataBlock } from '../../src/requests/skipped-data-block.ts';
 
 export interface StreamOptions<Parser extends Request> {
   readonly parser: Parser;
@@ -51,7 +51,7 @@ export function requestsOfStream<Parser extends Request>(
       if (start > end) throw new Error(`the parser has read ${start - end} bytes beyond the end`);
       requests.push(describe(parser, bytes));
       if (parser.command === Command.hangUp || parser.command === Command.lastReply) return requests;
-      if (parser.swallowBytes >= 0) swallowed = new SkippedDataBlock(parser.swallowBytes, parser.swallowEndBytes);
+      if (parser.skipBytes >= 0) swallowed = new SkippedDataBlock(parser.skipBytes, parser.skipEndBytes);
     }
     left = bytes.subarray(start, end);
   }

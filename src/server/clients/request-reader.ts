@@ -1,5 +1,5 @@
 import { EMPTY_REPLY } from '../../requests/request.ts';
-import { SkippedDataBlock } from '../../requests/swallowed-block.ts';
+import { SkippedDataBlock } from '../../requests/skipped-data-block.ts';
 import type { User } from '../access/credentials.ts';
 import type { Login, Protocol } from '../requests/protocol.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
@@ -116,8 +116,8 @@ export class RequestReader {
 
   /** Removes the request that `next` found from the input. */
   consumeRequest(): void {
-    const { swallowBytes, swallowEndBytes } = this.protocol.parser;
-    if (swallowBytes >= 0) this.#skippedBlock = new SkippedDataBlock(swallowBytes, swallowEndBytes);
+    const { skipBytes, skipEndBytes } = this.protocol.parser;
+    if (skipBytes >= 0) this.#skippedBlock = new SkippedDataBlock(skipBytes, skipEndBytes);
     this.#hasSentInterimReply = false;
     this.input.consume(this.requestBytes);
   }
