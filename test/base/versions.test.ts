@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { assertLevelSupported, highestLevelForProtocol, highestSupportedLevel } from '../../src/base/versions.ts';
 import { encodeLevelPayload, readClusterLevel, readEntry, sealEntry } from '../../src/raft/state/entry.ts';
-import { playProgram } from '../support/program.ts';
+import { playProgram } from '../support/stub-versions.ts';
 
 beforeEach(() => playProgram({ protocolMin: 5, protocolMax: 12, logLevels: [4, 6, 9] }));
 

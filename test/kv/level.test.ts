@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { Op, opTraits } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { playProgram } from '../support/program.ts';
+import { playProgram } from '../support/stub-versions.ts';
 import { batchOf, HEADROOM_BYTES, registrationOf, START_MS } from './harness.ts';
 import { drain, load } from './snapshot-harness.ts';
 

@@ -18,12 +18,12 @@ import type { ReplicaView } from '../../src/replica/observer.ts';
 import { findTruncationIndex } from '../../src/scenario/truncation.ts';
 import { AuthorChecks } from './author-checks.ts';
 import { BatchChecks } from './batch-checks.ts';
-import { CopyChecks } from './copy-checks.ts';
 import type { SimDisk } from './disk.ts';
 import { Durability } from './durability.ts';
 import { describe, type Incarnation } from './incarnation.ts';
 import { LevelChecks } from './level-checks.ts';
 import { isWithoutRights, MemberChecks } from './member-checks.ts';
+import { CopyChecks } from './mirror-checks.ts';
 import type { Network } from './network.ts';
 import type { Plan } from './plan.ts';
 import { ReadChecks } from './read-checks.ts';
@@ -43,7 +43,7 @@ import type { World } from './world.ts';
  * - State machine safety: all nodes have the same state after the same entry.
  *
  * Other checks cover membership (member-checks.ts), write batches (batch-checks.ts), cluster levels (level-checks.ts),
- * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors (copy-checks.ts),
+ * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors (mirror-checks.ts),
  * and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
  */
 

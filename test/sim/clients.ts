@@ -5,8 +5,8 @@ import {
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
 import type { History } from './history.ts';
+import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import { isRefused, isWithoutOutcome, type Reply, ReplyReader } from './replies.ts';
 import { bytesOf, drawFor, drawRequest, type Habits, type Request } from './requests.ts';
 import type { NodeSocket } from './socket.ts';

@@ -1,5 +1,5 @@
+import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import type { World } from './world.ts';
 
 /**

@@ -3,13 +3,13 @@ import type { Effects, Input } from '../../src/raft/state/types.ts';
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
 import type { FaultCounts } from './fault-counts.ts';
+import { isMoment, MOMENTS, type Moment, UPGRADE_MOMENTS } from './fault-triggers.ts';
 import type { Incarnation } from './incarnation.ts';
 import type { IntactDirectories } from './intact-directories.ts';
-import { isMoment, MOMENTS, type Moment, UPGRADE_MOMENTS } from './moments.ts';
 import type { Network } from './network.ts';
+import type { SimNode } from './node.ts';
 import type { Operator } from './operator.ts';
 import type { FaultKind, Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import type { Upgrades } from './upgrades.ts';
 import type { World } from './world.ts';
 

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/base/clock.ts';
 import type { Random } from '../support/random.ts';
+import type { Program } from './binaries.ts';
 import type { Event } from './event-queue.ts';
-import type { Program } from './programs.ts';
 import { drainMicrotasks, type World } from './world.ts';
 
 /**

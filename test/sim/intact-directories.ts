@@ -2,7 +2,7 @@ import type { Core } from '../../src/raft/state/core.ts';
 import type { Configuration, MemberChange, NodeId } from '../../src/raft/state/types.ts';
 import { isQuorum, keyOf } from './durability.ts';
 import { committedIn } from './member-checks.ts';
-import type { SimNode } from './processes.ts';
+import type { SimNode } from './node.ts';
 
 /**
  * Keeps faults within what a cluster can survive: in every configuration that is in effect on any node, or soon may be,

@@ -5,11 +5,11 @@ import type { Core } from '../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, readClusterLevel } from '../../src/raft/state/entry.ts';
 import type { Effects, Entry, NodeId } from '../../src/raft/state/types.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
+import type { Program } from './binaries.ts';
 import type { Incarnation } from './incarnation.ts';
 import { committedIn } from './member-checks.ts';
 import type { Network } from './network.ts';
 import type { Plan } from './plan.ts';
-import type { Program } from './programs.ts';
 import type { World } from './world.ts';
 
 /**

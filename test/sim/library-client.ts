@@ -12,8 +12,8 @@ import {
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
 import type { History } from './history.ts';
+import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import { drawFor, drawRequest, type Habits, type Request } from './requests.ts';
 import type { NodeSocket } from './socket.ts';
 import { drainMicrotasks, type World } from './world.ts';

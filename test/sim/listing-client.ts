@@ -1,9 +1,9 @@
 import type { Random } from '../support/random.ts';
-import type { CopiedItem } from './copy-checks.ts';
-import { CopyLineReader } from './copy-lines.ts';
 import type { History } from './history.ts';
+import { CopyLineReader } from './listing-lines.ts';
+import type { CopiedItem } from './mirror-checks.ts';
+import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 

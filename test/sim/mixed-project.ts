@@ -12,9 +12,9 @@ interface MixedFaults {
 }
 
 /** The compiler treats the classes of the two versions as different types. */
-const OLDER = `import * as program from '../../older/test/sim/program.ts';
+const OLDER = `import * as program from '../../older/test/sim/binary.ts';
 
-export const older = program as unknown as typeof import('./program.ts');
+export const older = program as unknown as typeof import('./binary.ts');
 `;
 
 /**
@@ -24,7 +24,7 @@ export const older = program as unknown as typeof import('./program.ts');
  *   src/              the next release. The checks use it too, because it understands both versions' formats
  *   test/sim/         the simulator
  *   older/src/        the current source
- *   older/test/sim/   program.ts, through which a simulated node runs the current source
+ *   older/test/sim/   binary.ts, through which a simulated node runs the current source
  * ```
  */
 export function writeMixedProject(folder: string, { both = [], newer = [] }: MixedFaults = {}): void {
@@ -33,7 +33,7 @@ export function writeMixedProject(folder: string, { both = [], newer = [] }: Mix
   cpSync(join(root, 'src'), join(older, 'src'), { recursive: true });
   writeSources(older, changed('the older program', both));
   mkdirSync(join(older, 'test/sim'), { recursive: true });
-  for (const file of ['program.ts', 'client-door.ts']) {
+  for (const file of ['binary.ts', 'client-port.ts']) {
     const text = readFileSync(join(root, 'test/sim', file), 'utf8');
     // Use the simulator's types, which describe only one version.
     writeFileSync(join(older, 'test/sim', file), `// @ts-nocheck\n${text}`);

@@ -3,9 +3,9 @@ import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import type { Refusal } from '../../src/transport/handshake.ts';
 import { NO_PROBLEM, type PeerAddress, type Transport, type TransportEvents } from '../../src/transport/types.ts';
 import type { Random } from '../support/random.ts';
+import { older, type Program } from './binaries.ts';
 import type { Incarnation } from './incarnation.ts';
-import { CHANNELS, type ChannelName, type Chunk, Link, Port, type Side } from './links.ts';
-import { older, type Program } from './programs.ts';
+import { CHANNELS, type ChannelName, type Chunk, Link, Port, type Side } from './peer-connections.ts';
 import type { World } from './world.ts';
 
 /**

@@ -6,8 +6,8 @@ import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
 import type { IntactDirectories } from './intact-directories.ts';
 import { committedIn } from './member-checks.ts';
+import { addressOf, type SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import { addressOf, type SimNode } from './processes.ts';
 import type { World } from './world.ts';
 
 /**

@@ -2,9 +2,9 @@ import type { OpenReplicaOptions } from '../../src/replica/assembly/open-replica
 import type { ReplicaTiming } from '../../src/replica/context.ts';
 import type { ClientLimits } from '../../src/server/sharing/limits.ts';
 import { Random } from '../support/random.ts';
+import { older } from './binaries.ts';
 import type { DiskHabits } from './disk.ts';
 import type { BulkHabits, NetworkHabits } from './network.ts';
-import { older } from './programs.ts';
 import { SCENARIO_KINDS, type ScenarioKind } from './scenario-kinds.ts';
 import type { SocketHabits } from './socket.ts';
 import { SUSTAINED_FAULT_KINDS, type SustainedFaultKind } from './sustained-fault-kinds.ts';

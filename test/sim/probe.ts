@@ -1,7 +1,7 @@
 import { outputOf } from './clients.ts';
 import type { History } from './history.ts';
+import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
 import { isRefused, isWithoutOutcome, ReplyReader } from './replies.ts';
 import { bytesOf, request } from './requests.ts';
 import type { NodeSocket } from './socket.ts';

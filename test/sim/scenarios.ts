@@ -7,7 +7,7 @@ import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import { newClusterId } from '../../src/replica/membership/new-ids.ts';
 import { encodeMessage } from '../../src/replica/peers/wire.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
-import { addressOf, type SimNode } from './processes.ts';
+import { addressOf, type SimNode } from './node.ts';
 import { request } from './requests.ts';
 import type { ScenarioKind } from './scenario-kinds.ts';
 import {
@@ -24,7 +24,7 @@ import {
   type Scene,
   separate,
   wait,
-} from './scene.ts';
+} from './scenario-steps.ts';
 import { drainMicrotasks } from './world.ts';
 
 /**

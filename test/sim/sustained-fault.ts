@@ -4,10 +4,10 @@ import type { ClusterChecks } from './checks.ts';
 import type { Faults } from './faults.ts';
 import type { History } from './history.ts';
 import type { Network } from './network.ts';
+import type { SimNode } from './node.ts';
 import type { Operator } from './operator.ts';
 import type { Plan } from './plan.ts';
 import { Probe } from './probe.ts';
-import type { SimNode } from './processes.ts';
 import type { SustainedFaultKind } from './sustained-fault-kinds.ts';
 import type { World } from './world.ts';
 

@@ -1,13 +1,13 @@
 import { RaftkvError } from '../../src/base/errors.ts';
 import { jointVoteResult } from '../../src/raft/state/quorum.ts';
 import type { Random } from '../support/random.ts';
+import { newer, older, type Program } from './binaries.ts';
 import type { ClusterChecks } from './checks.ts';
 import { isWithoutRights } from './member-checks.ts';
 import type { Network } from './network.ts';
+import type { SimNode } from './node.ts';
 import { isNotLeader } from './operator.ts';
 import type { Plan } from './plan.ts';
-import type { SimNode } from './processes.ts';
-import { newer, older, type Program } from './programs.ts';
 import type { World } from './world.ts';
 
 /** How often the operator checks for nodes whose version is too old for their peers, in election timeouts. */

@@ -8,7 +8,7 @@ import { type Event, EventQueue } from './event-queue.ts';
  *  plan.ts (the seed's parameters) ───▶ run.ts
  *                                        │ builds
  *        ┌───────────────┬───────────────┼──────────────┬───────────────┐
- *   network.ts       processes.ts     clients.ts     faults.ts       checks.ts
+ *   network.ts       node.ts          clients.ts     faults.ts       checks.ts
  *   connections,     disk, clock and  bytes over     random and      after every step of every core,
  *   partitions       production node  socket.ts      targeted        and for the whole cluster
  *        └───────────────┴───────────────┴──────────────┘

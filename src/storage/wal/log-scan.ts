@@ -26,7 +26,7 @@ import {
 } from '../segments/format.ts';
 import type { SealedSegment } from '../segments/retention.ts';
 import { EntryLocations } from './entries.ts';
-import type { ErrorDeferringSink } from './guarded-sink.ts';
+import type { ErrorDeferringSink } from './error-deferring-sink.ts';
 import type { IntactPrefix, RecoveredLog } from './types.ts';
 
 /**

@@ -10,7 +10,7 @@ import {
   segmentNumbers,
   walCorruptError,
 } from '../segments/files.ts';
-import { ErrorDeferringSink } from './guarded-sink.ts';
+import { ErrorDeferringSink } from './error-deferring-sink.ts';
 import { LogScan } from './log-scan.ts';
 import { completeRepair, prepareRepair, type RepairContext } from './salvage.ts';
 import type { RecoveredLog, RecoverySink } from './types.ts';

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
-import { playProgram } from '../../support/program.ts';
+import { playProgram } from '../../support/stub-versions.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
 // Simulate a release whose newest version introduced a new rule for applying the log.

@@ -13,7 +13,7 @@ import { MemoryDisk } from '../../support/memory-disk.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { batchOf, beginSession, LIMITS, ManualClock } from '../support.ts';
-import { Past, votersOf } from './past.ts';
+import { Past, votersOf } from './follower-model.ts';
 
 function dataEntry(index: number, term: number, value = `${index}@${term}`): Entry {
   const batch = batchOf(`k${index}`, value, { sessionId: 1, sequence: index });

@@ -1,8 +1,8 @@
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
-import type { CopiedItem } from './copy-checks.ts';
-import { type CopyLine, CopyLineReader } from './copy-lines.ts';
-import type { SimNode } from './processes.ts';
+import { type CopyLine, CopyLineReader } from './listing-lines.ts';
+import type { CopiedItem } from './mirror-checks.ts';
+import type { SimNode } from './node.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 

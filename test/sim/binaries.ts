@@ -1,5 +1,5 @@
+import * as newer from './binary.ts';
 import * as inMixedProject from './older.ts';
-import * as newer from './program.ts';
 
 /** The versions that simulated nodes run. */
 export type Program = typeof newer;

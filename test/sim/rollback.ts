@@ -1,7 +1,7 @@
 import type { CoreView } from '../../src/raft/state/core-view.ts';
 import { readClusterLevel } from '../../src/raft/state/entry.ts';
-import { older } from './programs.ts';
-import { type Scene, wait } from './scene.ts';
+import { older } from './binaries.ts';
+import { type Scene, wait } from './scenario-steps.ts';
 import type { Upgrades } from './upgrades.ts';
 
 /** The probability that only some of the followers roll back, so that the level entry may still be committed. */

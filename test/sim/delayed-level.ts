@@ -1,7 +1,7 @@
 import { AUTHOR_LEVEL } from '../../src/kv/operations/operations.ts';
+import { newer, older } from './binaries.ts';
 import type { Network } from './network.ts';
 import type { Plan } from './plan.ts';
-import { newer, older } from './programs.ts';
 import type { World } from './world.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure } from '../support/cluster.ts';
-import { missedRestore, mixedBackups, volumesNotMounted } from './history.ts';
+import { missedRestore, mixedBackups, volumesNotMounted } from './cluster-id.ts';
 
 /** Mixes old and new data directories. Each scenario is repeated, because terms and elections vary between runs. */
 const ROUNDS = Array.from({ length: 3 }, (_, i) => i + 1);
