@@ -13,7 +13,7 @@ import type { SnapshotHead } from '../../src/storage/snapshots/types.ts';
 import { writeSnapshotFile } from '../../src/storage/snapshots/writer.ts';
 import { ObservedReplica } from '../sim/observed-replica.ts';
 import { planOf } from '../sim/plan.ts';
-import { runKept } from '../sim/seeds.ts';
+import { runChecked } from '../sim/seeds.ts';
 import { Random } from '../support/random.ts';
 
 /**
@@ -36,10 +36,10 @@ class Recording {
   readonly snapshots = new Map<number, { head: SnapshotHead; timeMs: number; chunks: Buffer[] }>();
   lastApplied: Entry | null = null;
 
-  includes({ isJudged, view: { core } }: ObservedReplica): boolean {
+  includes({ isStateChecked, view: { core } }: ObservedReplica): boolean {
     const { clusterId } = core.configurations.current;
     this.clusterId ||= clusterId;
-    return isJudged && clusterId === this.clusterId;
+    return isStateChecked && clusterId === this.clusterId;
   }
 
   /** Follows the digest chain back from the last applied entry. */
@@ -84,7 +84,7 @@ async function record(seed: number): Promise<Recording> {
     iterator.close();
     recording.snapshots.set(index, { head, timeMs: stateMachine.timeMs, chunks });
   });
-  await runKept(seed).finally(() => vi.restoreAllMocks());
+  await runChecked(seed).finally(() => vi.restoreAllMocks());
   return recording;
 }
 
@@ -117,8 +117,8 @@ function historyOf(recording: Recording): History {
 
 it('replay to an index gives the digest that the nodes had there, in simulated clusters with faults', async () => {
   const seeds = Array.from({ length: 200 }, (_, i) => i + 1).filter((seed) => {
-    const { clients, nodeIds, oddFile } = planOf(seed);
-    return clients <= 6 && nodeIds.length === 3 && oddFile === null;
+    const { clients, nodeIds, misconfiguration } = planOf(seed);
+    return clients <= 6 && nodeIds.length === 3 && misconfiguration === null;
   });
   let snapshots = 0;
   let changes = 0;

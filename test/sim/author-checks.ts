@@ -6,7 +6,7 @@ import type { World } from './world.ts';
 /** A session's owner, and the moment and cluster time from which it has been the owner at the latest. */
 interface Ownership {
   readonly user: string;
-  readonly sinceMoment: number;
+  readonly sinceTimestamp: number;
   readonly sinceMs: number;
 }
 
@@ -62,8 +62,9 @@ export class AuthorChecks {
   accepted(session: string, { user, call, needsAuthor, sentAtMs }: SessionAttempt): void {
     const owner = this.#owners.get(session);
     if (owner === undefined) {
-      if (needsAuthor) this.#owners.set(session, { user, sinceMoment: this.#world.nextMoment(), sinceMs: sentAtMs });
-    } else if (owner.user !== user && (needsAuthor || call > owner.sinceMoment)) {
+      if (needsAuthor)
+        this.#owners.set(session, { user, sinceTimestamp: this.#world.nextTimestamp(), sinceMs: sentAtMs });
+    } else if (owner.user !== user && (needsAuthor || call > owner.sinceTimestamp)) {
       this.#fail(`${user} has used session ${session}, which belongs to ${owner.user}`);
     }
   }
@@ -71,7 +72,7 @@ export class AuthorChecks {
   /** @param nowMs the cluster time at the node that has replied `session ended` */
   rejected(session: string, { user, call }: SessionAttempt, nowMs: number): void {
     const owner = this.#owners.get(session);
-    if (owner === undefined || call < owner.sinceMoment || nowMs - owner.sinceMs >= SESSION_LIFETIME_MS) return;
+    if (owner === undefined || call < owner.sinceTimestamp || nowMs - owner.sinceMs >= SESSION_LIFETIME_MS) return;
     if (owner.user === user) this.#fail(`${user} is told that session ${session} has ended, but owns it`);
     else this.intrusionsRejected++;
   }

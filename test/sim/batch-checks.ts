@@ -11,7 +11,7 @@ import type { World } from './world.ts';
 export class BatchChecks {
   readonly #world: World;
   /** The log index of each batch, by proposer, session and sequence number. */
-  readonly #places = new Map<string, number>();
+  readonly #indexes = new Map<string, number>();
 
   constructor(world: World) {
     this.#world = world;
@@ -21,12 +21,15 @@ export class BatchChecks {
   applied({ proposer, sessionId, sequence }: BatchHeader, index: number, machine: StateMachine): void {
     if (proposer === NO_NODE || sequence === REGISTRATION_SEQUENCE) return;
     const batch = `batch ${sequence} of session ${sessionId} of node ${proposer}`;
-    const known = this.#places.get(batch);
+    const known = this.#indexes.get(batch);
     if (known !== undefined && known !== index)
       this.#world.fail('no copies in the log', `entries ${known} and ${index} are both ${batch}`);
-    this.#places.set(batch, index);
-    const row = machine.session(proposer);
-    if (row?.sessionId === sessionId && row.lastSequence < sequence)
-      this.#world.fail('no gaps in the log', `entry ${index} is ${batch}, and the last one was ${row.lastSequence}`);
+    this.#indexes.set(batch, index);
+    const session = machine.session(proposer);
+    if (session?.sessionId === sessionId && session.lastSequence < sequence)
+      this.#world.fail(
+        'no gaps in the log',
+        `entry ${index} is ${batch}, and the last one was ${session.lastSequence}`,
+      );
   }
 }

@@ -2,9 +2,9 @@ import * as newer from './binary.ts';
 import * as inMixedProject from './older.ts';
 
 /** The versions that simulated nodes run. */
-export type Program = typeof newer;
+export type Binary = typeof newer;
 
 /** Null if all nodes run the same version. */
-export const older: Program | null = inMixedProject.older;
+export const older: Binary | null = inMixedProject.older;
 
 export { newer };

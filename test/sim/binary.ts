@@ -5,4 +5,4 @@ export { highestSupportedLevel, supportedVersions } from '../../src/base/version
 export { openReplica } from '../../src/replica/assembly/open-replica.ts';
 export { attachTracers } from '../../src/server/feed/tracers.ts';
 export { checkHello, decodeHello, encodeHello } from '../../src/transport/handshake.ts';
-export { openClientDoor } from './client-port.ts';
+export { openSimClientPort } from './client-port.ts';

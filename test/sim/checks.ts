@@ -22,8 +22,8 @@ import type { SimDisk } from './disk.ts';
 import { Durability } from './durability.ts';
 import { describe, type Incarnation } from './incarnation.ts';
 import { LevelChecks } from './level-checks.ts';
-import { isWithoutRights, MemberChecks } from './member-checks.ts';
-import { CopyChecks } from './mirror-checks.ts';
+import { isIneligible, MemberChecks } from './member-checks.ts';
+import { MirrorChecks } from './mirror-checks.ts';
 import type { Network } from './network.ts';
 import type { Plan } from './plan.ts';
 import { ReadChecks } from './read-checks.ts';
@@ -66,10 +66,10 @@ export interface StateBefore {
   readonly unpersistedBytes: number;
   readonly matched: ReadonlyMap<Progress, number>;
   readonly rounds: ReadonlyMap<PendingRead, number>;
-  readonly withoutRights: boolean;
+  readonly wasIneligible: boolean;
   readonly lifecycle: LifecycleStatus;
   /** Whether the log contains the last entry of the received snapshot. */
-  readonly agrees: boolean;
+  readonly hasSnapshotEntry: boolean;
 }
 
 interface SeenEntry {
@@ -80,7 +80,7 @@ interface SeenEntry {
 export class ClusterChecks {
   elections = 0;
   /** How often a leader transferred leadership because its disk was stalled or slow. */
-  handovers = 0;
+  slowDiskTransfers = 0;
   entriesCommitted = 0;
   truncations = 0;
   /** The node whose in-memory log a scenario corrupted most recently. */
@@ -94,7 +94,7 @@ export class ClusterChecks {
   readonly #hashInterval: number;
   readonly durability: Durability;
   readonly time: TimeChecks;
-  readonly copies: CopyChecks;
+  readonly mirrors: MirrorChecks;
   readonly #reads: ReadChecks;
   readonly #batches: BatchChecks;
   readonly #leaders = new Map<number, NodeId>();
@@ -117,7 +117,7 @@ export class ClusterChecks {
     this.snapshots = new SnapshotChecks(world, (index) => this.#committed[index]);
     this.durability = new Durability(world);
     this.time = new TimeChecks(world, plan);
-    this.copies = new CopyChecks(world);
+    this.mirrors = new MirrorChecks(world);
     this.#reads = new ReadChecks(world);
     this.#batches = new BatchChecks(world);
     this.#hashInterval = plan.hashInterval;
@@ -128,17 +128,17 @@ export class ClusterChecks {
   }
 
   /**
-   * Called when a replica has opened, before its first step. `isJudged` is whether its state must match that of the
+   * Called when a replica has opened, before its first step. `isStateChecked` is whether its state must match that of the
    * other nodes.
    */
-  opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isJudged: boolean): void {
+  opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isStateChecked: boolean): void {
     this.#guard('invariants of a core', () => checkCore(core));
     this.#checkCommitted(core, 0);
     this.durability.started(core);
     this.time.opened(incarnation);
-    this.members.checkInForce(core);
+    this.members.checkActiveConfiguration(core);
     this.levels.opened(incarnation, core, stateMachine);
-    if (!isJudged) return;
+    if (!isStateChecked) return;
     this.authors.observe(stateMachine);
     this.snapshots.recovered(incarnation, stateMachine, core.log.appliedIndex);
     this.#checkRecovered(incarnation, core, stateMachine);
@@ -146,15 +146,15 @@ export class ClusterChecks {
 
   /** Must be called before each step. Pass the result to `stepped`. */
   stepping(core: Core, input: Input): StateBefore {
-    this.#reads.hear(core, input);
+    this.#reads.recordInput(core, input);
     return {
       summary: summarize(core),
       unpersistedBytes: core.log.unpersistedBytes,
       matched: matchesOf(core),
       rounds: roundsOf(core),
-      withoutRights: isWithoutRights(core),
+      wasIneligible: isIneligible(core),
       lifecycle: core.eligibility.lifecycle,
-      agrees: input.kind === 'snapshotReceived' && core.log.termAt(input.index) === input.term,
+      hasSnapshotEntry: input.kind === 'snapshotReceived' && core.log.termAt(input.index) === input.term,
     };
   }
 
@@ -165,7 +165,7 @@ export class ClusterChecks {
     core: Core,
     input: Input,
     effects: Effects,
-    { summary: before, unpersistedBytes, matched, rounds, withoutRights, lifecycle, agrees }: StateBefore,
+    { summary: before, unpersistedBytes, matched, rounds, wasIneligible, lifecycle, hasSnapshotEntry }: StateBefore,
   ): void {
     this.#guard('invariants of a core', () => {
       checkCore(core);
@@ -182,16 +182,16 @@ export class ClusterChecks {
     for (const entry of effects.append) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     if (effects.difference !== null && this.flippedNode === NO_NODE)
       this.#world.fail('log matching', `node ${core.id} finds its log different from that of a leader`);
-    this.members.stepped(core, effects, withoutRights);
+    this.members.stepped(core, effects, wasIneligible);
     this.levels.stepped(incarnation, core, effects);
     this.members.checkHeartbeat(core, input, before.commitIndex);
-    if (core.eligibility.lifecycle !== lifecycle) this.members.checkNoted(core, disk.durable());
+    if (core.eligibility.lifecycle !== lifecycle) this.members.checkEligibilityPersisted(core, disk.durable());
     if (core.role === 'leader' && before.role !== 'leader') this.#checkElected(core);
-    if (effects.transferStarted?.reason === 'slowDisk') this.#checkHandover(core, effects.transferStarted.to);
+    if (effects.transferStarted?.reason === 'slowDisk') this.#checkSlowDiskTransfer(core, effects.transferStarted.to);
     this.#checkVote(core, before, input, effects);
     this.#checkCommitted(core, before.commitIndex);
     this.durability.stepped(core, input, effects, before);
-    this.snapshots.stepped(incarnation, core, input, effects, agrees);
+    this.snapshots.stepped(incarnation, core, input, effects, hasSnapshotEntry);
     this.onStep(incarnation, core, input, effects, truncated > 0);
   }
 
@@ -255,8 +255,8 @@ export class ClusterChecks {
    * Checks that a leader with a slow disk transfers leadership only to a node that has persisted more, or that lacks
    * entries which only the leader's disk could read back.
    */
-  #checkHandover({ id, log, leading }: Core, to: NodeId): void {
-    this.handovers++;
+  #checkSlowDiskTransfer({ id, log, leading }: Core, to: NodeId): void {
+    this.slowDiskTransfers++;
     const matchIndex = leading?.progress.get(to)?.matchIndex ?? 0;
     if (leading?.transfer?.force !== true && matchIndex <= log.persistedIndex)
       this.#world.fail('leadership goes to no worse disk', `leader ${id} left its disk for that of node ${to}`);
@@ -329,7 +329,7 @@ export class ClusterChecks {
     const header = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
     const { proposer } = header;
     this.#batches.applied(header, index, machine);
-    this.copies.applied(machine, index);
+    this.mirrors.applied(machine, index);
     const state = this.#stateOf(machine, term, index, proposer);
     const known = this.#states[index];
     this.#states[index] ??= state;
@@ -382,13 +382,13 @@ export class ClusterChecks {
 
 /** The match index that the leader has recorded for each follower. */
 function matchesOf(core: Core): ReadonlyMap<Progress, number> {
-  if (core.leading === null) return NONE;
+  if (core.leading === null) return NO_MATCHES;
   const matches = new Map<Progress, number>();
   for (const progress of core.leading.progress.values()) matches.set(progress, progress.matchIndex);
   return matches;
 }
 
-const NONE: ReadonlyMap<Progress, number> = new Map();
+const NO_MATCHES: ReadonlyMap<Progress, number> = new Map();
 
 /** The pending reads on a leader, each with its current heartbeat round. */
 function roundsOf(core: Core): ReadonlyMap<PendingRead, number> {

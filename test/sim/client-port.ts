@@ -10,26 +10,26 @@ import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/shari
 import type { NodeSocket } from './socket.ts';
 
 /** A node's client port without the listening socket: the production connection code on simulated sockets. */
-export interface ClientDoor {
+export interface SimClientPort {
   accept(socket: NodeSocket): void;
   /** See `ClientPort`. */
-  leave(isLeaving: boolean): void;
+  setLeaving(isLeaving: boolean): void;
   /**
-   * Replies to the requests already received, then closes all connections. If that takes too long, it calls `giveUp`,
+   * Replies to the requests already received, then closes all connections. If that takes too long, it calls `failPending`,
    * which must fail all of the replica's pending requests.
    */
-  stop(giveUp: () => void): Promise<void>;
+  stop(failPending: () => void): Promise<void>;
 }
 
 /** @param logins the content of `authFile`, with one character per byte; null for none */
-export function openClientDoor(
+export function openSimClientPort(
   clock: Clock,
   replica: Replica,
-  differing: Partial<ClientLimits>,
+  limitOverrides: Partial<ClientLimits>,
   logins: readonly Credential[] | null,
-): ClientDoor {
+): SimClientPort {
   const clients = new ConnectionSet();
-  const limits = { ...DEFAULT_CLIENT_LIMITS, ...differing };
+  const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
   const host = createConnectionHost(
     { ...port, clock, replica, ...(logins && { credentials: createCredentials(logins) }) },
@@ -41,7 +41,7 @@ export function openClientDoor(
       clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));
       replica.onClientConnected();
     },
-    leave: (isLeaving) => clients.setLeaving(isLeaving),
-    stop: (giveUp) => clients.drainAndCloseAll(clock, limits, giveUp, false),
+    setLeaving: (isLeaving) => clients.setLeaving(isLeaving),
+    stop: (failPending) => clients.drainAndCloseAll(clock, limits, failPending, false),
   };
 }

@@ -7,8 +7,8 @@ import type { Random } from '../support/random.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import { isRefused, isWithoutOutcome, type Reply, ReplyReader } from './replies.ts';
-import { bytesOf, drawFor, drawRequest, type Habits, type Request } from './requests.ts';
+import { isOutcomeUnknown, isRefused, type Reply, ReplyReader } from './replies.ts';
+import { bytesOf, generateForKey, generateRequest, type Request, type Workload } from './requests.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
@@ -23,7 +23,7 @@ interface Pending {
   readonly call: number;
 }
 
-/** The fraction of each `rhythmMs` period during which clients are active, in runs with synchronized bursts. */
+/** The fraction of each `burstPeriodMs` period during which clients are active, in runs with synchronized bursts. */
 const BUSY_SHARE = 0.2;
 
 export class Client {
@@ -36,7 +36,7 @@ export class Client {
   readonly #random: Random;
   readonly #nodes: readonly SimNode[];
   readonly #history: History;
-  readonly #habits: Habits;
+  readonly #workload: Workload;
   #nodeAt: number;
   #socket: NodeSocket | null = null;
   #reader = new ReplyReader();
@@ -64,7 +64,7 @@ export class Client {
     this.#random = random;
     this.#nodes = nodes;
     this.#history = history;
-    this.#habits = { keys: plan.keys, flushes, keyNamed: (place) => history.keyNamed(place) };
+    this.#workload = { keys: plan.keys, flushes, currentKey: (keyId) => history.currentKey(keyId) };
     this.#nodeAt = id % nodes.length;
     this.#takeNewOwnKey();
   }
@@ -76,14 +76,14 @@ export class Client {
 
   /** Records all pending requests in the history with an unknown outcome. */
   end(): void {
-    this.#giveUp('ends');
+    this.#disconnect('ends');
   }
 
   begin(): void {
-    this.#soon();
+    this.#scheduleBurst();
   }
 
-  #soon(): void {
+  #scheduleBurst(): void {
     const burst = ++this.#burst;
     this.#world.after(this.#thinkMs(), () => {
       if (burst === this.#burst) this.#send();
@@ -91,52 +91,52 @@ export class Client {
   }
 
   #thinkMs(): number {
-    const { thinkMs, rhythmMs } = this.#plan;
-    if (rhythmMs === 0) return this.#random.skewed(0, thinkMs * 4);
+    const { thinkMs, burstPeriodMs } = this.#plan;
+    if (burstPeriodMs === 0) return this.#random.skewed(0, thinkMs * 4);
     const delayMs = this.#random.skewed(0, thinkMs * BUSY_SHARE * 4);
-    const intoBeat = (this.#world.nowMs + delayMs) % rhythmMs;
-    return intoBeat < rhythmMs * BUSY_SHARE ? delayMs : delayMs + rhythmMs - intoBeat;
+    const periodOffsetMs = (this.#world.nowMs + delayMs) % burstPeriodMs;
+    return periodOffsetMs < burstPeriodMs * BUSY_SHARE ? delayMs : delayMs + burstPeriodMs - periodOffsetMs;
   }
 
   #send(): void {
     if (this.#finishing || this.#history.length >= this.#plan.operationsMax) return;
     this.#socket ??= this.#connect();
     if (this.#socket === null) {
-      this.#elsewhere();
+      this.#failOver();
       return;
     }
-    const requests = this.#draw();
-    const call = this.#world.nextMoment();
+    const requests = this.#generate();
+    const call = this.#world.nextTimestamp();
     let text = '';
     for (const each of requests) {
       text += bytesOf(each);
-      this.#world.say(() => `c${this.id}→${this.#nodes[this.#nodeAt]?.id}: ${show(bytesOf(each))}`);
+      this.#world.trace(() => `c${this.id}→${this.#nodes[this.#nodeAt]?.id}: ${show(bytesOf(each))}`);
       if (each.expires && 'value' in each.input) {
         this.#history.mayExpire(this.id, each.input.key, each.input.value, call);
       }
-      if (each.silent) this.#history.record(this.id, each.input, undefined, call);
+      if (each.noreply) this.#history.record(this.id, each.input, undefined, call);
       else this.#pending.push({ request: each, call });
     }
     this.#socket.send(Buffer.from(text, 'latin1'));
     const burst = ++this.#burst;
-    this.#world.after(this.#plan.patienceMs, () => {
+    this.#world.after(this.#plan.clientTimeoutMs, () => {
       if (burst !== this.#burst) return;
-      this.#giveUp('waited too long');
-      this.#elsewhere();
+      this.#disconnect('waited too long');
+      this.#failOver();
     });
   }
 
-  #draw(): Request[] {
+  #generate(): Request[] {
     const requests: Request[] = [];
     const length = this.#random.chance(0.5) ? 1 : 1 + this.#random.below(6);
-    const own = !this.#habits.flushes && this.#random.chance(0.2);
+    const own = !this.#workload.flushes && this.#random.chance(0.2);
     for (let i = 0; i < length; i++) {
       const name = `c${this.id}.${this.#names++}`;
       const uniqueOf = (key: string) => this.#uniques.get(key);
-      const drawn = own
-        ? drawFor(this.#random, this.#ownKey, name, uniqueOf)
-        : drawRequest(this.#random, this.#habits, name, uniqueOf);
-      requests.push(own ? { ...drawn, silent: false } : drawn);
+      const generated = own
+        ? generateForKey(this.#random, this.#ownKey, name, uniqueOf)
+        : generateRequest(this.#random, this.#workload, name, uniqueOf);
+      requests.push(own ? { ...generated, noreply: false } : generated);
     }
     return requests;
   }
@@ -146,12 +146,12 @@ export class Client {
     const socket = this.#nodes[this.#nodeAt]?.connect(
       {
         onBytes: (bytes) => {
-          if (this.#socket === socket) this.#received(bytes);
+          if (this.#socket === socket) this.#handleBytes(bytes);
         },
         onClosed: () => {
           if (this.#socket !== socket || socket === null) return;
-          this.#giveUp('was closed');
-          this.#elsewhere();
+          this.#disconnect('was closed');
+          this.#failOver();
         },
       },
       this.id,
@@ -159,16 +159,16 @@ export class Client {
     return socket ?? null;
   }
 
-  #elsewhere(): void {
+  #failOver(): void {
     for (let i = 0; i < this.#nodes.length; i++) {
       this.#nodeAt = (this.#nodeAt + 1) % this.#nodes.length;
       const node = this.#nodes[this.#nodeAt];
-      if (node?.begun === true && !node.ended) break;
+      if (node?.isProvisioned === true && !node.isRemoved) break;
     }
-    this.#soon();
+    this.#scheduleBurst();
   }
 
-  #received(bytes: Buffer): void {
+  #handleBytes(bytes: Buffer): void {
     this.#world.hashBytes(bytes);
     this.#reader.append(bytes);
     try {
@@ -176,20 +176,20 @@ export class Client {
         const reply = this.#reader.next();
         if (reply === null) return;
         this.#pending.shift();
-        this.#answered(pending, reply);
+        this.#handleReply(pending, reply);
       }
       if (!this.#reader.isEmpty) throw new Error('a reply without a request');
-      this.#soon();
+      this.#scheduleBurst();
     } catch (error) {
       this.#world.fail('replies are as the protocol has them', `client ${this.id}: ${(error as Error).message}`);
     }
   }
 
-  #answered({ request: { input }, call }: Pending, reply: Reply): void {
+  #handleReply({ request: { input }, call }: Pending, reply: Reply): void {
     this.#history.replies++;
-    this.#world.say(() => `c${this.id}: ${show(textOf(reply))} ← ${input.kind} ${input.key}`);
-    if (isWithoutOutcome(reply)) {
-      this.#notAnswered({ input, call });
+    this.#world.trace(() => `c${this.id}: ${show(textOf(reply))} ← ${input.kind} ${input.key}`);
+    if (isOutcomeUnknown(reply)) {
+      this.#recordUnknown({ input, call });
       return;
     }
     if (isRefused(reply)) {
@@ -204,19 +204,19 @@ export class Client {
   }
 
   /** Records a request whose outcome is unknown. */
-  #notAnswered({ input, call }: { readonly input: MemcachedInput; readonly call: number }): void {
+  #recordUnknown({ input, call }: { readonly input: MemcachedInput; readonly call: number }): void {
     if (input.key === this.#ownKey) this.#takeNewOwnKey();
     if (input.kind === 'get' || input.kind === 'gets' || input.kind === 'gat' || input.kind === 'gats') return;
     if (input.kind === 'touch') return;
     this.#history.record(this.id, input, undefined, call);
   }
 
-  #giveUp(why: string): void {
-    this.#world.say(() => `c${this.id}: ${why}`);
+  #disconnect(why: string): void {
+    this.#world.trace(() => `c${this.id}: ${why}`);
     this.#burst++;
     this.#socket?.abort();
     this.#socket = null;
-    for (const { request: each, call } of this.#pending.splice(0)) this.#notAnswered({ input: each.input, call });
+    for (const { request: each, call } of this.#pending.splice(0)) this.#recordUnknown({ input: each.input, call });
   }
 
   /**

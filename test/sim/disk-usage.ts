@@ -12,20 +12,20 @@ import type { World } from './world.ts';
  */
 const PADDING_FACTOR = 12;
 /** How many election timeouts to wait for an unused snapshot to be released, or for a snapshot to be retried. */
-const PATIENCE_TIMEOUTS = 25;
-const PATIENCE_MS = 30_000;
+const CLEANUP_TIMEOUTS = 25;
+const CLEANUP_MS = 30_000;
 
 export function checkDiskUsage(world: World, plan: Plan, nodes: readonly SimNode[]): void {
-  const limitMs = world.nowMs + PATIENCE_TIMEOUTS * plan.timing.electionTimeoutMs + PATIENCE_MS;
-  world.stabilize(limitMs, () => nodes.every((node) => tooMuch(plan, node) === ''));
+  const limitMs = world.nowMs + CLEANUP_TIMEOUTS * plan.timing.electionTimeoutMs + CLEANUP_MS;
+  world.stabilize(limitMs, () => nodes.every((node) => describeExcess(plan, node) === ''));
   for (const node of nodes) {
-    const what = tooMuch(plan, node);
+    const what = describeExcess(plan, node);
     if (what !== '') world.fail('disks stay small', `node ${node.id} ${what}`);
   }
 }
 
 /** Describes what a node keeps on disk unnecessarily; empty if there is nothing. */
-function tooMuch(plan: Plan, { disk, running }: SimNode): string {
+function describeExcess(plan: Plan, { disk, running }: SimNode): string {
   if (running === null) return '';
   const paths = disk.memory.paths().filter((path) => !path.includes('/damaged/'));
   const snapshots = paths.filter((path) => path.includes('/snapshots/') && !path.endsWith('.part'));

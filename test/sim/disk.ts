@@ -8,7 +8,7 @@ import type { World } from './world.ts';
  * The disk of one simulated machine, which outlives the processes on it. test/support/memory-disk.ts stores the bytes
  * and loses unsynced data; this file adds latency, stalls and failures.
  */
-export interface DiskHabits {
+export interface DiskOptions {
   /** The latency of one operation that reaches the device. */
   readonly latencyMs: { readonly min: number; readonly max: number };
 }
@@ -16,9 +16,9 @@ export interface DiskHabits {
 export class SimDisk {
   memory: MemoryDisk;
   /** How many injected failures a process has hit. A crash that follows one is not a bug. */
-  failuresMet = 0;
+  failuresHit = 0;
   readonly #random: Random;
-  readonly #habits: DiskHabits;
+  readonly #options: DiskOptions;
   #incarnation: Incarnation | null = null;
   #stalledUntilMs = 0;
   /** The operations blocked by the current stall. */
@@ -26,13 +26,13 @@ export class SimDisk {
   /** Called once, when the stall first blocks an operation. */
   #onHeld: () => void = () => {};
   /** Added to the latency of each operation that reaches the device. */
-  #slownessMs = 0;
+  #extraLatencyMs = 0;
   #hangsAt: ((operation: DiskOperation) => boolean) | null = null;
   #hung: (() => void)[] = [];
 
-  constructor(random: Random, habits: DiskHabits) {
+  constructor(random: Random, options: DiskOptions) {
     this.#random = random;
-    this.#habits = habits;
+    this.#options = options;
     this.memory = new MemoryDisk({ schedule: (operation, complete) => this.#schedule(operation, complete) });
   }
 
@@ -53,11 +53,12 @@ export class SimDisk {
   openFor(incarnation: Incarnation): Disk {
     this.#incarnation = incarnation;
     const { memory } = this;
-    const alive = <T>(ask: () => Promise<T>): Promise<T> => (incarnation.effect() ? ask() : new Promise<T>(() => {}));
+    const alive = <T>(operation: () => Promise<T>): Promise<T> =>
+      incarnation.effect() ? operation() : new Promise<T>(() => {});
     return {
       makeDirectory: (path) => alive(() => memory.makeDirectory(path)),
       list: (path) => alive(() => memory.list(path)),
-      open: (path, options) => alive(async () => watched(await memory.open(path, options), incarnation)),
+      open: (path, options) => alive(async () => withCrashPoints(await memory.open(path, options), incarnation)),
       rename: (from, to) => alive(() => memory.rename(from, to)),
       remove: (path) => alive(() => memory.remove(path)),
       syncDirectory: (path) => alive(() => memory.syncDirectory(path)),
@@ -68,7 +69,7 @@ export class SimDisk {
   failNext(code: string, kinds: readonly DiskOperation['kind'][], mayFail: () => boolean, onFailed: () => void): void {
     this.memory.failOnce(code, (operation) => {
       if (!kinds.includes(operation.kind) || !mayFail()) return false;
-      this.failuresMet++;
+      this.failuresHit++;
       onFailed();
       return true;
     });
@@ -81,10 +82,10 @@ export class SimDisk {
       this.memory.onFull = () => {};
       onFull();
     };
-    this.failuresMet++;
+    this.failuresHit++;
   }
 
-  makeRoom(): void {
+  freeSpace(): void {
     this.memory.capacityBytes = Number.POSITIVE_INFINITY;
     this.memory.onFull = () => {};
   }
@@ -96,18 +97,18 @@ export class SimDisk {
     this.#onHeld = onHeld;
     this.#stalledUntilMs = Math.max(this.#stalledUntilMs, untilMs);
     world.after(untilMs - world.nowMs, () => {
-      if (world.nowMs >= this.#stalledUntilMs) this.goOn();
+      if (world.nowMs >= this.#stalledUntilMs) this.resume();
     });
   }
 
-  /** Until `goOn`, each operation that reaches the device takes this much longer. */
-  slowDown(slownessMs: number): void {
-    this.#slownessMs = slownessMs;
+  /** Until `resume`, each operation that reaches the device takes this much longer. */
+  slowDown(extraLatencyMs: number): void {
+    this.#extraLatencyMs = extraLatencyMs;
   }
 
-  goOn(): void {
+  resume(): void {
     this.#stalledUntilMs = 0;
-    this.#slownessMs = 0;
+    this.#extraLatencyMs = 0;
     this.#onHeld = () => {};
     for (const release of this.#held.splice(0)) release();
   }
@@ -122,7 +123,7 @@ export class SimDisk {
     return this.#hung.length > 0;
   }
 
-  goOnEverywhere(): void {
+  releaseHungOperations(): void {
     this.#hangsAt = null;
     for (const release of this.#hung.splice(0)) release();
   }
@@ -131,29 +132,29 @@ export class SimDisk {
     this.memory.crash(() => this.#random.next());
   }
 
-  processEnded(): void {
+  processExited(): void {
     this.memory.kill(() => this.#random.next());
   }
 
   /** Corrupts durable data by flipping bits or deleting a file. Returns false if there is nothing to corrupt. */
-  rot(say: (what: string) => void): boolean {
+  corrupt(trace: (what: string) => void): boolean {
     const paths = this.memory.paths().filter((path) => !path.includes('.tmp') && !path.includes('/damaged/'));
     if (paths.length === 0) return false;
     const path = this.#random.pick(paths);
     if (this.#random.chance(0.15)) {
-      say(`loses ${path}`);
+      trace(`loses ${path}`);
       this.memory.wipe(path);
       return true;
     }
-    let turned = false;
+    let flipped = false;
     for (let bits = this.#random.pick([1, 1, 3]); bits > 0; bits--) {
-      turned = this.#turnBit(this.#random.pick(paths), say) || turned;
+      flipped = this.#flipBit(this.#random.pick(paths), trace) || flipped;
     }
-    return turned;
+    return flipped;
   }
 
   /** Flips a bit in a file. Returns false if the file is empty. */
-  #turnBit(path: string, say: (what: string) => void): boolean {
+  #flipBit(path: string, trace: (what: string) => void): boolean {
     const content = this.memory.contentOf(path);
     let end = content.length;
     while (end > 0 && content[end - 1] === 0) end--;
@@ -161,7 +162,7 @@ export class SimDisk {
     // Half of the time, flip a bit near the end, where corruption is easily mistaken for a torn write.
     const from = this.#random.chance(0.5) ? Math.max(0, end - 600) : 0;
     const bit = from * 8 + this.#random.below((end - from) * 8);
-    say(`bit ${bit % 8} of byte ${bit >>> 3} of ${path} turns over`);
+    trace(`bit ${bit % 8} of byte ${bit >>> 3} of ${path} turns over`);
     this.memory.flipBit(path, bit);
     return true;
   }
@@ -183,18 +184,18 @@ export class SimDisk {
   #schedule(operation: DiskOperation, complete: () => void): void {
     const incarnation = this.#incarnation;
     if (incarnation === null) return;
-    const { min, max } = this.#habits.latencyMs;
+    const { min, max } = this.#options.latencyMs;
     // Cached reads, opens and closes never reach the device.
     const cheap = operation.kind !== 'sync' && operation.kind !== 'write' && operation.kind !== 'syncDirectory';
-    const delayMs = cheap ? this.#random.next() * min : this.#random.skewed(min, max) + this.#slownessMs;
-    const land = () => {
+    const delayMs = cheap ? this.#random.next() * min : this.#random.skewed(min, max) + this.#extraLatencyMs;
+    const finish = () => {
       // A stall that started in the meantime also blocks operations in flight.
       if (incarnation.world.nowMs < this.#stalledUntilMs) this.#hold(() => incarnation.post(delayMs, complete));
       else complete();
     };
-    if (this.#hangsAt?.(operation) === true) this.#hung.push(() => incarnation.post(delayMs, land));
-    else if (incarnation.world.nowMs < this.#stalledUntilMs) this.#hold(() => incarnation.post(delayMs, land));
-    else incarnation.post(delayMs, land);
+    if (this.#hangsAt?.(operation) === true) this.#hung.push(() => incarnation.post(delayMs, finish));
+    else if (incarnation.world.nowMs < this.#stalledUntilMs) this.#hold(() => incarnation.post(delayMs, finish));
+    else incarnation.post(delayMs, finish);
   }
 
   #hold(release: () => void): void {
@@ -204,7 +205,7 @@ export class SimDisk {
   }
 }
 
-function watched(file: DiskFile, incarnation: Incarnation): DiskFile {
+function withCrashPoints(file: DiskFile, incarnation: Incarnation): DiskFile {
   const never = <T>(): Promise<T> => new Promise<T>(() => {});
   return {
     write(bytes, position, done) {

@@ -22,7 +22,7 @@ import type { World } from './world.ts';
  * Voting eligibility belongs to a data directory. A directory's durable state is kept under its id even after its disk
  * is wiped, because its messages may still be in flight. It counts only in configurations that include that directory.
  */
-interface Written {
+interface DurableState {
   core: Core;
   term: number;
   vote: NodeId;
@@ -38,11 +38,11 @@ interface Written {
 export class Durability {
   readonly #world: World;
   /** The durable state of each node's current data directory. */
-  readonly #nodes = new Map<NodeId, Written>();
+  readonly #nodes = new Map<NodeId, DurableState>();
   /** The durable state of every directory that is or was eligible to vote, by node id and directory id. */
-  readonly #directories = new Map<string, Written>();
+  readonly #directories = new Map<string, DurableState>();
   /** The last term that each core has submitted to its WAL. */
-  readonly #termsGiven = new WeakMap<Core, number>();
+  readonly #submittedTerms = new WeakMap<Core, number>();
   /** Which directories have written a vote, by term and candidate. */
   readonly #votes = new Map<string, Set<string>>();
 
@@ -57,14 +57,14 @@ export class Durability {
   started(core: Core): void {
     const written = { core, term: core.term, vote: core.vote, index: core.log.lastIndex, installing: 0 };
     this.#nodes.set(core.id, written);
-    this.#termsGiven.set(core, core.term);
+    this.#submittedTerms.set(core, core.term);
     this.#adopt(written);
   }
 
   /** Entries must not reach the disk before their term does, or a restarted node could take part in that term again. */
   writing(core: Core, reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void {
-    const term = hardState?.term ?? this.#termsGiven.get(core) ?? 0;
-    this.#termsGiven.set(core, term);
+    const term = hardState?.term ?? this.#submittedTerms.get(core) ?? 0;
+    this.#submittedTerms.set(core, term);
     const lastTerm = entries.at(-1)?.term ?? reset?.term ?? 0;
     if (lastTerm > term) this.#fail(`node ${core.id} writes what is of term ${lastTerm}; its disk knows term ${term}`);
   }
@@ -73,7 +73,7 @@ export class Durability {
    * From now on the directory may become eligible to vote. An uninitialized directory is not, and must not have voted
    * or acknowledged anything.
    */
-  #adopt(written: Written): void {
+  #adopt(written: DurableState): void {
     const { core } = written;
     if (core.eligibility.lifecycle === 'uninitialized') {
       if (written.term > 0 && core.vote !== NO_NODE) this.#fail(`node ${core.id} is uninitialized and has voted`);
@@ -137,9 +137,9 @@ export class Durability {
       this.#fail(`node ${core.id} takes entry ${core.log.persistedIndex} for written; its disk has ${written.index}`);
     }
     for (const message of effects.sendNow) {
-      const isPromise =
+      const needsPersistence =
         (message.kind === 'voteReply' && message.granted) || (message.kind === 'appendReply' && message.success);
-      if (isPromise) this.#fail(`node ${core.id} sends a ${message.kind} that waits for no disk`);
+      if (needsPersistence) this.#fail(`node ${core.id} sends a ${message.kind} that waits for no disk`);
     }
     if (core.role === 'leader' && (written.term !== core.term || written.vote !== core.id)) {
       this.#fail(
@@ -150,7 +150,7 @@ export class Durability {
     if (core.role === 'leader' && commitIndex > before.commitIndex) this.#checkCommitted(core, commitIndex);
   }
 
-  #compare({ core: before, term, vote, index, installing }: Written, now: Written): void {
+  #compare({ core: before, term, vote, index, installing }: DurableState, now: DurableState): void {
     const { core } = now;
     // If a snapshot is corrupted before the WAL is reset to start after it, the log is empty, as it was before the
     // snapshot arrived.

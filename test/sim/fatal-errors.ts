@@ -1,10 +1,10 @@
 import { RaftkvError } from '../../src/base/errors.ts';
 
 /** Classifies the errors that may legitimately terminate a simulated node. */
-const DAMAGE: readonly string[] = ['WAL_DAMAGED', 'META_DAMAGED', 'SNAPSHOT_DAMAGED'];
+const CORRUPTION_CODES: readonly string[] = ['WAL_DAMAGED', 'META_DAMAGED', 'SNAPSHOT_DAMAGED'];
 
-export function isDamage(error: unknown): boolean {
-  return error instanceof RaftkvError && DAMAGE.includes(error.code);
+export function isCorruption(error: unknown): boolean {
+  return error instanceof RaftkvError && CORRUPTION_CODES.includes(error.code);
 }
 
 export function isDiskFailure(error: unknown): boolean {

@@ -2,7 +2,7 @@
 export interface FaultCount {
   readonly planned: number;
   /** Less than `planned` if the fault was not always possible: a node that is down can't be killed. */
-  readonly happened: number;
+  readonly injected: number;
 }
 
 /** Faults by kind. */
@@ -12,15 +12,15 @@ export class FaultCounts {
   /** Counts a fault as planned. Returns a callback that counts it as injected, at most once. */
   plan(kind: string): () => void {
     this.#add(kind, 1, 0);
-    let happened = false;
+    let injected = false;
     return () => {
-      if (!happened) this.#add(kind, 0, 1);
-      happened = true;
+      if (!injected) this.#add(kind, 0, 1);
+      injected = true;
     };
   }
 
-  #add(kind: string, planned: number, happened: number): void {
-    const before = this.byKind[kind] ?? { planned: 0, happened: 0 };
-    this.byKind[kind] = { planned: before.planned + planned, happened: before.happened + happened };
+  #add(kind: string, planned: number, injected: number): void {
+    const before = this.byKind[kind] ?? { planned: 0, injected: 0 };
+    this.byKind[kind] = { planned: before.planned + planned, injected: before.injected + injected };
   }
 }

@@ -2,7 +2,7 @@ import type { Core } from '../../src/raft/state/core.ts';
 import type { Effects, Input } from '../../src/raft/state/types.ts';
 
 /** The kinds of Raft steps after which a fault is most likely to expose a bug. */
-export const MOMENTS = [
+export const TRIGGERS = [
   'appended',
   'voted',
   'elected',
@@ -19,11 +19,17 @@ export const MOMENTS = [
   'recovered',
 ] as const;
 /** Additional moments for mixed-version clusters. */
-export const UPGRADE_MOMENTS = ['raised'] as const;
-export type Moment = (typeof MOMENTS | typeof UPGRADE_MOMENTS)[number];
+export const UPGRADE_TRIGGERS = ['raised'] as const;
+export type Trigger = (typeof TRIGGERS | typeof UPGRADE_TRIGGERS)[number];
 
-export function isMoment(moment: Moment, core: Core, input: Input, effects: Effects, truncated: boolean): boolean {
-  switch (moment) {
+export function matchesTrigger(
+  trigger: Trigger,
+  core: Core,
+  input: Input,
+  effects: Effects,
+  truncated: boolean,
+): boolean {
+  switch (trigger) {
     case 'appended':
       return core.role === 'leader' && effects.append.length > 0;
     case 'voted':

@@ -3,7 +3,7 @@ import type { Effects, Input } from '../../src/raft/state/types.ts';
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
 import type { FaultCounts } from './fault-counts.ts';
-import { isMoment, MOMENTS, type Moment, UPGRADE_MOMENTS } from './fault-triggers.ts';
+import { matchesTrigger, TRIGGERS, type Trigger, UPGRADE_TRIGGERS } from './fault-triggers.ts';
 import type { Incarnation } from './incarnation.ts';
 import type { IntactDirectories } from './intact-directories.ts';
 import type { Network } from './network.ts';
@@ -18,7 +18,7 @@ import type { World } from './world.ts';
  * vulnerable moment, such as just after an append, a vote or an election. Every fault schedules its own recovery, and
  * `end` reverts those that remain.
  */
-const STRIKES = [
+const TARGETED_ACTIONS = [
   'kill',
   'killLeader',
   'powerLoss',
@@ -32,17 +32,17 @@ const STRIKES = [
   'wipe',
 ] as const;
 /** Targeted faults for mixed-version clusters: roll back this node, or all nodes, to the older version. */
-const UPGRADE_STRIKES = ['goBack', 'allGoBack'] as const;
+const UPGRADE_ACTIONS = ['rollBack', 'rollBackAll'] as const;
 
 /** How many targeted faults may be armed at once. */
 const TARGETED_FAULTS_MAX = 4;
 
 interface TargetedFault {
-  readonly moment: Moment;
-  readonly strike: (typeof STRIKES | typeof UPGRADE_STRIKES)[number];
+  readonly trigger: Trigger;
+  readonly action: (typeof TARGETED_ACTIONS | typeof UPGRADE_ACTIONS)[number];
   /** How many matching moments to skip before injecting the fault. */
   skip: number;
-  readonly happened: readonly (() => void)[];
+  readonly onInjected: readonly (() => void)[];
 }
 
 export class Faults {
@@ -56,7 +56,7 @@ export class Faults {
   readonly #directories: IntactDirectories;
   readonly #upgrades: Upgrades;
   #targetedFaults: TargetedFault[] = [];
-  #over = false;
+  #isStopped = false;
 
   constructor(
     world: World,
@@ -90,24 +90,24 @@ export class Faults {
 
   /** Ends the fault phase, and reverts all remaining faults. */
   end(): void {
-    this.#over = true;
+    this.#isStopped = true;
     this.#targetedFaults = [];
-    this.#network.calmDown();
+    this.#network.clearFaults();
     for (const node of this.#nodes) {
-      node.disk.goOn();
-      node.disk.makeRoom();
+      node.disk.resume();
+      node.disk.freeSpace();
       node.disk.memory.fault = () => null;
-      if (node.incarnation !== null) node.incarnation.deathWish = null;
-      node.goOn();
-      if (!node.ended) node.start();
+      if (node.incarnation !== null) node.incarnation.scheduledCrash = null;
+      node.resume();
+      if (!node.isRemoved) node.start();
     }
   }
 
   #planNext(): void {
     const delayMs = this.#random.skewed(0, this.#plan.faultIntervalMs * 4);
     this.#world.after(delayMs, () => {
-      if (this.#over) return;
-      this.#do(this.#random.pick(this.#plan.faults));
+      if (this.#isStopped) return;
+      this.#inject(this.#random.pick(this.#plan.faults));
       this.#planNext();
     });
   }
@@ -118,7 +118,7 @@ export class Faults {
    */
   #later(delayMs: number, action: () => void): void {
     this.#world.after(delayMs, () => {
-      if (!this.#over) action();
+      if (!this.#isStopped) action();
     });
   }
 
@@ -126,25 +126,25 @@ export class Faults {
    * Picks a fault's duration, from very brief to several elections. It is short if no quorum is left, because a stalled
    * cluster exercises nothing new.
    */
-  #spellMs(): number {
+  #pickDurationMs(): number {
     const { electionTimeoutMs } = this.#plan.timing;
-    const well = this.#nodes.filter(
+    const runningCount = this.#nodes.filter(
       ({ running, incarnation }) => running !== null && incarnation?.paused === false,
     ).length;
-    const quorum = well > this.#nodes.length / 2 && !this.#network.hasPartitions;
+    const quorum = runningCount > this.#nodes.length / 2 && !this.#network.hasPartitions;
     return electionTimeoutMs * this.#random.skewed(0.05, quorum ? 10 : 1.5);
   }
 
   /** Picks a duration long enough for the other nodes to elect a new leader, and for that leader to make progress. */
-  #pastAnElection(): number {
+  #pickLongDurationMs(): number {
     return this.#plan.timing.electionTimeoutMs * this.#random.between(1.5, 8);
   }
 
   /** Picks a node to fail, with a bias toward the leader, where the most can go wrong. */
-  #victim(): SimNode {
+  #pickVictim(): SimNode {
     const leader = this.leader();
     if (leader !== null && this.#random.chance(0.5)) return leader;
-    return this.#random.pick(this.#nodes.filter(({ begun, ended }) => begun && !ended));
+    return this.#random.pick(this.#nodes.filter(({ isProvisioned, isRemoved }) => isProvisioned && !isRemoved));
   }
 
   leader(): SimNode | null {
@@ -159,54 +159,54 @@ export class Faults {
     return found;
   }
 
-  #do(kind: FaultKind): void {
-    const happened = this.#counts.plan(kind);
-    const victim = this.#victim();
+  #inject(kind: FaultKind): void {
+    const onInjected = this.#counts.plan(kind);
+    const victim = this.#pickVictim();
     switch (kind) {
       case 'kill':
-        this.#down(victim, () => victim.kill(), happened);
+        this.#takeDown(victim, () => victim.kill(), onInjected);
         return;
       case 'powerLoss':
-        this.#down(victim, () => victim.powerLoss(), happened);
+        this.#takeDown(victim, () => victim.powerLoss(), onInjected);
         return;
       case 'killAll':
-        this.#allDown((node) => node.kill(), happened);
+        this.#takeAllDown((node) => node.kill(), onInjected);
         return;
       case 'powerLossAll':
-        this.#allDown((node) => node.powerLoss(), happened);
+        this.#takeAllDown((node) => node.powerLoss(), onInjected);
         return;
       case 'dieAtEffect':
-        this.#dieSoon(victim, this.#random.below(60), happened);
+        this.#dieSoon(victim, this.#random.below(60), onInjected);
         return;
       case 'stop':
-        victim.stop(happened);
+        victim.stop(onInjected);
         return;
       case 'pause':
-        this.#pause(victim, happened);
+        this.#pause(victim, onInjected);
         return;
       case 'partitionOneWay':
-        this.#partitionOneWay(victim, happened);
+        this.#partitionOneWay(victim, onInjected);
         return;
       case 'isolate':
-        this.#isolate(victim, happened);
+        this.#isolate(victim, onInjected);
         return;
-      case 'depose':
-        this.#isolate(this.leader() ?? victim, happened, this.#pastAnElection());
+      case 'isolateLeader':
+        this.#isolate(this.leader() ?? victim, onInjected, this.#pickLongDurationMs());
         return;
       case 'partition':
-        this.#partition(happened);
+        this.#partition(onInjected);
         return;
       case 'reset':
-        if (this.#network.reset('main', victim.id, this.#random.pick(this.#nodes).id)) happened();
+        if (this.#network.reset('main', victim.id, this.#random.pick(this.#nodes).id)) onInjected();
         return;
       case 'resetBulk':
-        if (this.#network.reset('bulk', victim.id, this.#random.pick(this.#nodes).id)) happened();
+        if (this.#network.reset('bulk', victim.id, this.#random.pick(this.#nodes).id)) onInjected();
         return;
       case 'slowNetwork':
-        this.#slowNetwork(happened);
+        this.#slowNetwork(onInjected);
         return;
       case 'diskStall':
-        this.#stall(victim, happened);
+        this.#stall(victim, onInjected);
         return;
       case 'diskFails':
         // Startup may truncate a torn block (`storage/wal/log-scan.ts`). If the disk loses the truncation, a later
@@ -216,260 +216,265 @@ export class Faults {
           'EIO',
           this.#random.pick([['write'], ['sync'], ['syncDirectory', 'rename']]),
           () => victim.running !== null,
-          happened,
+          onInjected,
         );
         return;
       case 'diskFull':
-        victim.disk.fillUp(happened);
-        this.#later(this.#spellMs(), () => victim.disk.makeRoom());
+        victim.disk.fillUp(onInjected);
+        this.#later(this.#pickDurationMs(), () => victim.disk.freeSpace());
         return;
-      case 'wallJump':
+      case 'clockJump':
         victim.jumpWallTime(this.#random.between(-1, 1) * this.#random.pick([10, 1000, 100_000]));
-        happened();
+        onInjected();
         return;
       case 'transfer':
-        this.#transfer(happened);
+        this.#transfer(onInjected);
         return;
       case 'backup':
-        this.#operator.backup(happened);
+        this.#operator.backup(onInjected);
         return;
       case 'wipe':
-        this.#wipe(victim, happened);
+        this.#wipe(victim, onInjected);
         return;
-      case 'rot':
-        this.#rot(victim, happened);
+      case 'corruptDisk':
+        this.#corruptDisk(victim, onInjected);
         return;
-      case 'swapBack':
-        this.#swapBack(victim, happened);
+      case 'restoreOldDisk':
+        this.#restoreOldDisk(victim, onInjected);
         return;
       case 'addMember':
-        this.#operator.add(happened);
+        this.#operator.add(onInjected);
         return;
       case 'removeMember':
-        this.#operator.remove(happened);
+        this.#operator.remove(onInjected);
         return;
       case 'replaceMember':
-        this.#operator.replace(happened);
+        this.#operator.replace(onInjected);
         return;
       case 'promoteMember':
-        this.#operator.promote(happened);
+        this.#operator.promote(onInjected);
         return;
       case 'startRemoved':
-        this.#operator.startRemoved(happened);
+        this.#operator.startRemoved(onInjected);
         return;
       case 'upgrade':
-        this.#upgrades.upgradeOne(happened);
+        this.#upgrades.upgradeOne(onInjected);
         return;
-      case 'goBack':
-        this.#upgrades.oneGoesBack(happened);
+      case 'rollBack':
+        this.#upgrades.rollBackOne(onInjected);
         return;
       case 'raiseLevel':
-        this.#lieInWait(this.#counts.plan('targetedFault'), UPGRADE_MOMENTS, [...STRIKES, ...UPGRADE_STRIKES]);
-        this.#upgrades.raise(happened);
+        this.#armTargetedFault(this.#counts.plan('targetedFault'), UPGRADE_TRIGGERS, [
+          ...TARGETED_ACTIONS,
+          ...UPGRADE_ACTIONS,
+        ]);
+        this.#upgrades.raise(onInjected);
         return;
       case 'targetedFault':
-        this.#lieInWait(happened);
+        this.#armTargetedFault(onInjected);
         return;
     }
   }
 
-  #down(node: SimNode, end: () => void, happened: () => void): void {
+  #takeDown(node: SimNode, end: () => void, onInjected: () => void): void {
     if (node.incarnation === null) return;
     end();
-    happened();
-    this.#startAgain(node, this.#spellMs());
+    onInjected();
+    this.#restartAfter(node, this.#pickDurationMs());
   }
 
-  #startAgain(node: SimNode, delayMs: number): void {
+  #restartAfter(node: SimNode, delayMs: number): void {
     this.#later(delayMs, () => {
-      if (!node.ended) node.start();
+      if (!node.isRemoved) node.start();
     });
   }
 
   /** Takes all nodes down, at once or sometimes one by one. They restart independently. */
-  #allDown(end: (node: SimNode) => void, happened: () => void): void {
+  #takeAllDown(end: (node: SimNode) => void, onInjected: () => void): void {
     const spreadMs = this.#random.pick([0, 0, this.#plan.timing.electionTimeoutMs]);
     for (const node of this.#nodes) {
-      if (spreadMs === 0) this.#down(node, () => end(node), happened);
-      else this.#later(this.#random.next() * spreadMs, () => this.#down(node, () => end(node), happened));
+      if (spreadMs === 0) this.#takeDown(node, () => end(node), onInjected);
+      else this.#later(this.#random.next() * spreadMs, () => this.#takeDown(node, () => end(node), onInjected));
     }
   }
 
-  #dieSoon(node: SimNode, effects: number, happened: () => void): void {
+  #dieSoon(node: SimNode, effects: number, onInjected: () => void): void {
     const { incarnation } = node;
     if (incarnation === null) return;
-    const loses = this.#random.chance(0.5);
-    incarnation.deathWish = {
+    const losesPower = this.#random.chance(0.5);
+    incarnation.scheduledCrash = {
       effectsLeft: effects,
-      die: () => this.#down(node, () => (loses ? node.powerLoss() : node.kill()), happened),
+      die: () => this.#takeDown(node, () => (losesPower ? node.powerLoss() : node.kill()), onInjected),
     };
   }
 
-  #pause(node: SimNode, happened: () => void): void {
+  #pause(node: SimNode, onInjected: () => void): void {
     const { incarnation } = node;
     if (incarnation === null) return;
-    const spellMs = this.#spellMs();
-    if (!incarnation.paused) happened();
+    const durationMs = this.#pickDurationMs();
+    if (!incarnation.paused) onInjected();
     node.pause();
-    this.#later(spellMs, () => {
-      if (node.incarnation === incarnation) node.goOn();
+    this.#later(durationMs, () => {
+      if (node.incarnation === incarnation) node.resume();
     });
-    const { silenceMs } = this.#plan.network;
-    if (spellMs > silenceMs) this.#later(silenceMs, () => this.#network.wasSilent(node.id));
+    const { idleTimeoutMs } = this.#plan.network;
+    if (durationMs > idleTimeoutMs) this.#later(idleTimeoutMs, () => this.#network.timeOutConnections(node.id));
   }
 
-  #partitionOneWay(node: SimNode, happened: () => void): void {
+  #partitionOneWay(node: SimNode, onInjected: () => void): void {
     const other = this.#random.pick(this.#nodes);
     if (other === node) return;
     const [from, to] = this.#random.chance(0.5) ? [node.id, other.id] : [other.id, node.id];
     this.#network.partition(from, to);
-    happened();
-    this.#later(this.#spellMs(), () => this.#network.heal(from, to));
+    onInjected();
+    this.#later(this.#pickDurationMs(), () => this.#network.heal(from, to));
   }
 
-  #isolate(node: SimNode, happened: () => void, spellMs = this.#spellMs()): void {
-    this.#separate((id) => id === node.id, happened, spellMs);
+  #isolate(node: SimNode, onInjected: () => void, durationMs = this.#pickDurationMs()): void {
+    this.#partitionBy((id) => id === node.id, onInjected, durationMs);
   }
 
-  #partition(happened: () => void): void {
+  #partition(onInjected: () => void): void {
     const side = new Set(this.#nodes.filter(() => this.#random.chance(0.5)).map(({ id }) => id));
-    this.#separate((id) => side.has(id), happened, this.#spellMs());
+    this.#partitionBy((id) => side.has(id), onInjected, this.#pickDurationMs());
   }
 
   /** Partitions the nodes that satisfy `isInside` from the others, in both directions or in only one. */
-  #separate(isInside: (id: number) => boolean, happened: () => void, spellMs: number): void {
+  #partitionBy(isInside: (id: number) => boolean, onInjected: () => void, durationMs: number): void {
     const directions = this.#random.pick(['both', 'both', 'both', 'in', 'out'] as const);
     for (const { id: a } of this.#nodes) {
       for (const { id: b } of this.#nodes) {
         if (isInside(a) === isInside(b)) continue;
         if (directions !== 'both' && isInside(a) !== (directions === 'out')) continue;
         this.#network.partition(a, b);
-        happened();
-        this.#later(spellMs, () => this.#network.heal(a, b));
+        onInjected();
+        this.#later(durationMs, () => this.#network.heal(a, b));
       }
     }
   }
 
-  #slowNetwork(happened: () => void): void {
+  #slowNetwork(onInjected: () => void): void {
     this.#network.delayFactor = this.#random.pick([3, 10, 50]);
-    happened();
-    this.#later(this.#spellMs(), () => {
+    onInjected();
+    this.#later(this.#pickDurationMs(), () => {
       this.#network.delayFactor = 1;
     });
   }
 
-  #stall(node: SimNode, happened: () => void): void {
-    node.disk.stall(this.#world, this.#world.nowMs + this.#spellMs() * 2, happened);
+  #stall(node: SimNode, onInjected: () => void): void {
+    node.disk.stall(this.#world, this.#world.nowMs + this.#pickDurationMs() * 2, onInjected);
   }
 
-  #transfer(happened: () => void): void {
+  #transfer(onInjected: () => void): void {
     const leader = this.leader();
     const { incarnation, running } = leader ?? { incarnation: null, running: null };
     if (incarnation === null || running === null) return;
-    happened();
+    onInjected();
     incarnation.call(() => void running.replica.transferLeadership());
   }
 
-  #rot(node: SimNode, happened: () => void): void {
+  #corruptDisk(node: SimNode, onInjected: () => void): void {
     // A single-node cluster has no peer to recover from, so the node would fail to start.
-    if (this.#plan.nodeIds.length === 1 || !this.#directories.mayHarm(node)) return;
-    if (node.rot()) happened();
-    this.#startAgain(node, this.#spellMs());
+    if (this.#plan.nodeIds.length === 1 || !this.#directories.mayLoseData(node)) return;
+    if (node.corruptDisk()) onInjected();
+    this.#restartAfter(node, this.#pickDurationMs());
   }
 
-  #wipe(node: SimNode, happened: () => void): void {
-    if (!this.#directories.mayHarm(node)) return;
-    happened();
+  #wipe(node: SimNode, onInjected: () => void): void {
+    if (!this.#directories.mayLoseData(node)) return;
+    onInjected();
     const others = node.core?.configurations.current.details.map(({ id }) => id) ?? [];
     node.wipe(others);
-    this.#startAgain(node, this.#spellMs());
+    this.#restartAfter(node, this.#pickDurationMs());
   }
 
   /** Reinstalls a node's old disk while a leader that knows of the disk's loss is unavailable. */
-  #swapBack(victim: SimNode, happened: () => void): void {
-    const old = this.#nodes.filter(({ hasOldDisk, ended }) => hasOldDisk && !ended);
+  #restoreOldDisk(victim: SimNode, onInjected: () => void): void {
+    const old = this.#nodes.filter(({ hasOldDisk, isRemoved }) => hasOldDisk && !isRemoved);
     const node = old.length > 0 ? this.#random.pick(old) : victim;
     if (!node.hasOldDisk) {
       this.#wipe(node, this.#counts.plan('wipe'));
       return;
     }
-    if (!this.#directories.mayHarm(node)) return;
-    happened();
-    node.swapBack();
+    if (!this.#directories.mayLoseData(node)) return;
+    onInjected();
+    node.restoreOldDisk();
     const leader = this.leader();
     if (leader !== null && leader !== node && this.#random.chance(0.5)) {
-      this.#isolate(leader, this.#counts.plan('isolate'), this.#pastAnElection());
+      this.#isolate(leader, this.#counts.plan('isolate'), this.#pickLongDurationMs());
     }
-    this.#startAgain(node, this.#plan.timing.electionTimeoutMs * this.#random.skewed(0.05, 3));
+    this.#restartAfter(node, this.#plan.timing.electionTimeoutMs * this.#random.skewed(0.05, 3));
   }
 
-  #lieInWait(
-    happened: () => void,
-    moments: readonly Moment[] = MOMENTS,
-    strikes: readonly TargetedFault['strike'][] = STRIKES,
+  #armTargetedFault(
+    onInjected: () => void,
+    triggers: readonly Trigger[] = TRIGGERS,
+    actions: readonly TargetedFault['action'][] = TARGETED_ACTIONS,
   ): void {
-    const moment = this.#random.pick(moments);
-    const strike = this.#random.pick(strikes);
+    const trigger = this.#random.pick(triggers);
+    const action = this.#random.pick(actions);
     const skip = this.#random.pick([0, 0, 1, 5]);
-    this.#targetedFaults.push({ moment, strike, skip, happened: [happened, this.#counts.plan(`at: ${moment}`)] });
+    this.#targetedFaults.push({ trigger, action, skip, onInjected: [onInjected, this.#counts.plan(`at: ${trigger}`)] });
     if (this.#targetedFaults.length > TARGETED_FAULTS_MAX) this.#targetedFaults.shift();
   }
 
   #stepped(incarnation: Incarnation, core: Core, input: Input, effects: Effects, truncated: boolean): void {
-    const targeted = this.#targetedFaults.find(({ moment }) => isMoment(moment, core, input, effects, truncated));
+    const targeted = this.#targetedFaults.find(({ trigger }) =>
+      matchesTrigger(trigger, core, input, effects, truncated),
+    );
     if (targeted === undefined || targeted.skip-- > 0) return;
     this.#targetedFaults.splice(this.#targetedFaults.indexOf(targeted), 1);
     const node = this.#nodes.find(({ id }) => id === incarnation.nodeId);
     if (node === undefined || node.incarnation !== incarnation) return;
-    for (const happened of targeted.happened) happened();
-    this.#world.say(() => `${node.id}: has ${targeted.moment}: ${targeted.strike}`);
-    this.#strike(node, targeted.strike, this.#counts.plan(`strike: ${targeted.strike}`));
+    for (const onInjected of targeted.onInjected) onInjected();
+    this.#world.trace(() => `${node.id}: has ${targeted.trigger}: ${targeted.action}`);
+    this.#injectTargeted(node, targeted.action, this.#counts.plan(`strike: ${targeted.action}`));
   }
 
-  #strike(node: SimNode, strike: TargetedFault['strike'], happened: () => void): void {
-    switch (strike) {
+  #injectTargeted(node: SimNode, action: TargetedFault['action'], onInjected: () => void): void {
+    switch (action) {
       case 'kill':
-        this.#dieSoon(node, 0, happened);
+        this.#dieSoon(node, 0, onInjected);
         return;
       case 'powerLoss':
-        this.#down(node, () => node.powerLoss(), happened);
+        this.#takeDown(node, () => node.powerLoss(), onInjected);
         return;
       case 'killLeader':
-        this.#dieSoon(this.leader() ?? node, 0, happened);
+        this.#dieSoon(this.leader() ?? node, 0, onInjected);
         return;
       case 'powerLossSoon':
         // Strike while this step's write is in flight.
         this.#later(this.#random.next() * this.#plan.disk.latencyMs.max, () =>
-          this.#down(node, () => node.powerLoss(), happened),
+          this.#takeDown(node, () => node.powerLoss(), onInjected),
         );
         return;
       case 'powerLossAll':
         // Wait briefly, so that the step's messages have been sent and acted on.
-        this.#later(this.#random.skewed(0, 20), () => this.#allDown((each) => each.powerLoss(), happened));
+        this.#later(this.#random.skewed(0, 20), () => this.#takeAllDown((each) => each.powerLoss(), onInjected));
         return;
       case 'isolate':
-        this.#isolate(node, happened, this.#pastAnElection());
+        this.#isolate(node, onInjected, this.#pickLongDurationMs());
         return;
       case 'pause':
-        this.#pause(node, happened);
+        this.#pause(node, onInjected);
         return;
       case 'diskStall':
-        this.#stall(node, happened);
+        this.#stall(node, onInjected);
         return;
       case 'dieSoon':
-        this.#dieSoon(node, 1 + this.#random.below(8), happened);
+        this.#dieSoon(node, 1 + this.#random.below(8), onInjected);
         return;
       case 'partitionOneWay':
-        this.#partitionOneWay(node, happened);
+        this.#partitionOneWay(node, onInjected);
         return;
-      case 'goBack':
-        this.#later(0, () => this.#upgrades.goBack([node], happened));
+      case 'rollBack':
+        this.#later(0, () => this.#upgrades.rollBack([node], onInjected));
         return;
-      case 'allGoBack':
-        this.#later(this.#random.skewed(0, 20), () => this.#upgrades.goBack(this.#nodes, happened));
+      case 'rollBackAll':
+        this.#later(this.#random.skewed(0, 20), () => this.#upgrades.rollBack(this.#nodes, onInjected));
         return;
       case 'wipe':
-        if (this.#plan.faults.includes('wipe')) this.#later(0, () => this.#wipe(node, happened));
+        if (this.#plan.faults.includes('wipe')) this.#later(0, () => this.#wipe(node, onInjected));
         return;
     }
   }

@@ -2,7 +2,7 @@ import { decodeMessage } from '../../src/replica/peers/wire.ts';
 import { decodeSnapshotMessage } from '../../src/replica/snapshots/snapshot-wire.ts';
 
 /** Formats a peer frame as one readable line. */
-export function showFrame(frame: Buffer, from: number, to: number): string {
+export function formatFrame(frame: Buffer, from: number, to: number): string {
   const message = decodeMessage(frame, from, to);
   const fields: string[] = [];
   for (const [name, value] of Object.entries(message)) {
@@ -19,7 +19,7 @@ export function showFrame(frame: Buffer, from: number, to: number): string {
 }
 
 /** Formats a frame on the snapshot connection as one readable line. */
-export function showBulkFrame(frame: Buffer, from: number): string {
+export function formatBulkFrame(frame: Buffer, from: number): string {
   const { kind, ...fields } = decodeSnapshotMessage(frame, from);
   const shown = Object.entries(fields).map(([name, value]) =>
     Buffer.isBuffer(value) ? `${value.length} bytes` : `${name} ${value}`,

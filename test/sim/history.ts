@@ -30,8 +30,8 @@ interface KeyUse {
   operations: number;
   unknown: number;
   /** For `x` keys: the sum of acknowledged increments, and of those with an unknown outcome. */
-  counted: number;
-  countedPerhaps: number;
+  acknowledgedSum: number;
+  unknownSum: number;
 }
 
 export class History {
@@ -49,16 +49,16 @@ export class History {
 
   constructor(world: World, keysOfEachKind: number) {
     this.#world = world;
-    for (const kind of KINDS) for (let i = 0; i < keysOfEachKind; i++) this.#renew(`${kind}${i}`);
+    for (const kind of KINDS) for (let i = 0; i < keysOfEachKind; i++) this.#rotateKey(`${kind}${i}`);
   }
 
   get length(): number {
     return this.#operations.length;
   }
 
-  /** Returns the current name of the shared key identified by `place`. */
-  keyNamed(place: string): string {
-    return this.#current.get(place)?.name ?? place;
+  /** Returns the current name of the shared key identified by `keyId`. */
+  currentKey(keyId: string): string {
+    return this.#current.get(keyId)?.name ?? keyId;
   }
 
   /** Every name that a shared key has had. */
@@ -68,7 +68,7 @@ export class History {
 
   /** Records a finished operation. If it has no output, its outcome is unknown. */
   record(client: number, input: MemcachedInput, output: MemcachedOutput | undefined, call: number): void {
-    const operation = { client, input, output, call, return: this.#world.nextMoment() };
+    const operation = { client, input, output, call, return: this.#world.nextTimestamp() };
     if (output === undefined) this.unknown++;
     if (input.kind === 'flush') {
       this.flushed = true;
@@ -80,11 +80,12 @@ export class History {
     if (use === undefined) return;
     use.operations++;
     if (output === undefined) use.unknown++;
-    if (input.kind === 'incr' && output === undefined) use.countedPerhaps += input.delta;
-    if (input.kind === 'incr' && output?.kind === 'reply' && /^\d+$/.test(output.text)) use.counted += input.delta;
+    if (input.kind === 'incr' && output === undefined) use.unknownSum += input.delta;
+    if (input.kind === 'incr' && output?.kind === 'reply' && /^\d+$/.test(output.text))
+      use.acknowledgedSum += input.delta;
     if (use.unknown < UNKNOWN_PER_KEY_MAX && use.operations < OPERATIONS_PER_KEY_MAX) return;
-    const place = input.key.split('.')[0] ?? '';
-    if (this.keyNamed(place) === input.key) this.#renew(place);
+    const keyId = input.key.split('.')[0] ?? '';
+    if (this.currentKey(keyId) === input.key) this.#rotateKey(keyId);
   }
 
   /** Records that the item with this value may expire at any time from `call` on. */
@@ -98,17 +99,17 @@ export class History {
    */
   checkCounters(countIn: (key: string) => number): void {
     if (this.flushed) return;
-    for (const { name, counted, countedPerhaps } of this.#keys.values()) {
+    for (const { name, acknowledgedSum, unknownSum } of this.#keys.values()) {
       if (!name.startsWith('x')) continue;
       const value = countIn(name);
-      if (value >= counted && value <= counted + countedPerhaps) continue;
-      const sum = `${counted} were acknowledged and ${countedPerhaps} may have been`;
+      if (value >= acknowledgedSum && value <= acknowledgedSum + unknownSum) continue;
+      const sum = `${acknowledgedSum} were acknowledged and ${unknownSum} may have been`;
       this.#world.fail('exactly once', `counter ${name} stands at ${value}; ${sum}`);
     }
   }
 
   /** Checks linearizability. Returns false if the search reached its limit without a verdict. */
-  judge(): boolean {
+  checkLinearizability(): boolean {
     // Each key is checked separately, so a flush counts as an operation on every key.
     const flushes = [...new Set(this.#operations.map(({ input }) => input.key))].flatMap((key) =>
       this.#flushes.map((flush): MemcachedOperation => ({ ...flush, input: { kind: 'flush', key } })),
@@ -125,10 +126,10 @@ export class History {
     return result.verdict !== 'unknown';
   }
 
-  #renew(place: string): void {
+  #rotateKey(keyId: string): void {
     const generation = this.#keys.size;
-    const use = { name: `${place}.${generation}`, operations: 0, unknown: 0, counted: 0, countedPerhaps: 0 };
+    const use = { name: `${keyId}.${generation}`, operations: 0, unknown: 0, acknowledgedSum: 0, unknownSum: 0 };
     this.#keys.set(use.name, use);
-    this.#current.set(place, use);
+    this.#current.set(keyId, use);
   }
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../src/base/clock.ts';
 import type { Random } from '../support/random.ts';
-import type { Program } from './binaries.ts';
+import type { Binary } from './binaries.ts';
 import type { Event } from './event-queue.ts';
 import { drainMicrotasks, type World } from './world.ts';
 
@@ -12,46 +12,46 @@ import { drainMicrotasks, type World } from './world.ts';
  */
 
 /** A scheduled crash. A process can be killed between any two of its externally visible effects. */
-export interface DeathWish {
+export interface ScheduledCrash {
   effectsLeft: number;
   readonly die: () => void;
 }
 
-export interface ClockHabits {
+export interface ClockOptions {
   /** How much faster than true time its clocks run: 0.001 gains a millisecond a second. */
   readonly drift: number;
   readonly random: Random;
   /** The longest time for which one event loop iteration collects events. */
-  readonly turnMs: number;
+  readonly iterationMs: number;
 }
 
 export class Incarnation {
   readonly world: World;
   readonly nodeId: number;
   /** The version that the process runs. */
-  readonly program: Program;
+  readonly binary: Binary;
   alive = true;
   paused = false;
-  deathWish: DeathWish | null = null;
+  scheduledCrash: ScheduledCrash | null = null;
   /** Added to the wall clock to simulate clock jumps. */
   wallOffsetMs: number;
   readonly clock: Clock;
-  readonly #habits: ClockHabits;
-  readonly #bornMs: number;
+  readonly #options: ClockOptions;
+  readonly #startedAtMs: number;
   #held: { readonly isTimer: boolean; readonly run: () => void }[] = [];
-  #turn: (() => void)[] = [];
+  #endOfIterationCallbacks: (() => void)[] = [];
 
-  constructor(world: World, nodeId: number, program: Program, wallOffsetMs: number, habits: ClockHabits) {
+  constructor(world: World, nodeId: number, binary: Binary, wallOffsetMs: number, options: ClockOptions) {
     this.world = world;
     this.nodeId = nodeId;
-    this.program = program;
+    this.binary = binary;
     this.wallOffsetMs = wallOffsetMs;
-    this.#habits = habits;
-    this.#bornMs = world.nowMs;
-    const rate = 1 + habits.drift;
+    this.#options = options;
+    this.#startedAtMs = world.nowMs;
+    const rate = 1 + options.drift;
     this.clock = {
       wallMs: () => Math.floor(world.nowMs * rate + this.wallOffsetMs),
-      monotonicMs: () => (world.nowMs - this.#bornMs) * rate,
+      monotonicMs: () => (world.nowMs - this.#startedAtMs) * rate,
       after: (delayMs, callback) => {
         const event = this.post(Math.max(1, delayMs) / rate, callback, true);
         return () => {
@@ -92,11 +92,11 @@ export class Incarnation {
   /** Must be called before each externally visible effect. Returns false if the process died first. */
   effect(): boolean {
     if (!this.alive) return false;
-    const wish = this.deathWish;
-    if (wish === null) return true;
-    if (wish.effectsLeft-- > 0) return true;
-    this.deathWish = null;
-    wish.die();
+    const crash = this.scheduledCrash;
+    if (crash === null) return true;
+    if (crash.effectsLeft-- > 0) return true;
+    this.scheduledCrash = null;
+    crash.die();
     return this.alive;
   }
 
@@ -108,24 +108,24 @@ export class Incarnation {
    * Resumes a paused process and delivers its pending callbacks. Due timers run either first or last, as they may in a
    * real event loop.
    */
-  goOn(): void {
+  resume(): void {
     if (!this.alive || !this.paused) return;
     this.paused = false;
     const held = this.#held;
     this.#held = [];
-    const timersFirst = this.#habits.random.chance(0.5);
+    const timersFirst = this.#options.random.chance(0.5);
     // Reschedule the callbacks instead of calling them, because any of them may pause or terminate the process.
     for (const { isTimer, run } of held) if (isTimer === timersFirst) this.post(0, run, isTimer);
     for (const { isTimer, run } of held) if (isTimer !== timersFirst) this.post(0, run, isTimer);
   }
 
   #endOfIteration(callback: () => void): void {
-    this.#turn.push(callback);
-    if (this.#turn.length > 1) return;
-    const delayMs = this.#habits.random.next() * this.#habits.turnMs;
+    this.#endOfIterationCallbacks.push(callback);
+    if (this.#endOfIterationCallbacks.length > 1) return;
+    const delayMs = this.#options.random.next() * this.#options.iterationMs;
     this.post(delayMs, () => {
-      const callbacks = this.#turn;
-      this.#turn = [];
+      const callbacks = this.#endOfIterationCallbacks;
+      this.#endOfIterationCallbacks = [];
       for (const each of callbacks) this.call(each);
     });
   }

@@ -19,8 +19,8 @@ export class IntactDirectories {
   }
 
   /** Whether the cluster is healthy enough to survive the corruption or loss of this node's data. */
-  mayHarm(victim: SimNode): boolean {
-    const configurations = this.#inForce();
+  mayLoseData(victim: SimNode): boolean {
+    const configurations = this.#activeConfigurations();
     if (configurations.length === 0 || victim.core === null) return false;
     const intact = this.#intact((node) => node !== victim);
     // A joint configuration includes the new directory of a voter that lost its data. That directory can vote only
@@ -33,7 +33,7 @@ export class IntactDirectories {
   /** Whether this voter may be removed. It may not while any other voter is unavailable or not intact. */
   mayLoseVoter(id: NodeId): boolean {
     const intact = this.#intact(({ running }) => running !== null);
-    return this.#inForce().every(({ voters, votersOutgoing, details }) =>
+    return this.#activeConfigurations().every(({ voters, votersOutgoing, details }) =>
       details.every(
         (detail) =>
           detail.id === id ||
@@ -48,18 +48,18 @@ export class IntactDirectories {
     const keys = new Set<string>();
     for (const node of this.#nodes) {
       const { core } = node;
-      if (core === null || core.eligibility.lifecycle === 'uninitialized' || node.ended || !also(node)) continue;
+      if (core === null || core.eligibility.lifecycle === 'uninitialized' || node.isRemoved || !also(node)) continue;
       keys.add(keyOf(node.id, core.eligibility.directoryId));
     }
     return keys;
   }
 
   /** For every node, the latest configuration that it knows to be committed, and all later ones. */
-  #inForce(): readonly Configuration[] {
+  #activeConfigurations(): readonly Configuration[] {
     const found = new Set<Configuration>();
-    for (const { core, ended } of this.#nodes) {
-      if (core === null || ended || core.eligibility.lifecycle === 'uninitialized') continue;
-      for (const each of inForceAt(core)) if (each.voters.length > 0) found.add(each);
+    for (const { core, isRemoved } of this.#nodes) {
+      if (core === null || isRemoved || core.eligibility.lifecycle === 'uninitialized') continue;
+      for (const each of activeConfigurationsOf(core)) if (each.voters.length > 0) found.add(each);
     }
     return [...found];
   }
@@ -84,7 +84,7 @@ export class IntactDirectories {
   }
 }
 
-function inForceAt(core: Core): readonly Configuration[] {
+function activeConfigurationsOf(core: Core): readonly Configuration[] {
   const committed = committedIn(core);
   const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
   return [committed, ...later.map(({ configuration }) => configuration)];

@@ -13,13 +13,13 @@ export interface Transaction {
   readonly call: number;
 }
 
-interface Ended extends Transaction {
+interface Finished extends Transaction {
   readonly return: number;
   /** The lines of the reply; null if the outcome is unknown. */
   readonly reply: readonly string[] | null;
 }
 
-interface Committed extends Ended {
+interface Committed extends Finished {
   readonly unique: number;
 }
 
@@ -38,10 +38,10 @@ interface State {
   readonly items: ReadonlyMap<string, Item>;
   /** The latest call time of the transactions up to this one, and the earliest return time of those after it. */
   lastCall: number;
-  firstReturnBehind: number;
+  firstReturnAfter: number;
 }
 
-const NO_ROOM = 'SERVER_ERROR out of memory storing object';
+const OUT_OF_MEMORY = 'SERVER_ERROR out of memory storing object';
 
 /**
  * Records the transactions that clients observed. Each has its own CAS value, and CAS values increase in log order. The
@@ -51,7 +51,7 @@ const NO_ROOM = 'SERVER_ERROR out of memory storing object';
 export class Ledger {
   committed = 0;
   readonly #world: World;
-  readonly #ended: Ended[] = [];
+  readonly #finished: Finished[] = [];
   readonly #reads: Read[] = [];
 
   constructor(world: World) {
@@ -59,91 +59,91 @@ export class Ledger {
   }
 
   get length(): number {
-    return this.#ended.length;
+    return this.#finished.length;
   }
 
   end(transaction: Transaction, reply: readonly string[] | null): void {
-    this.#ended.push({ ...transaction, reply, return: this.#world.nextMoment() });
+    this.#finished.push({ ...transaction, reply, return: this.#world.nextTimestamp() });
   }
 
   read(read: Omit<Read, 'return'>): void {
-    this.#reads.push({ ...read, return: this.#world.nextMoment() });
+    this.#reads.push({ ...read, return: this.#world.nextTimestamp() });
   }
 
   /** Checks the ledger against the final state, on which all nodes agree. */
-  judge(machine: StateMachine): void {
-    const committed = this.#ended.flatMap((ended) => this.#committedOf(ended, machine));
+  check(machine: StateMachine): void {
+    const committed = this.#finished.flatMap((finished) => this.#committedOf(finished, machine));
     this.committed = committed.length;
     committed.sort((one, other) => one.unique - other.unique);
     const states = this.#replay(committed);
     const last = states.at(-1)?.items ?? new Map<string, Item>();
-    for (const key of new Set(this.#ended.flatMap(({ commands }) => commands.map(({ key: name = '' }) => name)))) {
+    for (const key of new Set(this.#finished.flatMap(({ commands }) => commands.map(({ key: name = '' }) => name)))) {
       const [expected, found] = [last.get(key), machine.get(key)];
       if (expected?.value !== found?.value || expected?.cas !== found?.cas)
         this.#fail('exactly once', `${key} is ${show(found)}, and by the transactions ${show(expected)}`);
     }
-    for (const read of this.#reads) this.#judgeRead(read, states);
-    for (const ended of this.#ended) this.#judgeRefusal(ended, states);
+    for (const read of this.#reads) this.#checkRead(read, states);
+    for (const finished of this.#finished) this.#checkRejection(finished, states);
   }
 
-  #committedOf(ended: Ended, machine: StateMachine): Committed[] {
-    const [, known] = /^COMMITTED (\d+)$/.exec(ended.reply?.at(-1) ?? '') ?? [];
-    if (known !== undefined) return [{ ...ended, unique: Number(known) }];
-    const receipt = ended.reply === null ? machine.get(ended.receipt) : undefined;
-    return receipt === undefined ? [] : [{ ...ended, unique: Number(receipt.cas) }];
+  #committedOf(finished: Finished, machine: StateMachine): Committed[] {
+    const [, known] = /^COMMITTED (\d+)$/.exec(finished.reply?.at(-1) ?? '') ?? [];
+    if (known !== undefined) return [{ ...finished, unique: Number(known) }];
+    const receipt = finished.reply === null ? machine.get(finished.receipt) : undefined;
+    return receipt === undefined ? [] : [{ ...finished, unique: Number(receipt.cas) }];
   }
 
   #replay(committed: readonly Committed[]): State[] {
     const store = new ReferenceStore();
-    const states: State[] = [{ unique: 0, items: store.items, lastCall: 0, firstReturnBehind: 0 }];
+    const states: State[] = [{ unique: 0, items: store.items, lastCall: 0, firstReturnAfter: 0 }];
     let lastCall = 0;
     for (const { unique, commands, reply, call, client } of committed) {
       store.lastCas = unique - 1;
       const { code, text } = store.transact(commands, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY);
-      const [, ...answers] = text.split(' ');
-      const heard = reply?.slice(0, -1).map(wordOf) ?? [];
-      if (code !== 'committed' || (heard.length > 0 && heard.join() !== answers.join()))
-        this.#fail('transactions as one by one', `${unique} of client ${client}: ${heard} instead of ${code} ${text}`);
+      const [, ...expected] = text.split(' ');
+      const actual = reply?.slice(0, -1).map(resultNameOf) ?? [];
+      if (code !== 'committed' || (actual.length > 0 && actual.join() !== expected.join()))
+        this.#fail('transactions as one by one', `${unique} of client ${client}: ${actual} instead of ${code} ${text}`);
       lastCall = Math.max(lastCall, call);
-      states.push({ unique, items: store.items, lastCall, firstReturnBehind: 0 });
+      states.push({ unique, items: store.items, lastCall, firstReturnAfter: 0 });
     }
     let firstReturn = Number.POSITIVE_INFINITY;
     for (let i = states.length - 1; i >= 0; i--) {
       const state = states[i];
       if (state === undefined) continue;
-      state.firstReturnBehind = firstReturn;
+      state.firstReturnAfter = firstReturn;
       // A transaction without a reply may have taken effect at any time.
       const { reply = null, return: returned = 0 } = committed[i - 1] ?? {};
       if (reply !== null) firstReturn = Math.min(firstReturn, returned);
-      if (state.lastCall > state.firstReturnBehind)
+      if (state.lastCall > state.firstReturnAfter)
         this.#fail('real time', `a transaction after ${state.unique} had ended before one up to there began`);
     }
     return states;
   }
 
   /** Checks that a read saw the state after a transaction that could have been the latest one during the read. */
-  #judgeRead({ client, keys, items, call, return: returned }: Read, states: readonly State[]): void {
-    const fits = (state: State) => {
+  #checkRead({ client, keys, items, call, return: returned }: Read, states: readonly State[]): void {
+    const matches = (state: State) => {
       const found = keys.flatMap((key) => {
         const item = state.items.get(key);
         return item === undefined ? [] : [`${key} ${item.value} ${item.cas}`];
       });
       return found.join() === items.map(({ key, value, unique }) => `${key} ${value} ${unique}`).join();
     };
-    if (possibleAt(call, returned, states).some(fits)) return;
+    if (possibleAt(call, returned, states).some(matches)) return;
     const seen = items.map(({ key, value, unique }) => `${key}=${value} (${unique})`).join(', ');
     this.#fail('a short read shows one moment', `client ${client} read ${seen}`);
   }
 
-  #judgeRefusal({ client, commands, reply, call, return: returned }: Ended, states: readonly State[]): void {
+  #checkRejection({ client, commands, reply, call, return: returned }: Finished, states: readonly State[]): void {
     const [, position, reason = ''] = /^NOT_COMMITTED (\d+) (.*)$/.exec(reply?.at(-1) ?? '') ?? [];
-    if (position === undefined || reason === NO_ROOM) return;
-    const fits = ({ items }: State) => {
+    if (position === undefined || reason === OUT_OF_MEMORY) return;
+    const matches = ({ items }: State) => {
       const store = Object.assign(new ReferenceStore(), { items: new Map(items) });
       const { text } = store.transact(commands, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY);
-      return text === `${position} ${wordOf(reason)}`;
+      return text === `${position} ${resultNameOf(reason)}`;
     };
-    if (possibleAt(call, returned, states).some(fits)) return;
+    if (possibleAt(call, returned, states).some(matches)) return;
     this.#fail('transactions as one by one', `client ${client} was told ${reply}`);
   }
 
@@ -154,11 +154,11 @@ export class Ledger {
 
 /** Returns the states that could have been current at some time between `call` and `returned`. */
 function possibleAt(call: number, returned: number, states: readonly State[]): readonly State[] {
-  return states.filter(({ lastCall, firstReturnBehind }) => lastCall < returned && firstReturnBehind > call);
+  return states.filter(({ lastCall, firstReturnAfter }) => lastCall < returned && firstReturnAfter > call);
 }
 
 /** Converts a reply to the state machine's result name: `NOT_STORED` → `notStored`. */
-function wordOf(line: string): string {
+function resultNameOf(line: string): string {
   return line.toLowerCase().replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
 }
 

@@ -5,7 +5,7 @@ import type { Core } from '../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, readClusterLevel } from '../../src/raft/state/entry.ts';
 import type { Effects, Entry, NodeId } from '../../src/raft/state/types.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
-import type { Program } from './binaries.ts';
+import type { Binary } from './binaries.ts';
 import type { Incarnation } from './incarnation.ts';
 import { committedIn } from './member-checks.ts';
 import type { Network } from './network.ts';
@@ -19,7 +19,7 @@ import type { World } from './world.ts';
  */
 
 /** What an incarnation has learned from another node's handshakes. */
-interface Heard {
+interface PeerVersion {
   readonly protocolMax: number;
   /** Since when, on the incarnation's own clock. */
   readonly sinceMs: number;
@@ -30,11 +30,11 @@ export class LevelChecks {
   readonly #network: Network;
   readonly #levelDelayMs: number;
   readonly #machines = new WeakMap<Incarnation, StateMachine>();
-  readonly #heard = new WeakMap<Incarnation, Map<NodeId, Heard>>();
+  readonly #peerVersions = new WeakMap<Incarnation, Map<NodeId, PeerVersion>>();
   /** Incarnations that have seen a peer reconnect with a different version. */
   readonly #sawUpgrade = new WeakSet<Incarnation>();
   /** When an operator's request to raise the level expires, on the clock of the incarnation that received it. */
-  readonly #askedUntilMs = new WeakMap<Incarnation, number>();
+  readonly #requestDeadlinesMs = new WeakMap<Incarnation, number>();
   /** The level entries that leaders have appended. */
   readonly #entries: Entry[] = [];
   /** The highest cluster level of any data that has ever been on each node's disk. */
@@ -45,27 +45,27 @@ export class LevelChecks {
     this.#network = network;
     this.#levelDelayMs = levelDelayMs;
     network.onConnect = (one, other) => {
-      this.#checkLink(one, other);
-      this.#checkLink(other, one);
+      this.#checkConnection(one, other);
+      this.#checkConnection(other, one);
     };
-    network.onUp = (incarnation, peer, program) => this.#hear(incarnation, peer, program);
+    network.onUp = (incarnation, peer, binary) => this.#recordHandshake(incarnation, peer, binary);
   }
 
   opened(incarnation: Incarnation, { log }: Core, machine: StateMachine): void {
     this.#machines.set(incarnation, machine);
-    this.#checkKnown(incarnation, machine.level, 'a state');
+    this.#checkSupported(incarnation, machine.level, 'a state');
     for (let index = log.firstCachedIndex; index <= log.lastIndex; index++) {
       const entry = log.cachedEntryAt(index);
-      if (entry?.kind === 'level') this.#checkKnown(incarnation, readClusterLevel(entry), `entry ${index}`);
+      if (entry?.kind === 'level') this.#checkSupported(incarnation, readClusterLevel(entry), `entry ${index}`);
     }
   }
 
   stepped(incarnation: Incarnation, core: Core, { append }: Effects): void {
     const machine = this.#machines.get(incarnation);
-    if (machine !== undefined) this.#checkKnown(incarnation, machine.level, 'a state');
+    if (machine !== undefined) this.#checkSupported(incarnation, machine.level, 'a state');
     for (const entry of append) {
       if (entry.kind !== 'level') continue;
-      this.#checkKnown(incarnation, readClusterLevel(entry), `entry ${entry.index}`);
+      this.#checkSupported(incarnation, readClusterLevel(entry), `entry ${entry.index}`);
       if (core.role !== 'leader') continue;
       this.#checkRaise(incarnation, core, readClusterLevel(entry));
       this.#entries.push(entry);
@@ -84,13 +84,13 @@ export class LevelChecks {
   }
 
   /** Records that an operator requested this node to raise the level, with a timeout of `forMs`. */
-  asked(incarnation: Incarnation, forMs: number): void {
-    this.#askedUntilMs.set(incarnation, incarnation.clock.monotonicMs() + forMs);
+  raiseRequested(incarnation: Incarnation, forMs: number): void {
+    this.#requestDeadlinesMs.set(incarnation, incarnation.clock.monotonicMs() + forMs);
   }
 
   /** Whether the node may fail to start because its disk may hold data of a level that its version does not support. */
-  mayRefuse({ nodeId, program }: Incarnation): boolean {
-    return (this.#onDisk.get(nodeId) ?? FIRST_LEVEL) > program.highestSupportedLevel();
+  mayRefuse({ nodeId, binary }: Incarnation): boolean {
+    return (this.#onDisk.get(nodeId) ?? FIRST_LEVEL) > binary.highestSupportedLevel();
   }
 
   /** Checks that a node that failed to start because of an unsupported level left its disk unchanged. */
@@ -100,54 +100,57 @@ export class LevelChecks {
   }
 
   /** Checks that the node's version supports the level of the data that `what` describes. */
-  #checkKnown({ nodeId, program }: Incarnation, level: number, what: string): void {
+  #checkSupported({ nodeId, binary }: Incarnation, level: number, what: string): void {
     if (level > (this.#onDisk.get(nodeId) ?? FIRST_LEVEL)) this.#onDisk.set(nodeId, level);
-    if (level <= program.highestSupportedLevel()) return;
+    if (level <= binary.highestSupportedLevel()) return;
     this.#fail(`node ${nodeId} has ${what} of level ${level}, which it does not know`);
   }
 
-  #checkLink(from: Incarnation, to: Incarnation): void {
+  #checkConnection(from: Incarnation, to: Incarnation): void {
     const level = this.#machines.get(from)?.level ?? FIRST_LEVEL;
-    if (level <= to.program.supportedVersions.protocolMax) return;
+    if (level <= to.binary.supportedVersions.protocolMax) return;
     this.#fail(`node ${from.nodeId}, of level ${level}, has a new link to node ${to.nodeId}, which does not know that`);
   }
 
-  #hear(incarnation: Incarnation, peer: NodeId, program: Program): void {
-    const heard = this.#heard.get(incarnation) ?? new Map<NodeId, Heard>();
-    this.#heard.set(incarnation, heard);
-    const { protocolMax } = program.supportedVersions;
-    const before = heard.get(peer)?.protocolMax;
+  #recordHandshake(incarnation: Incarnation, peer: NodeId, binary: Binary): void {
+    const peerVersions = this.#peerVersions.get(incarnation) ?? new Map<NodeId, PeerVersion>();
+    this.#peerVersions.set(incarnation, peerVersions);
+    const { protocolMax } = binary.supportedVersions;
+    const before = peerVersions.get(peer)?.protocolMax;
     if (before === protocolMax) return;
     if (before !== undefined) this.#sawUpgrade.add(incarnation);
-    heard.set(peer, { protocolMax, sinceMs: incarnation.clock.monotonicMs() });
+    peerVersions.set(peer, { protocolMax, sinceMs: incarnation.clock.monotonicMs() });
   }
 
   /** Checks what a leader must know about each member before it appends a level entry. */
   #checkRaise(incarnation: Incarnation, core: Core, level: number): void {
-    this.#world.say(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
+    this.#world.trace(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
     const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
-    const inForce = [committedIn(core), ...later.map(({ configuration }) => configuration)];
-    const others = inForce.flatMap(({ details }) => details.map(({ id }) => id)).filter((id) => id !== core.id);
+    const activeConfigurations = [committedIn(core), ...later.map(({ configuration }) => configuration)];
+    const others = activeConfigurations
+      .flatMap(({ details }) => details.map(({ id }) => id))
+      .filter((id) => id !== core.id);
     for (const id of others) {
-      const program = this.#network.programAt(core.id, id);
-      if (program !== null && program.highestSupportedLevel() >= level) continue;
-      const why = program === null ? 'is away' : 'does not know it';
+      const binary = this.#network.binaryAt(core.id, id);
+      if (binary !== null && binary.highestSupportedLevel() >= level) continue;
+      const why = binary === null ? 'is away' : 'does not know it';
       this.#fail(`leader ${core.id} raises the level to ${level}, though member ${id} ${why}`);
     }
     const nowMs = incarnation.clock.monotonicMs();
     const isNew = core.leading?.firstIndex === 1 && !this.#sawUpgrade.has(incarnation);
-    if (isNew || nowMs <= (this.#askedUntilMs.get(incarnation) ?? -1) || this.#isRising(core, level)) return;
-    const heard = this.#heard.get(incarnation);
-    const sinceMs = Math.max(0, ...others.map((id) => heard?.get(id)?.sinceMs ?? nowMs));
+    if (isNew || nowMs <= (this.#requestDeadlinesMs.get(incarnation) ?? -1) || this.#isRaisePending(core, level))
+      return;
+    const peerVersions = this.#peerVersions.get(incarnation);
+    const sinceMs = Math.max(0, ...others.map((id) => peerVersions?.get(id)?.sinceMs ?? nowMs));
     if (nowMs - sinceMs >= this.#levelDelayMs) return;
     this.#fail(`leader ${core.id} raises the level after ${nowMs - sinceMs} ms; any member could still go back`);
   }
 
   /** A level entry from an earlier term will raise the level, unless it is overwritten. */
-  #isRising({ log }: Core, level: number): boolean {
+  #isRaisePending({ log }: Core, level: number): boolean {
     return this.#entries.some((entry) => {
-      const isOpen = entry.index > log.appliedIndex && entry.index < log.lastIndex;
-      return isOpen && readClusterLevel(entry) >= level && log.termAt(entry.index) === entry.term;
+      const isPending = entry.index > log.appliedIndex && entry.index < log.lastIndex;
+      return isPending && readClusterLevel(entry) >= level && log.termAt(entry.index) === entry.term;
     });
   }
 

@@ -14,7 +14,7 @@ import type { Random } from '../support/random.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import { drawFor, drawRequest, type Habits, type Request } from './requests.ts';
+import { generateForKey, generateRequest, type Request, type Workload } from './requests.ts';
 import type { NodeSocket } from './socket.ts';
 import { drainMicrotasks, type World } from './world.ts';
 
@@ -32,7 +32,7 @@ export class LibraryClient {
   readonly #plan: Plan;
   readonly #random: Random;
   readonly #history: History;
-  readonly #habits: Habits;
+  readonly #workload: Workload;
   readonly #sender: Sender;
   /** Whether sessions in this run last until their client closes. */
   readonly #keepsSessions: boolean;
@@ -55,25 +55,25 @@ export class LibraryClient {
     this.#plan = plan;
     this.#random = random;
     this.#history = history;
-    this.#habits = { keys: plan.keys, flushes: false, keyNamed: (place) => history.keyNamed(place) };
-    const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'wallJump');
+    this.#workload = { keys: plan.keys, flushes: false, currentKey: (keyId) => history.currentKey(keyId) };
+    const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'clockJump');
     this.#keepsSessions = plan.upgrade === null && !endsSessions;
     this.#losesSessions = random.chance(0.3);
     this.#sender = createSender({
       nodes: nodes.map((node) => ({ host: 'simulated', port: node.id })),
       tls: null,
       login: null,
-      timeoutMs: plan.patienceMs * random.pick([2, 5, 20]),
-      nodeTimeoutMs: plan.patienceMs,
+      timeoutMs: plan.clientTimeoutMs * random.pick([2, 5, 20]),
+      nodeTimeoutMs: plan.clientTimeoutMs,
       // The real ratio to the election timeout is about 1. A shorter delay also causes needless failovers, which are
       // the dangerous ones: the old node is alive, and still executes what it has received.
-      probeDelayMs: Math.min(plan.patienceMs / 6, plan.timing.electionTimeoutMs) * random.pick([0.1, 0.3, 1, 100]),
+      probeDelayMs: Math.min(plan.clientTimeoutMs / 6, plan.timing.electionTimeoutMs) * random.pick([0.1, 0.3, 1, 100]),
       clock: clockOf(world),
       random: () => random.next(),
       hasSession: true,
       observer: {
         onConnect() {},
-        onFailover: (from, to, reason) => world.say(() => `l${id}: fails over from ${from} to ${to}: ${reason}`),
+        onFailover: (from, to, reason) => world.trace(() => `l${id}: fails over from ${from} to ${to}: ${reason}`),
         onError() {},
       },
       dial: ({ port }) => {
@@ -86,7 +86,7 @@ export class LibraryClient {
           }
           return this.#maybeLoseSession(bytes);
         });
-        socket.prependListener('data', (bytes: Buffer) => this.#notice(bytes.toString('latin1')));
+        socket.prependListener('data', (bytes: Buffer) => this.#detectSession(bytes.toString('latin1')));
         return socket as unknown as Socket;
       },
     });
@@ -95,7 +95,7 @@ export class LibraryClient {
 
   begin(): void {
     this.#world.after(this.#random.skewed(0, this.#plan.thinkMs * 4), () => {
-      void this.#work();
+      void this.#sendBurst();
       drainMicrotasks();
     });
   }
@@ -112,7 +112,7 @@ export class LibraryClient {
     drainMicrotasks();
   }
 
-  #notice(received: string): void {
+  #detectSession(received: string): void {
     if (this.#hasSession || !this.#keepsSessions || !/^OK [0-9a-f]+-\d+ \d+\r$/m.test(received)) return;
     this.#hasSession = true;
     // The calls in flight were sent without a session.
@@ -126,34 +126,34 @@ export class LibraryClient {
     return Buffer.from(`session ${cluster}-${Number.MAX_SAFE_INTEGER} 1\r\n`);
   }
 
-  async #work(): Promise<void> {
+  async #sendBurst(): Promise<void> {
     if (this.#finishing || this.#history.length >= this.#plan.operationsMax) return;
     const isOwn = this.#random.chance(0.4);
-    const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#draw(isOwn));
+    const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#generate(isOwn));
     const connectionsUsed = this.#connectionsUsed;
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
     if (isOwn) this.#checkOwn(requests, outputs, this.#connectionsUsed > connectionsUsed);
     this.begin();
   }
 
-  #draw(isOwn: boolean): Request {
+  #generate(isOwn: boolean): Request {
     const name = `l${this.#id}.${this.#names++}`;
     const uniqueOf = (key: string) => this.#uniques.get(key);
     for (;;) {
-      const drawn = isOwn
-        ? drawFor(this.#random, this.#ownKey, name, uniqueOf)
-        : drawRequest(this.#random, this.#habits, name, uniqueOf);
+      const generated = isOwn
+        ? generateForKey(this.#random, this.#ownKey, name, uniqueOf)
+        : generateRequest(this.#random, this.#workload, name, uniqueOf);
       // The library has no call for the others.
-      if (!drawn.silent && drawn.input.kind !== 'gat' && drawn.input.kind !== 'gats') return drawn;
+      if (!generated.noreply && generated.input.kind !== 'gat' && generated.input.kind !== 'gats') return generated;
     }
   }
 
   async #call({ input, text, expires }: Request): Promise<Outcome> {
-    const call = this.#world.nextMoment();
+    const call = this.#world.nextTimestamp();
     const { key, kind } = input;
     const isInSession = this.#hasSession;
     if (expires && 'value' in input) this.#history.mayExpire(this.#id, key, input.value, call);
-    this.#world.say(() => `l${this.#id}: ${kind} ${key}`);
+    this.#world.trace(() => `l${this.#id}: ${kind} ${key}`);
     const line = kind === 'gets' ? `mg ${key} v c\r\n` : text;
     const isRead = kind === 'get' || kind === 'gets';
     // Every fourth storage command is wrapped in a transaction, which has the same guarantees.
@@ -168,7 +168,7 @@ export class LibraryClient {
       (error: unknown) => this.#failed(error, isInSession),
     );
     this.#history.replies++;
-    this.#world.say(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
+    this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
     if (output === 'nothing') return output;
     this.#history.record(this.#id, input, output, call);
     if (output?.kind === 'value' && output.unique !== null) this.#uniques.set(key, output.unique);
@@ -178,8 +178,8 @@ export class LibraryClient {
   #failed(error: unknown, isInSession: boolean): Outcome {
     const { code, message } = error instanceof RaftkvError ? error : { code: '', message: String(error) };
     if (code === 'NOT_DONE') return 'nothing';
-    const [, answer] = /^the node answered "(.*)"$/.exec(message) ?? [];
-    if (code === 'REQUEST_REFUSED' && answer !== undefined) return { kind: 'reply', text: answer };
+    const [, response] = /^the node answered "(.*)"$/.exec(message) ?? [];
+    if (code === 'REQUEST_REFUSED' && response !== undefined) return { kind: 'reply', text: response };
     const hasCause =
       /no answer within|was closed/.test(message) || (this.#losesSessions && /session ended/.test(message));
     const isExpected = code === 'OUTCOME_UNKNOWN' && (!isInSession || hasCause);
@@ -246,7 +246,7 @@ function outputOf(input: MemcachedInput, { line, values }: Reply): MemcachedOutp
 }
 
 /** Schedules a callback, and then runs the promise continuations that it triggers. */
-function callBack(world: World, delayMs: number, callback: () => void) {
+function schedule(world: World, delayMs: number, callback: () => void) {
   return world.after(delayMs, () => {
     callback();
     drainMicrotasks();
@@ -258,12 +258,12 @@ function clockOf(world: World): Clock {
     wallMs: () => world.nowMs,
     monotonicMs: () => world.nowMs,
     after(delayMs, callback) {
-      const event = callBack(world, Math.max(1, delayMs), callback);
+      const event = schedule(world, Math.max(1, delayMs), callback);
       return () => {
         event.run = null;
       };
     },
-    endOfIteration: (callback) => void callBack(world, 0, callback),
+    endOfIteration: (callback) => void schedule(world, 0, callback),
   };
 }
 
@@ -289,7 +289,7 @@ class ClientSocket extends EventEmitter {
     this.#rewrite = rewrite;
     this.#world = world;
     this.#random = random;
-    callBack(world, 0, () => {
+    schedule(world, 0, () => {
       if (this.destroyed) return;
       this.#connection =
         node?.connect(
@@ -331,9 +331,9 @@ class ClientSocket extends EventEmitter {
     if (this.destroyed) return;
     this.destroyed = true;
     // The node may still read what was sent before, however late.
-    if (this.#random.chance(0.7)) this.#connection?.hangUp();
+    if (this.#random.chance(0.7)) this.#connection?.halfClose();
     else this.#connection?.abort();
-    callBack(this.#world, 0, () => this.emit('close'));
+    schedule(this.#world, 0, () => this.emit('close'));
   }
 
   #receive(event: () => void): void {

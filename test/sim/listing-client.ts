@@ -1,7 +1,7 @@
 import type { Random } from '../support/random.ts';
 import type { History } from './history.ts';
-import { CopyLineReader } from './listing-lines.ts';
-import type { CopiedItem } from './mirror-checks.ts';
+import { ListingLineReader } from './listing-lines.ts';
+import type { MirroredItem } from './mirror-checks.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
 import type { NodeSocket } from './socket.ts';
@@ -23,7 +23,7 @@ export class ListingClient {
   readonly #nodes: readonly SimNode[];
   readonly #history: History;
   #socket: NodeSocket | null = null;
-  #isOver = false;
+  #isStopped = false;
 
   constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], history: History) {
     this.#id = id;
@@ -39,24 +39,24 @@ export class ListingClient {
       // Abandon a request that is still pending. A read without a reply does not constrain the history.
       this.#socket?.abort();
       this.#socket = null;
-      if (this.#isOver) return;
+      if (this.#isStopped) return;
       this.#list();
       this.begin();
     });
   }
 
   end(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#socket?.abort();
     this.#socket = null;
   }
 
   #list(): void {
     const prefix = this.#random.pick(PREFIXES);
-    const keys = Array.from({ length: this.#plan.keys }, (_, i) => this.#history.keyNamed(`${prefix}${i}`));
-    const call = this.#world.nextMoment();
-    const reader = new CopyLineReader();
-    const items = new Map<string, CopiedItem>();
+    const keys = Array.from({ length: this.#plan.keys }, (_, i) => this.#history.currentKey(`${prefix}${i}`));
+    const call = this.#world.nextTimestamp();
+    const reader = new ListingLineReader();
+    const items = new Map<string, MirroredItem>();
     const socket = this.#random.pick(this.#nodes).connect({
       onClosed() {},
       onBytes: (bytes) => {
@@ -72,7 +72,7 @@ export class ListingClient {
     socket?.send(Buffer.from(`list ${prefix} v\r\n`));
   }
 
-  #record(keys: readonly string[], items: ReadonlyMap<string, CopiedItem>, call: number): void {
+  #record(keys: readonly string[], items: ReadonlyMap<string, MirroredItem>, call: number): void {
     for (const key of keys) {
       const item = items.get(key);
       const output = item === undefined ? { kind: 'miss' as const } : { kind: 'value' as const, ...item };

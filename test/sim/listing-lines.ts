@@ -1,14 +1,14 @@
 /** One line of the reply to `list` or `follow`, with the value that follows it. */
-export type CopyLine =
+export type ListingLine =
   | { readonly kind: 'item'; readonly key: string; readonly unique: number; readonly value: string }
-  | { readonly kind: 'gone'; readonly key: string }
+  | { readonly kind: 'deleted'; readonly key: string }
   | { readonly kind: 'end'; readonly word: string }
   | { readonly kind: 'restart' | 'current' }
   /** The node runs an older version, or is currently unavailable. */
   | { readonly kind: 'refusal'; readonly text: string };
 
-/** Parses `CopyLine`s from a byte stream. */
-export class CopyLineReader {
+/** Parses `ListingLine`s from a byte stream. */
+export class ListingLineReader {
   #bytes = '';
 
   append(bytes: Buffer): void {
@@ -16,14 +16,14 @@ export class CopyLineReader {
   }
 
   /** Returns the next line, or null if it is incomplete. Throws on a protocol violation. */
-  next(): CopyLine | null {
+  next(): ListingLine | null {
     const end = this.#bytes.indexOf('\r\n');
     if (end === -1) return null;
     const line = this.#bytes.slice(0, end);
     const [name = '', ...words] = line.split(' ');
     if (name !== 'VA') {
       this.#bytes = this.#bytes.slice(end + 2);
-      return lineOf(line, name, words);
+      return parseLine(line, name, words);
     }
     const [length = '', key = '', unique = ''] = words;
     const start = end + 2;
@@ -36,10 +36,10 @@ export class CopyLineReader {
   }
 }
 
-function lineOf(line: string, name: string, [word = '']: readonly string[]): CopyLine {
+function parseLine(line: string, name: string, [word = '']: readonly string[]): ListingLine {
   switch (name) {
     case 'NF':
-      return { kind: 'gone', key: word.slice(1) };
+      return { kind: 'deleted', key: word.slice(1) };
     case 'EN':
       return { kind: 'end', word };
     case 'RS':

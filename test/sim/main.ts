@@ -70,7 +70,10 @@ async function runMany(): Promise<void> {
     const stop = options['stop-early'] && summary.failures.length > 0;
     return next < end && performance.now() < deadlineMs && !stop ? next++ : null;
   };
-  const progress = setInterval(() => say(summary.progress(performance.now() - startedMs)), PROGRESS_INTERVAL_MS);
+  const progress = setInterval(
+    () => printStatus(summary.progress(performance.now() - startedMs)),
+    PROGRESS_INTERVAL_MS,
+  );
   const report = (result: RunResult) => {
     summary.add(result);
     if (result.violation !== null && summary.failures.length <= FAILURES_SHOWN_MAX) showFailure(result);
@@ -78,21 +81,21 @@ async function runMany(): Promise<void> {
   const simulator = await bundleSimulator(project, folder);
   await Promise.all(Array.from({ length: Number(options.jobs) }, () => runSeeds(simulator, nextSeed, report)));
   clearInterval(progress);
-  say(summary.progress(performance.now() - startedMs));
-  say(`\n${summary.text()}`);
-  if (summary.failures.length > 0) say(`failed seeds: ${summary.failures.map(({ seed }) => seed).join(' ')}`);
-  const never = summary.neverHappened();
-  if (never.length > 0) say(`planned often, but never happened: ${never.join(', ')}`);
+  printStatus(summary.progress(performance.now() - startedMs));
+  printStatus(`\n${summary.text()}`);
+  if (summary.failures.length > 0) printStatus(`failed seeds: ${summary.failures.map(({ seed }) => seed).join(' ')}`);
+  const never = summary.neverInjected();
+  if (never.length > 0) printStatus(`planned often, but never happened: ${never.join(', ')}`);
   if (options.json) console.log(JSON.stringify(summary.failures.map(({ seed, violation }) => ({ seed, violation }))));
   process.exitCode = summary.failures.length + never.length === 0 ? 0 : 1;
 }
 
 function showFailure({ seed, violation }: RunResult): void {
-  say(
+  printStatus(
     `seed ${seed} FAILED: ${violation?.message}\n  replay: npm run sim -- --seed ${seed}${options.mixed ? ' --mixed' : ''} --trace`,
   );
 }
 
-function say(text: string): void {
+function printStatus(text: string): void {
   process.stderr.write(`${text}\n`);
 }

@@ -45,16 +45,16 @@ export class MemberChecks {
     this.#committedTermAt = committedTermAt;
   }
 
-  /** `withoutRights` is what `isWithoutRights` said before the step. */
-  stepped(core: Core, effects: Effects, withoutRights: boolean): void {
+  /** `wasIneligible` is the result of `isIneligible` before the step. */
+  stepped(core: Core, effects: Effects, wasIneligible: boolean): void {
     for (const entry of effects.append) if (entry.kind === 'configuration') this.#appended(core, entry);
     this.#recordLength(core);
-    this.checkInForce(core);
-    if (withoutRights && isWithoutRights(core)) this.#checkWithoutRights(core, effects);
+    this.checkActiveConfiguration(core);
+    if (wasIneligible && isIneligible(core)) this.#checkIneligible(core, effects);
     if (effects.recovered) this.#checkRecovered(core);
   }
 
-  checkInForce(core: Core): void {
+  checkActiveConfiguration(core: Core): void {
     const expected = this.#newestIn(core);
     const actual = textOf(core.configurations.current);
     if (expected !== null ? textOf(expected) === actual : this.#isInitial(core.configurations.current)) return;
@@ -96,7 +96,7 @@ export class MemberChecks {
     if (before !== undefined) this.#checkPromoted(core, before.configuration, configuration);
     known.push({ configuration, term });
     this.changes++;
-    this.#world.say(() => `${core.id}: entry ${index} makes the configuration ${textOf(configuration)}`);
+    this.#world.trace(() => `${core.id}: entry ${index} makes the configuration ${textOf(configuration)}`);
     if (core.log.termAt(core.log.commitIndex) !== core.term) {
       this.#fail(`leader ${core.id} changes members before anything of its term ${core.term} is committed`);
     }
@@ -104,7 +104,7 @@ export class MemberChecks {
     if (before.index > core.log.commitIndex) {
       this.#fail(`leader ${core.id} changes members in entry ${index} while entry ${before.index} is not committed`);
     }
-    const why = wrongStep(before.configuration, configuration);
+    const why = describeInvalidTransition(before.configuration, configuration);
     if (why !== '') this.#fail(`${textOf(before.configuration)} is followed by ${textOf(configuration)}: ${why}`);
   }
 
@@ -138,9 +138,9 @@ export class MemberChecks {
     if (lengths.at(-1)?.lastIndex !== log.lastIndex) lengths.push({ tick: now, lastIndex: log.lastIndex });
   }
 
-  /** Whether any committed configuration, joint or not, has satisfied `isSuch`. */
-  wasEver(isSuch: (configuration: Configuration) => boolean): boolean {
-    return this.#committed().some(isSuch);
+  /** Whether any committed configuration, joint or not, has satisfied `predicate`. */
+  wasEverCommitted(predicate: (configuration: Configuration) => boolean): boolean {
+    return this.#committed().some(predicate);
   }
 
   /** The latest configuration committed on any node; null if that is the initial configuration. */
@@ -156,14 +156,14 @@ export class MemberChecks {
   }
 
   /** Checks that a node that exits as removed really was removed. */
-  checkEnded(id: NodeId): void {
+  checkRemoved(id: NodeId): void {
     const newest = this.newestCommitted;
     if (newest !== null && !newest.details.some((detail) => detail.id === id)) return;
     this.#fail(`node ${id} ends as removed, and is a member`);
   }
 
   /** Checks that the voting eligibility that a node reports is already durable. */
-  checkNoted({ id, eligibility }: Core, durable: MemoryDisk): void {
+  checkEligibilityPersisted({ id, eligibility }: Core, durable: MemoryDisk): void {
     const { lifecycle, directoryId } = eligibility;
     const meta = durable.paths().find((path) => path === META_PATH);
     const text = meta === undefined ? 'nothing' : durable.contentOf(meta).toString('latin1');
@@ -182,11 +182,11 @@ export class MemberChecks {
     );
   }
 
-  #checkWithoutRights(core: Core, effects: Effects): void {
+  #checkIneligible(core: Core, effects: Effects): void {
     if (core.role !== 'follower')
       this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and is ${core.role}`);
     for (const message of [...effects.sendNow, ...effects.sendAfterPersist]) {
-      if (claimsRights(message)) {
+      if (claimsEligibility(message)) {
         this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and says ${JSON.stringify(message)}`);
       }
     }
@@ -216,16 +216,19 @@ export function committedIn({ configurations, log }: Pick<CoreView, 'configurati
  * Whether the directory is ineligible to vote, because it may have lost votes or entries, or another directory has
  * replaced it.
  */
-export function isWithoutRights(core: Core): boolean {
+export function isIneligible(core: Core): boolean {
   if (core.eligibility.lifecycle !== 'normal') return true;
   // A node that just started knows little about what is committed, but a configuration that includes this directory
   // once was.
-  const inForce = [committedIn(core), ...core.configurations.entries.map(({ configuration }) => configuration)];
-  const own = inForce.map(({ details }) => details.find(({ id }) => id === core.id));
+  const activeConfigurations = [
+    committedIn(core),
+    ...core.configurations.entries.map(({ configuration }) => configuration),
+  ];
+  const own = activeConfigurations.map(({ details }) => details.find(({ id }) => id === core.id));
   return own[0] !== undefined && !own.some((detail) => detail?.directoryId === core.eligibility.directoryId);
 }
 
-function claimsRights(message: Message): boolean {
+function claimsEligibility(message: Message): boolean {
   switch (message.kind) {
     case 'preVote':
     case 'vote':
@@ -244,7 +247,7 @@ function claimsRights(message: Message): boolean {
 }
 
 /** Describes why the transition between two configurations is invalid (§4.3); empty if it is valid. */
-function wrongStep(before: Configuration, after: Configuration): string {
+function describeInvalidTransition(before: Configuration, after: Configuration): string {
   if (before.votersOutgoing.length > 0) {
     if (after.votersOutgoing.length > 0) return 'a joint configuration is followed by another';
     return isSame(before.voters, after.voters) ? '' : 'leaving it changes its voters';

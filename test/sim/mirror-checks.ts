@@ -1,14 +1,14 @@
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import type { World } from './world.ts';
 
-export interface CopiedItem {
+export interface MirroredItem {
   readonly value: string;
   readonly unique: number;
 }
 
-interface Version extends CopiedItem {
+interface Version extends MirroredItem {
   readonly index: number;
-  readonly isThere: boolean;
+  readonly exists: boolean;
   readonly expiresAtMs: number;
 }
 
@@ -16,11 +16,11 @@ interface Version extends CopiedItem {
  * Checks that at each `EN` line a subscriber's mirror equals the store as of the mirror's position. The items as of
  * each entry are recorded from the first node that applies it; other checks verify that all nodes agree.
  */
-export class CopyChecks {
+export class MirrorChecks {
   /** How many times a mirror was compared with the store. */
   compared = 0;
   /** Whether this run has no subscribers. */
-  isOff = true;
+  isDisabled = true;
   readonly #world: World;
   /** By key, oldest first. */
   readonly #versions = new Map<string, Version[]>();
@@ -32,18 +32,18 @@ export class CopyChecks {
   }
 
   applied(machine: StateMachine, index: number): void {
-    if (this.isOff || index < this.#timesMs.length) return;
+    if (this.isDisabled || index < this.#timesMs.length) return;
     this.#timesMs[index] = machine.timeMs;
     const keys = new Set<string>();
     for (const [key, { value, cas, expiresAtMs }] of machine.entries()) {
       keys.add(key);
-      this.#add(key, { index, isThere: true, value, unique: Number(cas), expiresAtMs });
+      this.#add(key, { index, exists: true, value, unique: Number(cas), expiresAtMs });
     }
     for (const [key, versions] of this.#versions) {
       // An expired item is no longer visible, although the store may still hold it.
-      const isDue = (versions.at(-1)?.expiresAtMs ?? 0) <= machine.timeMs;
-      if (!keys.has(key) && !isDue)
-        this.#add(key, { index, isThere: false, value: '', unique: 0, expiresAtMs: Infinity });
+      const isExpired = (versions.at(-1)?.expiresAtMs ?? 0) <= machine.timeMs;
+      if (!keys.has(key) && !isExpired)
+        this.#add(key, { index, exists: false, value: '', unique: 0, expiresAtMs: Infinity });
     }
   }
 
@@ -51,25 +51,28 @@ export class CopyChecks {
     const versions = this.#versions.get(key) ?? [];
     if (versions.length === 0) this.#versions.set(key, versions);
     const last = versions.at(-1);
-    const isSame = last?.isThere === version.isThere && last.unique === version.unique && last.value === version.value;
+    const isSame = last?.exists === version.exists && last.unique === version.unique && last.value === version.value;
     if (!isSame || last.expiresAtMs !== version.expiresAtMs) versions.push(version);
   }
 
-  /** Checks that `copy` has exactly the items whose keys start with `prefix`, as of entry `index`. */
-  check(who: string, copy: ReadonlyMap<string, CopiedItem>, prefix: string, index: number): void {
+  /** Checks that `mirror` has exactly the items whose keys start with `prefix`, as of entry `index`. */
+  check(subscriber: string, mirror: ReadonlyMap<string, MirroredItem>, prefix: string, index: number): void {
     this.compared++;
     const timeMs = this.#timesMs.slice(0, index + 1).findLast((time) => time !== undefined) ?? 0;
-    for (const key of new Set([...copy.keys(), ...this.#versions.keys()])) {
+    for (const key of new Set([...mirror.keys(), ...this.#versions.keys()])) {
       if (!key.startsWith(prefix)) continue;
       const version = this.#versions.get(key)?.findLast((each) => each.index <= index);
-      const item = copy.get(key);
-      const isThere = version?.isThere === true;
+      const item = mirror.get(key);
+      const exists = version?.exists === true;
       // An expired item is removed from the mirror when it is removed from the store.
-      if (isThere && version.expiresAtMs <= timeMs) continue;
-      if (isThere ? item?.value === version.value && item.unique === version.unique : item === undefined) continue;
+      if (exists && version.expiresAtMs <= timeMs) continue;
+      if (exists ? item?.value === version.value && item.unique === version.unique : item === undefined) continue;
       const has = item === undefined ? 'nothing' : `${item.unique}: ${item.value.slice(0, 40)}`;
-      const had = isThere ? `${version.unique}: ${version.value.slice(0, 40)}` : 'nothing';
-      this.#world.fail('a copy equals the store', `${who} has as of ${index} for ${key} ${has}; the store had ${had}`);
+      const had = exists ? `${version.unique}: ${version.value.slice(0, 40)}` : 'nothing';
+      this.#world.fail(
+        'a copy equals the store',
+        `${subscriber} has as of ${index} for ${key} ${has}; the store had ${had}`,
+      );
       return;
     }
   }

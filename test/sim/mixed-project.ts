@@ -12,9 +12,9 @@ interface MixedFaults {
 }
 
 /** The compiler treats the classes of the two versions as different types. */
-const OLDER = `import * as program from '../../older/test/sim/binary.ts';
+const OLDER = `import * as binary from '../../older/test/sim/binary.ts';
 
-export const older = program as unknown as typeof import('./binary.ts');
+export const older = binary as unknown as typeof import('./binary.ts');
 `;
 
 /**

@@ -11,12 +11,12 @@ it('finds no invariant violation in mixed-version clusters', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-mixed-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   writeMixedProject(folder);
-  const { runKept } = (await import(join(folder, 'test/sim/seeds.ts'))) as typeof import('./seeds.ts');
-  let timesBack = 0;
+  const { runChecked } = (await import(join(folder, 'test/sim/seeds.ts'))) as typeof import('./seeds.ts');
+  let rollbacks = 0;
   for (const seed of SEEDS) {
-    const { counts, faults } = await runKept(seed);
+    const { counts, faults } = await runChecked(seed);
     expect(counts['levelRaises'], `seed ${seed}`).toBeGreaterThan(0);
-    timesBack += faults['goBackAtRaise']?.happened ?? 0;
+    rollbacks += faults['rollBackDuringRaise']?.injected ?? 0;
   }
-  expect(timesBack).toBeGreaterThan(0);
+  expect(rollbacks).toBeGreaterThan(0);
 });

@@ -3,9 +3,9 @@ import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import type { Refusal } from '../../src/transport/handshake.ts';
 import { NO_PROBLEM, type PeerAddress, type Transport, type TransportEvents } from '../../src/transport/types.ts';
 import type { Random } from '../support/random.ts';
-import { older, type Program } from './binaries.ts';
+import { type Binary, older } from './binaries.ts';
 import type { Incarnation } from './incarnation.ts';
-import { CHANNELS, type ChannelName, type Chunk, Link, Port, type Side } from './peer-connections.ts';
+import { CHANNELS, type ChannelName, type Chunk, PeerConnection, Port, type Side } from './peer-connections.ts';
 import type { World } from './world.ts';
 
 /**
@@ -25,34 +25,34 @@ import type { World } from './world.ts';
 interface Losses {
   /** The probability that the connection breaks and loses the data in flight. */
   readonly breaks: number;
-  readonly repeated: number;
+  readonly duplicated: number;
   readonly reordered: number;
 }
 
-export interface NetworkHabits extends Losses {
+export interface NetworkOptions extends Losses {
   readonly delayMs: { readonly min: number; readonly max: number };
   readonly redialMs: number;
   /** The idle time after which one end considers the connection lost. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   /** Frames are rejected while more than this many bytes are in flight in one direction. */
   readonly bufferBytesMax: number;
-  readonly bulk: BulkHabits;
+  readonly bulk: BulkOptions;
 }
 
-export interface BulkHabits extends Losses {
+export interface BulkOptions extends Losses {
   /** How much slower the snapshot connection is than the main connection. */
   readonly slowness: number;
 }
 
 /** How soon a node redials after it was refused as unknown (`TransportLimits.refusedRedialMs`). */
-const ASKS_AGAIN_MS = 800;
+const REFUSED_REDIAL_MS = 800;
 
 export class Network {
   lossy = true;
   delayFactor = 1;
   readonly #world: World;
   readonly #random: Random;
-  readonly #habits: NetworkHabits;
+  readonly #options: NetworkOptions;
   readonly #ports = new Map<number, Port>();
   /** Directions in which nothing gets through, as `from>to`. */
   readonly #partitions = new Set<string>();
@@ -62,14 +62,14 @@ export class Network {
   /** Called for each new connection, before it is established. */
   onConnect: (one: Incarnation, other: Incarnation) => void = () => {};
   /** Called when a main connection is established at one end. */
-  onUp: (incarnation: Incarnation, peer: number, program: Program) => void = () => {};
+  onUp: (incarnation: Incarnation, peer: number, binary: Binary) => void = () => {};
   /** Called for each delivered frame, for the trace. */
   onDelivery: (from: number, to: number, frame: Buffer, channel: ChannelName) => void = () => {};
 
-  constructor(world: World, random: Random, habits: NetworkHabits) {
+  constructor(world: World, random: Random, options: NetworkOptions) {
     this.#world = world;
     this.#random = random;
-    this.#habits = habits;
+    this.#options = options;
   }
 
   /** The transport of one incarnation of a node. */
@@ -93,45 +93,46 @@ export class Network {
       setPeers: (now, removedIds) => this.#setPeers(port, now, removedIds),
       setClusterId: (now) => this.#setClusterId(port, now),
       setLevel: (level) => this.#setLevel(port, level),
-      stop: async () => this.#leave(port, true),
+      stop: async () => this.#closePort(port, true),
     };
   }
 
   /** Called when a process has died. With `quietly`, its machine died too, so its peers are not notified. */
-  lifeEnded(incarnation: Incarnation, quietly: boolean): void {
+  processExited(incarnation: Incarnation, quietly: boolean): void {
     const port = this.#ports.get(incarnation.nodeId);
-    if (port?.incarnation === incarnation) this.#leave(port, !quietly);
+    if (port?.incarnation === incarnation) this.#closePort(port, !quietly);
   }
 
-  #leave(port: Port, tell: boolean): void {
+  #closePort(port: Port, notifiesPeers: boolean): void {
     port.events = null;
     if (this.#ports.get(port.id) === port) this.#ports.delete(port.id);
     for (const name of CHANNELS) {
-      const { links } = port[name];
-      for (const link of links.values()) {
-        if (tell) this.#part(link, port);
-        else this.#loseAfter(link, link.otherThan(port), this.#silence());
+      const { connections } = port[name];
+      for (const connection of connections.values()) {
+        if (notifiesPeers) this.#closeRemoteEnd(connection, port);
+        else this.#disconnectAfter(connection, connection.remoteSideOf(port), this.#idleTimeout());
       }
-      links.clear();
+      connections.clear();
     }
   }
 
   /** Data that was already sent is still delivered, followed by the close. */
-  #part(link: Link, port: Port): void {
-    const other = link.otherThan(port);
-    this.#loseAfter(link, other, Math.max(0, other.lastArrivalMs - this.#world.nowMs) + this.#delay());
+  #closeRemoteEnd(connection: PeerConnection, port: Port): void {
+    const other = connection.remoteSideOf(port);
+    this.#disconnectAfter(connection, other, Math.max(0, other.lastArrivalMs - this.#world.nowMs) + this.#delay());
   }
 
   #setPeers(port: Port, peers: readonly PeerAddress[], removedIds: readonly number[]): void {
     port.peers = new Set(peers.map(({ id }) => id).filter((id) => id !== port.id));
     port.removed = new Set(removedIds);
     if (port.events === null) return;
-    this.#world.say(() => `${port.id}: peers ${[...port.peers].join(' ')}, removed ${removedIds.join(' ')}`);
+    this.#world.trace(() => `${port.id}: peers ${[...port.peers].join(' ')}, removed ${removedIds.join(' ')}`);
     for (const name of CHANNELS) {
-      for (const [peer, link] of [...port[name].links]) {
+      for (const [peer, connection] of [...port[name].connections]) {
         if (port.peers.has(peer)) continue;
-        this.#end(link, port);
-        if (name === 'main' && port.removed.has(peer)) this.#tellRemoved(link.otherThan(port).port, port.id, link);
+        this.#close(connection, port);
+        if (name === 'main' && port.removed.has(peer))
+          this.#notifyRemoved(connection.remoteSideOf(port).port, port.id, connection);
       }
     }
     this.#dialAll(port);
@@ -141,35 +142,36 @@ export class Network {
   #setClusterId(port: Port, clusterId: string): void {
     port.clusterId = clusterId;
     if (port.events === null) return;
-    this.#world.say(() => `${port.id}: is part of cluster id ${clusterId} now`);
-    for (const name of CHANNELS) for (const link of port[name].links.values()) this.#end(link, port);
+    this.#world.trace(() => `${port.id}: is part of cluster id ${clusterId} now`);
+    for (const name of CHANNELS)
+      for (const connection of port[name].connections.values()) this.#close(connection, port);
   }
 
   /** Closes the connections to versions that don't support the level. The next handshake gives them the reason. */
   #setLevel(port: Port, level: number): void {
     port.level = level;
-    for (const link of port.main.links.values())
-      if (port.refusalOf(link.otherThan(port).port, 'main') !== null) this.#end(link, port);
+    for (const connection of port.main.connections.values())
+      if (port.refusalOf(connection.remoteSideOf(port).port, 'main') !== null) this.#close(connection, port);
   }
 
   /** Closes the connection from this end. */
-  #end(link: Link, port: Port): void {
-    this.#part(link, port);
+  #close(connection: PeerConnection, port: Port): void {
+    this.#closeRemoteEnd(connection, port);
     // Deferred, so that the caller is not reentered.
-    this.#loseAfter(link, link.sideOf(port), 0);
+    this.#disconnectAfter(connection, connection.sideOf(port), 0);
   }
 
   /** The version at the other end of the connection from `from` to `to`; null if there is no connection. */
-  programAt(from: number, to: number): Program | null {
+  binaryAt(from: number, to: number): Binary | null {
     const port = this.#ports.get(from);
     if (port?.isUp('main', to) !== true) return null;
-    return port.main.links.get(to)?.otherThan(port).port.incarnation.program ?? null;
+    return port.main.connections.get(to)?.remoteSideOf(port).port.incarnation.binary ?? null;
   }
 
   /** Whether a peer has refused a connection with this node because one of the two versions is too old. */
   isTooOld(id: number): boolean {
     const port = this.#ports.get(id);
-    if (port?.incarnation.program !== older) return false;
+    if (port?.incarnation.binary !== older) return false;
     return [...port.refusals].some(([peer, { code }]) => code === 'version' && !port.isUp('main', peer));
   }
 
@@ -193,10 +195,11 @@ export class Network {
     const port = this.#ports.get(to);
     if (port === undefined) return;
     for (const name of CHANNELS) {
-      const link = port[name].links.get(from);
-      if (link === undefined) continue;
-      this.#world.after(this.#silence(), () => {
-        if (this.isPartitioned(from, to) && port[name].links.get(from) === link) this.#break(link, link.sideOf(port));
+      const connection = port[name].connections.get(from);
+      if (connection === undefined) continue;
+      this.#world.after(this.#idleTimeout(), () => {
+        if (this.isPartitioned(from, to) && port[name].connections.get(from) === connection)
+          this.#break(connection, connection.sideOf(port));
       });
     }
   }
@@ -205,9 +208,9 @@ export class Network {
     if (!this.#partitions.delete(`${from}>${to}`)) return;
     const receiver = this.#ports.get(to);
     for (const name of CHANNELS) {
-      const link = receiver?.[name].links.get(from);
-      if (receiver !== undefined && link !== undefined) {
-        this.#release(link, link.sideOf(receiver));
+      const connection = receiver?.[name].connections.get(from);
+      if (receiver !== undefined && connection !== undefined) {
+        this.#release(connection, connection.sideOf(receiver));
       }
       this.#dial(name, from, to);
     }
@@ -224,23 +227,24 @@ export class Network {
    * Ends all partitions, delays and losses. Data already in flight keeps its delay, unless the connection times out
    * first.
    */
-  calmDown(): void {
+  clearFaults(): void {
     this.healAll();
     this.lossy = false;
     this.delayFactor = 1;
     for (const port of this.#ports.values()) {
       for (const name of CHANNELS) {
-        for (const link of port[name].links.values()) this.#giveUpWhereSilent(link, link.sideOf(port));
+        for (const connection of port[name].connections.values())
+          this.#timeOutIfIdle(connection, connection.sideOf(port));
       }
     }
   }
 
   /** Times out a connection on which delayed data would not arrive within the idle timeout. */
-  #giveUpWhereSilent(link: Link, side: Side): void {
+  #timeOutIfIdle(connection: PeerConnection, side: Side): void {
     const { lastArrivalMs } = side;
-    if (lastArrivalMs - this.#world.nowMs <= this.#habits.silenceMs) return;
-    this.#world.after(this.#silence(), () => {
-      if (lastArrivalMs > this.#world.nowMs && !link.broken) this.#break(link, side);
+    if (lastArrivalMs - this.#world.nowMs <= this.#options.idleTimeoutMs) return;
+    this.#world.after(this.#idleTimeout(), () => {
+      if (lastArrivalMs > this.#world.nowMs && !connection.broken) this.#break(connection, side);
     });
   }
 
@@ -250,104 +254,105 @@ export class Network {
    */
   reset(channel: ChannelName, a: number, b: number): boolean {
     const port = this.#ports.get(a);
-    const link = port?.[channel].links.get(b);
-    if (port === undefined || link === undefined) return false;
-    this.#break(link, link.sideOf(port));
+    const connection = port?.[channel].connections.get(b);
+    if (port === undefined || connection === undefined) return false;
+    this.#break(connection, connection.sideOf(port));
     return true;
   }
 
   /** Drops the connections of a process that has been unresponsive for longer than the idle timeout. */
-  wasSilent(nodeId: number): void {
+  timeOutConnections(nodeId: number): void {
     const port = this.#ports.get(nodeId);
     if (port === undefined) return;
     for (const name of CHANNELS) {
-      for (const link of [...port[name].links.values()]) this.#break(link, link.otherThan(port));
+      for (const connection of [...port[name].connections.values()])
+        this.#break(connection, connection.remoteSideOf(port));
     }
   }
 
   #delay(channel: ChannelName = 'main'): number {
-    const { delayMs, bulk } = this.#habits;
+    const { delayMs, bulk } = this.#options;
     const factor = channel === 'bulk' && this.lossy ? bulk.slowness : 1;
     return this.#random.skewed(delayMs.min, delayMs.max) * this.delayFactor * factor;
   }
 
-  #silence(): number {
-    return this.#habits.silenceMs * this.#random.between(1, 1.3);
+  #idleTimeout(): number {
+    return this.#options.idleTimeoutMs * this.#random.between(1, 1.3);
   }
 
   #send(from: Port, channel: ChannelName, peer: number, parts: readonly Buffer[]): boolean {
-    const { links, open } = from[channel];
-    const link = links.get(peer);
-    if (link === undefined || !link.sideOf(from).up || !from.incarnation.effect()) return false;
+    const { connections, open } = from[channel];
+    const connection = connections.get(peer);
+    if (connection === undefined || !connection.sideOf(from).up || !from.incarnation.effect()) return false;
     const bytes = Buffer.concat(parts);
-    const side = link.otherThan(from);
-    if (side.bytesUnderWay > this.#habits.bufferBytesMax) return false;
-    side.bytesUnderWay += bytes.length;
+    const side = connection.remoteSideOf(from);
+    if (side.bytesInFlight > this.#options.bufferBytesMax) return false;
+    side.bytesInFlight += bytes.length;
     const frame = { bytes, parts };
-    const isExact = channel === 'main' && bytes[0] === MESSAGE_KIND_CODES.proposal;
+    const needsExactlyOnce = channel === 'main' && bytes[0] === MESSAGE_KIND_CODES.proposal;
     const last = open.get(peer);
-    if (last !== undefined && last.event === this.#world.events && last.chunk.isExact === isExact) {
+    if (last !== undefined && last.event === this.#world.events && last.chunk.needsExactlyOnce === needsExactlyOnce) {
       last.chunk.frames.push(frame);
       last.chunk.bytes += bytes.length;
       return true;
     }
-    const chunk = { frames: [frame], bytes: bytes.length, isExact };
+    const chunk = { frames: [frame], bytes: bytes.length, needsExactlyOnce };
     open.set(peer, { event: this.#world.events, chunk });
-    this.#depart(link, side, chunk);
+    this.#transmit(connection, side, chunk);
     return true;
   }
 
-  #depart(link: Link, side: Side, chunk: Chunk): void {
-    const { channel } = link;
-    const { breaks, repeated, reordered } = channel === 'bulk' ? this.#habits.bulk : this.#habits;
+  #transmit(connection: PeerConnection, side: Side, chunk: Chunk): void {
+    const { channel } = connection;
+    const { breaks, duplicated, reordered } = channel === 'bulk' ? this.#options.bulk : this.#options;
     // A frame never overtakes the handshake or earlier frames.
     const atMs = Math.max(this.#world.nowMs + this.#delay(channel), side.lastArrivalMs);
     if (this.lossy && breaks > 0 && this.#random.chance(breaks)) {
       if (channel === 'bulk') this.bulkBreaks++;
-      this.#world.after(this.#delay(), () => this.#break(link, link.sides[this.#random.below(2)] as Side));
+      this.#world.after(this.#delay(), () => this.#break(connection, connection.sides[this.#random.below(2)] as Side));
     }
-    if (this.lossy && !chunk.isExact && repeated + reordered > 0) {
-      const draw = this.#random.next();
-      if (draw < repeated) this.#arrive(link, side, { ...chunk, bytes: 0 }, atMs + this.#delay() * 5);
-      else if (draw < repeated + reordered) {
-        this.#arrive(link, side, chunk, atMs + this.#delay() * 5);
+    if (this.lossy && !chunk.needsExactlyOnce && duplicated + reordered > 0) {
+      const roll = this.#random.next();
+      if (roll < duplicated) this.#scheduleArrival(connection, side, { ...chunk, bytes: 0 }, atMs + this.#delay() * 5);
+      else if (roll < duplicated + reordered) {
+        this.#scheduleArrival(connection, side, chunk, atMs + this.#delay() * 5);
         return;
       }
     }
     side.lastArrivalMs = atMs;
-    this.#arrive(link, side, chunk, atMs);
+    this.#scheduleArrival(connection, side, chunk, atMs);
   }
 
-  #arrive(link: Link, side: Side, chunk: Chunk, atMs: number): void {
+  #scheduleArrival(connection: PeerConnection, side: Side, chunk: Chunk, atMs: number): void {
     side.port.incarnation.post(atMs - this.#world.nowMs, () => {
       const { port } = side;
-      const from = link.otherThan(port).port.id;
-      if (port[link.channel].links.get(from) !== link) return;
+      const from = connection.remoteSideOf(port).port.id;
+      if (port[connection.channel].connections.get(from) !== connection) return;
       if (this.isPartitioned(from, port.id) || side.held.length > 0) side.held.push(chunk);
-      else this.#deliver(link, side, chunk, from);
+      else this.#deliver(connection, side, chunk, from);
     });
   }
 
   /** Delivers the data held by a partition before any later data, even if the process is currently paused. */
-  #release(link: Link, side: Side): void {
+  #release(connection: PeerConnection, side: Side): void {
     const { port } = side;
-    const from = link.otherThan(port).port.id;
+    const from = connection.remoteSideOf(port).port.id;
     port.incarnation.post(0, () => {
       if (this.isPartitioned(from, port.id)) return;
-      for (const chunk of side.held.splice(0)) this.#deliver(link, side, chunk, from);
+      for (const chunk of side.held.splice(0)) this.#deliver(connection, side, chunk, from);
     });
   }
 
-  #deliver(link: Link, side: Side, chunk: Chunk, from: number): void {
+  #deliver(connection: PeerConnection, side: Side, chunk: Chunk, from: number): void {
     const { port } = side;
-    const { channel } = link;
+    const { channel } = connection;
     const to = port.id;
-    side.bytesUnderWay -= chunk.bytes;
+    side.bytesInFlight -= chunk.bytes;
     for (const { bytes, parts } of chunk.frames) {
       if (!isUnchanged(bytes, parts)) {
         this.#world.fail('sent bytes stay as they are', `node ${from} changed a frame to node ${to} after sending it`);
       }
-      if (port.events === null || port[channel].links.get(from) !== link) return;
+      if (port.events === null || port[channel].connections.get(from) !== connection) return;
       this.#world.hash(bytes.length * 64 + from * 8 + to);
       this.onDelivery(from, to, bytes, channel);
       try {
@@ -359,10 +364,10 @@ export class Network {
         }
       } catch (error) {
         if (!(error instanceof RaftkvError)) throw error;
-        if (error.code === 'FORMAT_UNSUPPORTED' && port.incarnation.program === older) {
-          this.#world.say(() => `${to}: closes the link to ${from}: ${error.message}`);
+        if (error.code === 'FORMAT_UNSUPPORTED' && port.incarnation.binary === older) {
+          this.#world.trace(() => `${to}: closes the link to ${from}: ${error.message}`);
           port.isBehindLevel = true;
-          this.#break(link, side);
+          this.#break(connection, side);
           return;
         }
         if (error.code !== 'MESSAGE_INVALID' && error.code !== 'FORMAT_UNSUPPORTED') throw error;
@@ -381,7 +386,7 @@ export class Network {
    * Tries to connect two nodes after a delay. If something prevents the connection, removing that obstacle triggers
    * another attempt.
    */
-  #dial(channel: ChannelName, a: number, b: number, inMs = this.#random.next() * this.#habits.redialMs): void {
+  #dial(channel: ChannelName, a: number, b: number, inMs = this.#random.next() * this.#options.redialMs): void {
     this.#world.after(inMs + this.#delay(), () => {
       const [one, other] = [this.#ports.get(a), this.#ports.get(b)];
       if (one === undefined || other === undefined || this.isPartitioned(a, b) || this.isPartitioned(b, a)) return;
@@ -400,11 +405,11 @@ export class Network {
         [one, b],
         [other, a],
       ] as const) {
-        const old = port[channel].links.get(peer);
+        const old = port[channel].connections.get(peer);
         if (old === undefined) continue;
         // Keep a working connection that both ends still hold. Replace a connection that only this end holds.
-        if (!old.broken && old.otherThan(port).port[channel].links.get(port.id) === old) return;
-        port.incarnation.call(() => this.#lose(old, old.sideOf(port)));
+        if (!old.broken && old.remoteSideOf(port).port[channel].connections.get(port.id) === old) return;
+        port.incarnation.call(() => this.#disconnect(old, old.sideOf(port)));
       }
       // A process may die while it handles the loss of its old connection. Its next incarnation redials.
       if (this.#ports.get(a) === one && this.#ports.get(b) === other) this.#connect(channel, one, other);
@@ -416,7 +421,7 @@ export class Network {
    * connection retries after a delay.
    */
   #refused(one: Port, other: Port, ofOne: Refusal | null, ofOther: Refusal | null): void {
-    let againMs = Infinity;
+    let retryMs = Infinity;
     for (const [port, refuser, refusal] of [
       [one, other, ofOne],
       [other, one, ofOther],
@@ -424,24 +429,25 @@ export class Network {
       if (refusal === null || !port.peers.has(refuser.id)) continue;
       port.refusals.set(refuser.id, refusal);
       refuser.refusals.set(port.id, refusal);
-      this.#world.say(() => `${refuser.id}: refuses a link to ${port.id} (${refusal.code}): ${refusal.text}`);
-      if (refusal.code === 'removed') this.#tellRemoved(port, refuser.id);
+      this.#world.trace(() => `${refuser.id}: refuses a link to ${port.id} (${refusal.code}): ${refusal.text}`);
+      if (refusal.code === 'removed') this.#notifyRemoved(port, refuser.id);
       else
         refuser.incarnation.post(0, () => {
           if (refusal.code === 'unknownPeer') refuser.events?.onUnknownPeer(port.id);
           else if (refusal.code === 'history') refuser.events?.onForeignPeer(port.id, refusal.text);
         });
-      againMs = Math.min(againMs, refusal.code === 'unknownPeer' ? ASKS_AGAIN_MS : this.#habits.silenceMs);
+      retryMs = Math.min(retryMs, refusal.code === 'unknownPeer' ? REFUSED_REDIAL_MS : this.#options.idleTimeoutMs);
     }
-    if (againMs < Infinity) this.#dial('main', one.id, other.id, againMs);
+    if (retryMs < Infinity) this.#dial('main', one.id, other.id, retryMs);
   }
 
   /** Notifies a node of its removal, in a refused handshake or as the last message before its connection closes. */
-  #tellRemoved(port: Port, by: number, link?: Link): void {
-    const arrivalMs = link === undefined ? 0 : Math.max(0, link.sideOf(port).lastArrivalMs - this.#world.nowMs);
+  #notifyRemoved(port: Port, by: number, connection?: PeerConnection): void {
+    const arrivalMs =
+      connection === undefined ? 0 : Math.max(0, connection.sideOf(port).lastArrivalMs - this.#world.nowMs);
     port.incarnation.post(arrivalMs, () => {
       if (port.events === null || this.isPartitioned(by, port.id)) return;
-      this.#world.say(() => `${port.id}: is told by ${by} that it was removed`);
+      this.#world.trace(() => `${port.id}: is told by ${by} that it was removed`);
       port.events.onRemovalNotice(by);
     });
   }
@@ -452,59 +458,59 @@ export class Network {
       port,
       up: false,
       lastArrivalMs: this.#world.nowMs + this.#delay(),
-      bytesUnderWay: 0,
+      bytesInFlight: 0,
       held: [],
     });
-    const link = new Link(channel, [sideOf(one), sideOf(other)]);
-    one[channel].links.set(other.id, link);
-    other[channel].links.set(one.id, link);
-    for (const side of link.sides) {
+    const connection = new PeerConnection(channel, [sideOf(one), sideOf(other)]);
+    one[channel].connections.set(other.id, connection);
+    other[channel].connections.set(one.id, connection);
+    for (const side of connection.sides) {
       const { port } = side;
-      const peer = link.otherThan(port).port.id;
+      const peer = connection.remoteSideOf(port).port.id;
       port.incarnation.post(side.lastArrivalMs - this.#world.nowMs, () => {
-        if (port[channel].links.get(peer) !== link || port.events === null) return;
+        if (port[channel].connections.get(peer) !== connection || port.events === null) return;
         side.up = true;
-        this.#world.say(() => `${port.id}: ${channel} link to ${peer} up`);
+        this.#world.trace(() => `${port.id}: ${channel} link to ${peer} up`);
         if (channel === 'bulk') {
           port.events.onSnapshotConnectionUp(peer);
           return;
         }
         this.#dial('bulk', port.id, peer);
-        const { clusterId, incarnation } = link.otherThan(port).port;
-        this.onUp(port.incarnation, peer, incarnation.program);
-        port.events.onPeerConnected(peer, clusterId, incarnation.program.supportedVersions.protocolMax);
+        const { clusterId, incarnation } = connection.remoteSideOf(port).port;
+        this.onUp(port.incarnation, peer, incarnation.binary);
+        port.events.onPeerConnected(peer, clusterId, incarnation.binary.supportedVersions.protocolMax);
       });
     }
   }
 
   /** Breaks a connection. `first` notices immediately, and the other end when it is notified or times out. */
-  #break(link: Link, first: Side): void {
-    link.broken = true;
-    const other = link.otherThan(first.port);
-    const told = !this.isPartitioned(first.port.id, other.port.id);
-    this.#loseAfter(link, first, 0);
-    this.#loseAfter(link, other, told ? this.#delay() : this.#silence());
+  #break(connection: PeerConnection, first: Side): void {
+    connection.broken = true;
+    const other = connection.remoteSideOf(first.port);
+    const isNotified = !this.isPartitioned(first.port.id, other.port.id);
+    this.#disconnectAfter(connection, first, 0);
+    this.#disconnectAfter(connection, other, isNotified ? this.#delay() : this.#idleTimeout());
   }
 
-  #loseAfter(link: Link, side: Side, delayMs: number): void {
-    side.port.incarnation.post(delayMs, () => this.#lose(link, side));
+  #disconnectAfter(connection: PeerConnection, side: Side, delayMs: number): void {
+    side.port.incarnation.post(delayMs, () => this.#disconnect(connection, side));
   }
 
-  #lose(link: Link, { port }: Side): void {
-    const { channel } = link;
-    const peer = link.otherThan(port).port.id;
-    const { links } = port[channel];
-    if (links.get(peer) !== link) return;
-    links.delete(peer);
+  #disconnect(connection: PeerConnection, { port }: Side): void {
+    const { channel } = connection;
+    const peer = connection.remoteSideOf(port).port.id;
+    const { connections } = port[channel];
+    if (connections.get(peer) !== connection) return;
+    connections.delete(peer);
     this.#dial(channel, port.id, peer);
     // The snapshot connection exists only as long as the main connection.
-    const bulk = channel === 'main' ? port.bulk.links.get(peer) : undefined;
+    const bulk = channel === 'main' ? port.bulk.connections.get(peer) : undefined;
     if (bulk !== undefined) {
       bulk.broken = true;
-      this.#lose(bulk, bulk.sideOf(port));
+      this.#disconnect(bulk, bulk.sideOf(port));
     }
-    if (port.events === null || !link.sideOf(port).up) return;
-    this.#world.say(() => `${port.id}: ${channel} link to ${peer} lost`);
+    if (port.events === null || !connection.sideOf(port).up) return;
+    this.#world.trace(() => `${port.id}: ${channel} link to ${peer} lost`);
     if (channel === 'main') port.events.onPeerDisconnected(peer);
   }
 }

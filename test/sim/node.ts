@@ -8,12 +8,12 @@ import type { ReplicaView } from '../../src/replica/observer.ts';
 import { flipBitOfValue } from '../support/corrupted-item.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Random } from '../support/random.ts';
-import { newer, older, type Program } from './binaries.ts';
+import { type Binary, newer, older } from './binaries.ts';
 import { CheckedReads } from './checked-reads.ts';
 import type { ClusterChecks } from './checks.ts';
-import type { ClientDoor } from './client-port.ts';
+import type { SimClientPort } from './client-port.ts';
 import { SimDisk } from './disk.ts';
-import { isDamage, isDiskFailure, isFull } from './fatal-errors.ts';
+import { isCorruption, isDiskFailure, isFull } from './fatal-errors.ts';
 import { describe, Incarnation } from './incarnation.ts';
 import type { Network } from './network.ts';
 import { ObservedReplica } from './observed-replica.ts';
@@ -33,7 +33,7 @@ const WALL_START_MS = 1_767_225_600_000;
 interface Running {
   readonly replica: NodeReplica;
   readonly view: ReplicaView;
-  readonly door: ClientDoor;
+  readonly clientPort: SimClientPort;
   readonly close: () => Promise<void>;
 }
 
@@ -44,23 +44,23 @@ export class SimNode {
   incarnation: Incarnation | null = null;
   running: Running | null = null;
   /** The version that the node runs from its next start on. */
-  program: Program;
+  binary: Binary;
   /**
    * The core of the latest incarnation; null if the disk has since been tampered with, so that its contents are
    * unknown.
    */
   core: Core | null = null;
   /** Whether the disk has ever been deliberately corrupted. */
-  rotten = false;
+  isDiskCorrupted = false;
   /** False for a spare machine that is not set up yet. */
-  begun: boolean;
+  isProvisioned: boolean;
   /** Whether the node has exited after reporting its removal from the cluster. */
-  ended = false;
+  isRemoved = false;
   starts = 0;
   /** Whether the data directory belongs to a different cluster, or may hold data from corrupted memory. */
   #isForeign = false;
   /** Whether a bit was flipped in the node's memory. */
-  #isCorrupted = false;
+  #isMemoryCorrupted = false;
   #observer: ObservedReplica | null = null;
   readonly #world: World;
   readonly #plan: Plan;
@@ -73,7 +73,7 @@ export class SimNode {
    */
   readonly #oldDisks = new Map<number, MemoryDisk>();
   /** The contents of the disk when the older version started. */
-  #foundOnDisk: MemoryDisk | null = null;
+  #diskAtStartup: MemoryDisk | null = null;
   #initial: InitialCluster;
   #wallOffsetMs = WALL_START_MS;
   #sockets: NodeSocket[] = [];
@@ -89,11 +89,11 @@ export class SimNode {
     this.#wallOffsetMs += random.between(-2000, 2000);
     this.disk = new SimDisk(random.fork(2), plan.disk);
     this.isSpare = plan.spareIds.includes(id);
-    this.begun = !this.isSpare;
-    this.program = older !== null && plan.upgrade?.older.includes(id) === true ? older : newer;
+    this.isProvisioned = !this.isSpare;
+    this.binary = older !== null && plan.upgrade?.older.includes(id) === true ? older : newer;
     this.#initial = {
       kind: 'bootstrap',
-      nodes: placesOf(plan.oddFile?.node === id ? plan.oddFile.lists : plan.nodeIds),
+      nodes: addressesOf(plan.misconfiguration?.node === id ? plan.misconfiguration.lists : plan.nodeIds),
     };
   }
 
@@ -113,21 +113,21 @@ export class SimNode {
   /** Configures the node to join a cluster with these members, and starts it. */
   join(members: readonly NodeId[]): void {
     if (this.incarnation !== null) return;
-    this.#initial = { kind: 'join', nodes: placesOf(members) };
-    this.begun = true;
-    this.ended = false;
+    this.#initial = { kind: 'join', nodes: addressesOf(members) };
+    this.isProvisioned = true;
+    this.isRemoved = false;
     this.start();
   }
 
   /** `rm -rf` of its data directory. */
   loseData(): void {
-    this.#end('is wiped', false);
-    this.disk.processEnded();
+    this.#terminate('is wiped', false);
+    this.disk.processExited();
     this.#keepDisk();
     this.disk.wipe();
     this.core = null;
     this.#isForeign = false;
-    this.#isCorrupted = false;
+    this.#isMemoryCorrupted = false;
   }
 
   /**
@@ -136,7 +136,7 @@ export class SimNode {
    */
   wipe(members: readonly NodeId[] = []): void {
     this.loseData();
-    if (this.#initial.nodes.length === 1) this.#initial = { kind: 'join', nodes: placesOf(members) };
+    if (this.#initial.nodes.length === 1) this.#initial = { kind: 'join', nodes: addressesOf(members) };
   }
 
   get hasOldDisk(): boolean {
@@ -151,23 +151,23 @@ export class SimNode {
   }
 
   /** Replaces the node's disk with one from an earlier incarnation. */
-  swapBack(): void {
-    this.#end('gets an old disk back', false);
-    this.disk.processEnded();
+  restoreOldDisk(): void {
+    this.#terminate('gets an old disk back', false);
+    this.disk.processExited();
     const directoryId = this.#random.pick([...this.#oldDisks.keys()]);
     const old = this.#oldDisks.get(directoryId);
     if (old === undefined) return;
     this.#keepDisk();
     this.#oldDisks.delete(directoryId);
-    this.#world.say(() => `${this.id}: that of directory ${directoryId}`);
+    this.#world.trace(() => `${this.id}: that of directory ${directoryId}`);
     this.disk.exchange(old);
     this.core = null;
   }
 
   /** Replaces the data directory with one from a different cluster, until the node is wiped. */
   mountForeign(foreign: MemoryDisk): void {
-    this.#end('gets a directory of another history', false);
-    this.disk.processEnded();
+    this.#terminate('gets a directory of another history', false);
+    this.disk.processExited();
     this.#keepDisk();
     this.disk.exchange(foreign);
     this.core = null;
@@ -205,15 +205,15 @@ export class SimNode {
    * Excludes this replica's state from checks until it is wiped, because its snapshots may contain the corruption too.
    */
   #corrupted(): void {
-    this.#isCorrupted = true;
-    if (this.#observer !== null) this.#observer.isJudged = false;
+    this.#isMemoryCorrupted = true;
+    if (this.#observer !== null) this.#observer.isStateChecked = false;
   }
 
   /** Must be called while the process is down. */
   #keepDisk(): void {
     if (
       this.#isForeign ||
-      this.#isCorrupted ||
+      this.#isMemoryCorrupted ||
       this.core === null ||
       this.core.eligibility.lifecycle === 'uninitialized'
     )
@@ -227,32 +227,32 @@ export class SimNode {
   }
 
   /** Corrects the node's configuration file and restarts it. */
-  correctFile(lists: readonly NodeId[]): void {
-    this.#world.say(() => `${this.id}: has its file corrected: it lists ${lists.join(', ')}`);
-    this.#initial = { kind: this.#initial.kind, nodes: placesOf(lists) };
+  correctConfigFile(lists: readonly NodeId[]): void {
+    this.#world.trace(() => `${this.id}: has its file corrected: it lists ${lists.join(', ')}`);
+    this.#initial = { kind: this.#initial.kind, nodes: addressesOf(lists) };
     this.kill();
     this.start();
   }
 
   /** Corrupts the disk while the process is down. Returns false if there is nothing to corrupt. */
-  rot(): boolean {
+  corruptDisk(): boolean {
     this.kill();
     this.#keepDisk();
-    if (!this.disk.rot((what) => this.#world.say(() => `${this.id}: ${what}`))) return false;
-    this.rotten = true;
+    if (!this.disk.corrupt((what) => this.#world.trace(() => `${this.id}: ${what}`))) return false;
+    this.isDiskCorrupted = true;
     this.core = null;
     return true;
   }
 
   start(): void {
-    if (this.incarnation !== null || !this.begun) return;
-    const { drifts, turnMs } = this.#plan;
-    const habits = { drift: drifts[this.id - 1] ?? 0, random: this.#random.fork(3), turnMs };
-    const incarnation = new Incarnation(this.#world, this.id, this.program, this.#wallOffsetMs, habits);
+    if (this.incarnation !== null || !this.isProvisioned) return;
+    const { drifts, iterationMs } = this.#plan;
+    const options = { drift: drifts[this.id - 1] ?? 0, random: this.#random.fork(3), iterationMs };
+    const incarnation = new Incarnation(this.#world, this.id, this.binary, this.#wallOffsetMs, options);
     this.incarnation = incarnation;
     this.starts++;
-    this.#foundOnDisk = this.program === older ? this.disk.memory.clone() : null;
-    this.#world.say(() => `${this.id}: starts${this.program === older ? ' the older program' : ''}`);
+    this.#diskAtStartup = this.binary === older ? this.disk.memory.clone() : null;
+    this.#world.trace(() => `${this.id}: starts${this.binary === older ? ' the older program' : ''}`);
     this.#world.hash(this.id);
     incarnation.call(() => {
       this.#assemble(incarnation).then(
@@ -264,24 +264,24 @@ export class SimNode {
 
   /** Kills the process immediately. The machine and its page cache survive. */
   kill(): void {
-    if (this.#end('is killed', false)) this.disk.processEnded();
+    if (this.#terminate('is killed', false)) this.disk.processExited();
   }
 
   /** Kills the process and the machine immediately, losing everything that was only in memory. */
   powerLoss(): void {
-    if (this.#end('loses power', true)) this.disk.powerLoss();
+    if (this.#terminate('loses power', true)) this.disk.powerLoss();
   }
 
   pause(): void {
     if (this.incarnation === null || this.incarnation.paused) return;
-    this.#world.say(() => `${this.id}: is paused`);
+    this.#world.trace(() => `${this.id}: is paused`);
     this.incarnation.pause();
   }
 
-  goOn(): void {
+  resume(): void {
     if (this.incarnation?.paused !== true) return;
-    this.#world.say(() => `${this.id}: goes on`);
-    this.incarnation.goOn();
+    this.#world.trace(() => `${this.id}: goes on`);
+    this.incarnation.resume();
   }
 
   jumpWallTime(byMs: number): void {
@@ -292,22 +292,22 @@ export class SimNode {
       incarnation.wallOffsetMs += byMs;
       this.#checks.time.observe(incarnation);
     }
-    this.#world.say(() => `${this.id}: wall time jumps by ${Math.round(byMs)} ms`);
+    this.#world.trace(() => `${this.id}: wall time jumps by ${Math.round(byMs)} ms`);
   }
 
   /**
    * Shuts down as on SIGTERM: transfers leadership, replies to requests in flight, and closes the layers from the
-   * client port down. `begun` is called if the shutdown can start.
+   * client port down. `onStarted` is called if the shutdown can start.
    */
-  stop(begun: () => void): void {
+  stop(onStarted: () => void): void {
     const { incarnation, running } = this;
     if (incarnation === null || running === null || incarnation.paused) return;
-    begun();
-    this.#world.say(() => `${this.id}: stops`);
-    const { replica, door, close } = running;
+    onStarted();
+    this.#world.trace(() => `${this.id}: stops`);
+    const { replica, clientPort, close } = running;
     const stop = async () => {
       await replica.transferLeadership();
-      await door.stop(() => replica.stop());
+      await clientPort.stop(() => replica.stop());
       await close();
     };
     incarnation.call(() => {
@@ -329,7 +329,7 @@ export class SimNode {
     const side = hasLogins ? skippingLoginReply(client) : client;
     const socket = new NodeSocket(incarnation, this.#random, sockets, side, this.#nextPort++);
     this.#sockets.push(socket);
-    incarnation.post(0, () => running.door.accept(socket));
+    incarnation.post(0, () => running.clientPort.accept(socket));
     if (hasLogins) socket.send(loginOf(userOf(clientId)));
     return socket;
   }
@@ -342,11 +342,11 @@ export class SimNode {
     const checks = this.#isForeign ? null : this.#checks;
     const observer = new ObservedReplica(incarnation, this.disk, checks, ({ core }) => {
       this.core = core;
-      this.#checkDamage();
+      this.#checkNoFalseCorruption();
     });
-    observer.isJudged = !this.#isCorrupted;
+    observer.isStateChecked = !this.#isMemoryCorrupted;
     this.#observer = observer;
-    const { openReplica, openClientDoor, attachTracers } = incarnation.program;
+    const { openReplica, openSimClientPort, attachTracers } = incarnation.binary;
     const { replica, close } = await openReplica({
       nodeId: this.id,
       clusterName: `sim-${seed}`,
@@ -362,32 +362,32 @@ export class SimNode {
       createTransport: (_number, clusterId) => this.#network.transportOf(incarnation, peers, clusterId),
       observer,
       onFatal: (error) => this.#fatal(incarnation, error),
-      onLeaving: (isLeaving) => this.running?.door.leave(isLeaving),
+      onLeaving: (isLeaving) => this.running?.clientPort.setLeaving(isLeaving),
       onRemoved: () => this.#removed(incarnation),
-      onLeaderChanged: (leader, term) => this.#world.say(() => `${this.id}: sees leader ${leader} of term ${term}`),
+      onLeaderChanged: (leader, term) => this.#world.trace(() => `${this.id}: sees leader ${leader} of term ${term}`),
     });
     attachTracers(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, shortWriteBytesMax, ...inParts, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
-    const door = openClientDoor(incarnation.clock, reads, clientLimits, this.#plan.hasLogins ? LOGINS : null);
-    return { replica, view: observer.view, door, close };
+    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, this.#plan.hasLogins ? LOGINS : null);
+    return { replica, view: observer.view, clientPort, close };
   }
 
   /** Checks that, however a node died, its next start does not report corruption on an intact disk. */
-  #checkDamage(): void {
-    if (this.rotten) return;
-    const aside = this.disk.memory.paths().filter((path) => path.includes('/damaged/'));
-    if (aside.length === 0) return;
-    const message = `node ${this.id} took for damaged what was not harmed: ${aside.join(', ')}`;
+  #checkNoFalseCorruption(): void {
+    if (this.isDiskCorrupted) return;
+    const quarantined = this.disk.memory.paths().filter((path) => path.includes('/damaged/'));
+    if (quarantined.length === 0) return;
+    const message = `node ${this.id} took for damaged what was not harmed: ${quarantined.join(', ')}`;
     this.#world.fail('damage is found where it was done', message);
   }
 
   #started(incarnation: Incarnation, running: Running): void {
     if (this.incarnation !== incarnation) return;
     this.running = running;
-    this.#world.say(() => {
+    this.#world.trace(() => {
       const { term, log, eligibility } = running.replica.core;
       const { lifecycle, directoryId } = eligibility;
       return `${this.id}: runs, ${lifecycle} ${directoryId}, term ${term}, log to ${log.lastIndex}, committed ${log.commitIndex}`;
@@ -400,9 +400,9 @@ export class SimNode {
    */
   #fatal(incarnation: Incarnation, error: unknown): void {
     if (!incarnation.alive) return;
-    this.#world.say(() => `${this.id}: gives up: ${error instanceof Error ? error.message : String(error)}`);
-    const isExpected = this.#isTooOld(incarnation, error) || (this.rotten && isDamage(error));
-    if (!isExpected && (this.disk.failuresMet === 0 || !isDiskFailure(error))) {
+    this.#world.trace(() => `${this.id}: gives up: ${error instanceof Error ? error.message : String(error)}`);
+    const isExpected = this.#isTooOld(incarnation, error) || (this.isDiskCorrupted && isCorruption(error));
+    if (!isExpected && (this.disk.failuresHit === 0 || !isDiskFailure(error))) {
       this.#world.fail('a node fails only where its disk does', `node ${this.id}: ${describe(error)}`);
     }
     if (this.running !== null && isFull(error)) {
@@ -421,29 +421,29 @@ export class SimNode {
     const { levels } = this.#checks;
     if (!isRefusal || this.running !== null || !levels.mayRefuse(incarnation)) return false;
     // Corruption is repaired before the log's contents are inspected.
-    if (this.#foundOnDisk !== null && !this.rotten)
-      levels.checkUnchanged(incarnation, this.#foundOnDisk, this.disk.memory);
-    this.program = newer;
+    if (this.#diskAtStartup !== null && !this.isDiskCorrupted)
+      levels.checkUnchanged(incarnation, this.#diskAtStartup, this.disk.memory);
+    this.binary = newer;
     return true;
   }
 
   /** Handles a node reporting its removal: the process exits and is not restarted. */
   #removed(incarnation: Incarnation): void {
     if (!incarnation.alive) return;
-    this.#checks.members.checkEnded(this.id);
+    this.#checks.members.checkRemoved(this.id);
     this.kill();
-    this.ended = true;
+    this.isRemoved = true;
   }
 
-  #end(how: string, quietly: boolean): boolean {
+  #terminate(how: string, quietly: boolean): boolean {
     const { incarnation } = this;
     if (incarnation === null) return false;
-    this.#world.say(() => `${this.id}: ${how}`);
+    this.#world.trace(() => `${this.id}: ${how}`);
     this.#world.hash(-this.id);
     incarnation.alive = false;
     this.incarnation = null;
     this.running = null;
-    this.#network.lifeEnded(incarnation, quietly);
+    this.#network.processExited(incarnation, quietly);
     for (const socket of this.#sockets) socket.nodeDied();
     this.#sockets = [];
     return true;
@@ -454,6 +454,6 @@ export function addressOf(id: NodeId): NodeAddress {
   return { host: `node-${id}`, clientPort: 11211, peerPort: 12211, adminPort: 13211 };
 }
 
-function placesOf(ids: readonly NodeId[]): InitialCluster['nodes'] {
+function addressesOf(ids: readonly NodeId[]): InitialCluster['nodes'] {
   return ids.map((id) => ({ id, address: addressOf(id) }));
 }

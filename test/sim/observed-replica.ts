@@ -13,7 +13,7 @@ export class ObservedReplica implements ReplicaObserver {
   readonly #incarnation: Incarnation;
   readonly #disk: SimDisk;
   /** False once the replica's memory has been deliberately corrupted, after which its state is not checked. */
-  isJudged = true;
+  isStateChecked = true;
   readonly #checks: ClusterChecks | null;
   readonly #onOpened: (view: ReplicaView) => void;
   #view: ReplicaView | null = null;
@@ -40,7 +40,7 @@ export class ObservedReplica implements ReplicaObserver {
   onOpened(view: ReplicaView): void {
     this.#view = view;
     this.#onOpened(view);
-    this.#checks?.opened(this.#incarnation, view, this.isJudged);
+    this.#checks?.opened(this.#incarnation, view, this.isStateChecked);
   }
 
   beforeStep(input: Input): void {
@@ -59,15 +59,15 @@ export class ObservedReplica implements ReplicaObserver {
   }
 
   onEntryApplied(entry: Entry): void {
-    if (this.#incarnation.alive && this.isJudged)
+    if (this.#incarnation.alive && this.isStateChecked)
       this.#checks?.applied(this.#incarnation, this.view.stateMachine, entry);
   }
 
   beforeSnapshot(index: number): void {
-    if (this.isJudged) this.#checks?.snapshots.begins(this.#incarnation, this.view.stateMachine, index);
+    if (this.isStateChecked) this.#checks?.snapshots.begins(this.#incarnation, this.view.stateMachine, index);
   }
 
   onSnapshotInstalled(index: number): void {
-    if (this.isJudged) this.#checks?.snapshots.replaced(this.#incarnation, this.view.stateMachine, index);
+    if (this.isStateChecked) this.#checks?.snapshots.replaced(this.#incarnation, this.view.stateMachine, index);
   }
 }

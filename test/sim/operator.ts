@@ -14,7 +14,7 @@ import type { World } from './world.ts';
  * How often the operator checks for wrong configuration files, in election timeouts. Operators don't rush to fix what
  * may resolve itself.
  */
-const FILES_TIMEOUTS = 5;
+const CONFIG_CHECK_TIMEOUTS = 5;
 /** The probability of adding a learner instead when there is none to promote. */
 const LEARNER_FIRST_SHARE = 0.75;
 /** How many times a request follows a redirect to the leader, which may be out of date. */
@@ -33,7 +33,7 @@ export class Operator {
   readonly #nodes: readonly SimNode[];
   readonly #directories: IntactDirectories;
   readonly #checks: ClusterChecks;
-  #over = false;
+  #isFaultPhaseOver = false;
 
   constructor(
     world: World,
@@ -51,82 +51,85 @@ export class Operator {
     this.#checks = checks;
   }
 
-  /** In this method and the following ones, `happened` is called when the request is accepted. */
-  add(happened: () => void): void {
-    this.#bringIn(() => 0, happened);
+  /** In this method and the following ones, `onAccepted` is called when the request is accepted. */
+  add(onAccepted: () => void): void {
+    this.#addNode(() => 0, onAccepted);
   }
 
   /** Call repeatedly until every machine has become a voter. */
   addAll(): void {
-    const known = this.#known();
+    const known = this.#committedConfiguration();
     const absent = this.#nodes.find(({ id }) => known !== null && !known.details.some((detail) => detail.id === id));
     if (known === null || absent === undefined) return;
     absent.join(known.details.map(({ id }) => id));
-    this.#ask({ op: 'add', id: absent.id, address: addressOf(absent.id), joins: true, replaces: 0 }, () => {});
+    this.#requestChange(
+      { op: 'add', id: absent.id, address: addressOf(absent.id), joins: true, replaces: 0 },
+      () => {},
+    );
   }
 
-  replace(happened: () => void): void {
-    this.#bringIn(({ voters }) => {
+  replace(onAccepted: () => void): void {
+    this.#addNode(({ voters }) => {
       const old = this.#random.pick(voters);
       return this.#directories.mayLoseVoter(old) ? old : null;
-    }, happened);
+    }, onAccepted);
   }
 
-  remove(happened: () => void): void {
-    const known = this.#known();
+  remove(onAccepted: () => void): void {
+    const known = this.#committedConfiguration();
     if (known === null) return;
     const id = this.#random.pick(known.details).id;
     if (known.voters.includes(id) && !this.#directories.mayLoseVoter(id)) return;
-    this.#ask({ op: 'remove', id }, happened);
+    this.#requestChange({ op: 'remove', id }, onAccepted);
   }
 
-  promote(happened: () => void): void {
-    const learners = this.#known()?.learners ?? [];
+  promote(onAccepted: () => void): void {
+    const learners = this.#committedConfiguration()?.learners ?? [];
     if (learners.length === 0 && this.#random.chance(LEARNER_FIRST_SHARE)) {
-      this.#bringIn(
+      this.#addNode(
         () => 0,
-        (id) => this.#promoteLater(id, happened),
+        (id) => this.#promoteLater(id, onAccepted),
         false,
       );
       return;
     }
     const id = this.#random.pick([...learners, ...learners, this.#random.pick(this.#nodes).id]);
-    this.#ask({ op: 'promote', id }, happened);
+    this.#requestChange({ op: 'promote', id }, onAccepted);
   }
 
   /** Retries until the learner is promoted. It has to catch up first, and other changes have to finish. */
-  #promoteLater(id: NodeId, happened: () => void): void {
+  #promoteLater(id: NodeId, onAccepted: () => void): void {
     const delayMs = this.#random.between(1, 5) * this.#plan.timing.electionTimeoutMs;
     this.#world.after(delayMs, () => {
-      if (this.#over || this.#known()?.learners.includes(id) !== true) return;
-      this.#ask({ op: 'promote', id }, happened);
-      this.#promoteLater(id, happened);
+      if (this.#isFaultPhaseOver || this.#committedConfiguration()?.learners.includes(id) !== true) return;
+      this.#requestChange({ op: 'promote', id }, onAccepted);
+      this.#promoteLater(id, onAccepted);
     });
   }
 
   /** Restarts a removed node, as an operator who is unaware of the removal would. */
-  startRemoved(happened: () => void): void {
-    const ended = this.#nodes.filter(({ ended }) => ended);
-    if (ended.length === 0) return;
-    happened();
-    this.#random.pick(ended).start();
+  startRemoved(onAccepted: () => void): void {
+    const removed = this.#nodes.filter(({ isRemoved }) => isRemoved);
+    if (removed.length === 0) return;
+    onAccepted();
+    this.#random.pick(removed).start();
   }
 
   /**
    * Must be called after the fault phase. From then on, the operator corrects the configuration file of a member that
    * reports it as wrong, if none of the nodes it lists remains. The member gets no other help.
    */
-  mindFiles(): void {
-    this.#over = true;
-    this.#world.after(FILES_TIMEOUTS * this.#plan.timing.electionTimeoutMs, () => {
-      const members = this.#known()?.details.map(({ id }) => id) ?? [];
+  watchConfigFiles(): void {
+    this.#isFaultPhaseOver = true;
+    this.#world.after(CONFIG_CHECK_TIMEOUTS * this.#plan.timing.electionTimeoutMs, () => {
+      const members = this.#committedConfiguration()?.details.map(({ id }) => id) ?? [];
       for (const id of members) {
         const node = this.#nodes.find((each) => each.id === id);
-        if (node === undefined || !this.#isLost(node, members)) continue;
+        if (node === undefined || !this.#hasStaleConfig(node, members)) continue;
         this.#count('fileCorrected');
-        node.correctFile(members);
+        node.correctConfigFile(members);
       }
-      this.mindFiles();
+      this.watchConfigFiles();
     });
   }
 
@@ -134,7 +137,7 @@ export class Operator {
    * Whether the node reports a problem with its configuration file, and neither that file nor its log lists a member
    * that knows the membership, from its own disk or from a peer.
    */
-  #isLost({ id, listed, running }: SimNode, members: readonly NodeId[]): boolean {
+  #hasStaleConfig({ id, listed, running }: SimNode, members: readonly NodeId[]): boolean {
     if (running === null || !running.replica.status().healthProblem.includes('configuration file')) return false;
     const logged = running.replica.core.configurations.current.details.map((detail) => detail.id);
     return !this.#nodes.some(({ id: other, core }) => {
@@ -144,16 +147,16 @@ export class Operator {
     });
   }
 
-  backup(happened: () => void): void {
+  backup(onAccepted: () => void): void {
     const node = this.#random.pick(this.#nodes);
     const { incarnation, running } = node;
     if (incarnation === null || running === null || incarnation.paused) return;
     const committed = this.#checks.lastCommitted;
-    this.#world.say(() => `${node.id}: is asked for a backup`);
+    this.#world.trace(() => `${node.id}: is asked for a backup`);
     incarnation.call(() => {
       this.#readBackup(node, running.replica, committed).then(
-        () => happened(),
-        (error: unknown) => this.#refused('backup', error),
+        () => onAccepted(),
+        (error: unknown) => this.#handleRejected('backup', error),
       );
     });
   }
@@ -162,13 +165,13 @@ export class Operator {
    * Adds a new node, which starts either before or after the cluster learns of it. It stays a learner unless it
    * `joins`.
    */
-  #bringIn(
+  #addNode(
     replacing: (known: Configuration) => NodeId | null,
-    happened: (id: NodeId) => void,
+    onAccepted: (id: NodeId) => void,
     joins = this.#random.chance(0.6),
   ): void {
-    const known = this.#known();
-    const absent = this.#nodes.filter((node) => node.isSpare && (!node.begun || node.ended));
+    const known = this.#committedConfiguration();
+    const absent = this.#nodes.filter((node) => node.isSpare && (!node.isProvisioned || node.isRemoved));
     if (known === null || absent.length === 0) return;
     const node = this.#random.pick(absent);
     const replaces = replacing(known);
@@ -176,7 +179,7 @@ export class Operator {
     const members = known.details.map(({ id }) => id);
     const { electionTimeoutMs } = this.#plan.timing;
     const begin = () => node.join(members);
-    if (node.ended) {
+    if (node.isRemoved) {
       // Wipe immediately, because the cluster may later come to depend on this data.
       node.wipe(members);
       begin();
@@ -190,11 +193,11 @@ export class Operator {
       joins: joins || replaces !== 0,
       replaces,
     } as const;
-    this.#ask(change, () => happened(node.id));
+    this.#requestChange(change, () => onAccepted(node.id));
   }
 
   /** The newest configuration that any node knows to be committed. */
-  #known(): Configuration | null {
+  #committedConfiguration(): Configuration | null {
     let newest: Configuration | null = null;
     let at = 0;
     for (const { running } of this.#nodes) {
@@ -206,35 +209,40 @@ export class Operator {
     return newest === null || newest.voters.length === 0 ? null : newest;
   }
 
-  #ask(change: MemberChange, happened: () => void): void {
+  #requestChange(change: MemberChange, onAccepted: () => void): void {
     const up = this.#nodes.filter(({ incarnation, running }) => running !== null && incarnation?.paused === false);
     const leaders = up.filter(({ core }) => core?.role === 'leader');
-    const asked = this.#random.chance(0.5) ? leaders : up;
-    if (asked.length === 0) return;
+    const candidates = this.#random.chance(0.5) ? leaders : up;
+    if (candidates.length === 0) return;
     this.#directories.pending.add(change);
     // A request without a response may still be in flight.
     const { electionTimeoutMs, requestTimeoutMs } = this.#plan.timing;
-    const forgetMs = requestTimeoutMs + 2 * this.#plan.network.silenceMs + 5 * electionTimeoutMs;
+    const forgetMs = requestTimeoutMs + 2 * this.#plan.network.idleTimeoutMs + 5 * electionTimeoutMs;
     this.#world.after(forgetMs, () => this.#directories.pending.delete(change));
-    this.#askNode(this.#random.pick(asked), change, happened, REDIRECTS_MAX);
+    this.#sendChange(this.#random.pick(candidates), change, onAccepted, REDIRECTS_MAX);
   }
 
   /** Sends a request and follows redirects to the leader, as `raftkv member` does. */
-  #askNode({ id, incarnation, running }: SimNode, change: MemberChange, happened: () => void, redirects: number): void {
+  #sendChange(
+    { id, incarnation, running }: SimNode,
+    change: MemberChange,
+    onAccepted: () => void,
+    redirects: number,
+  ): void {
     if (incarnation === null || incarnation.paused || running === null) return;
-    this.#world.say(() => `${id}: is asked to ${JSON.stringify(change)}`);
+    this.#world.trace(() => `${id}: is asked to ${JSON.stringify(change)}`);
     incarnation.call(() => {
       running.replica.changeMembers(change).then(
         () => {
           // The callback in which a process is killed still runs to completion here, but its response is never sent.
           if (!incarnation.alive) return;
-          happened();
-          this.#agreed(change);
+          onAccepted();
+          this.#handleAccepted(change);
         },
         (error: unknown) => {
           const leader = isNotLeader(error) ? this.#nodeOf(error.leader?.id) : undefined;
-          if (leader === undefined || redirects === 0) this.#refused(change.op, error);
-          else this.#world.after(0, () => this.#askNode(leader, change, happened, redirects - 1));
+          if (leader === undefined || redirects === 0) this.#handleRejected(change.op, error);
+          else this.#world.after(0, () => this.#sendChange(leader, change, onAccepted, redirects - 1));
         },
       );
     });
@@ -244,18 +252,18 @@ export class Operator {
     return this.#nodes.find((node) => node.id === id);
   }
 
-  #agreed(change: MemberChange): void {
+  #handleAccepted(change: MemberChange): void {
     this.#count(`${change.op} agreed`);
-    this.#world.say(() => `agreed: ${JSON.stringify(change)}`);
-    if (this.#checks.members.wasEver((configuration) => isDone(configuration, change))) return;
+    this.#world.trace(() => `agreed: ${JSON.stringify(change)}`);
+    if (this.#checks.members.wasEverCommitted((configuration) => isDone(configuration, change))) return;
     this.#world.fail('members change by consensus', `not committed, though agreed to: ${JSON.stringify(change)}`);
   }
 
-  #refused(what: string, error: unknown): void {
+  #handleRejected(what: string, error: unknown): void {
     const code = error instanceof RaftkvError ? error.code : 'none';
     const reason = /\(([A-Z_]+)\)$/.exec((error as Error).message)?.[1] ?? code;
     this.#count(`${what} ${reason}`);
-    this.#world.say(() => `refused: ${what}: ${(error as Error).message}`);
+    this.#world.trace(() => `refused: ${what}: ${(error as Error).message}`);
     if (code === 'MEMBER_CHANGE_REFUSED' || code === 'NOT_LEADER' || code === 'BACKUP_INVALID') return;
     this.#world.fail('operators are answered', `${what}: ${(error as Error).stack}`);
   }

@@ -18,7 +18,7 @@ export interface Chunk {
   readonly frames: Frame[];
   readonly bytes: number;
   /** Whether the receiver relies on exactly-once, in-order delivery of this frame. */
-  readonly isExact: boolean;
+  readonly needsExactlyOnce: boolean;
 }
 
 /** The receiving state of one end of a peer connection. */
@@ -27,11 +27,11 @@ export interface Side {
   up: boolean;
   /** The arrival time of the last data in flight to this end. Data sent later arrives after it. */
   lastArrivalMs: number;
-  bytesUnderWay: number;
+  bytesInFlight: number;
   readonly held: Chunk[];
 }
 
-export class Link {
+export class PeerConnection {
   readonly channel: ChannelName;
   readonly sides: readonly [Side, Side];
   broken = false;
@@ -45,13 +45,13 @@ export class Link {
     return this.sides[0].port === port ? this.sides[0] : this.sides[1];
   }
 
-  otherThan(port: Port): Side {
+  remoteSideOf(port: Port): Side {
     return this.sides[0].port === port ? this.sides[1] : this.sides[0];
   }
 }
 
 interface Channel {
-  readonly links: Map<number, Link>;
+  readonly connections: Map<number, PeerConnection>;
   /** The frames that the current callback has sent so far, by peer. */
   readonly open: Map<number, { readonly event: number; readonly chunk: Chunk & { bytes: number } }>;
 }
@@ -71,8 +71,8 @@ export class Port {
   isBehindLevel = false;
   /** Why the last connection attempt was refused by either end, by peer. */
   readonly refusals = new Map<number, Refusal>();
-  readonly main: Channel = { links: new Map(), open: new Map() };
-  readonly bulk: Channel = { links: new Map(), open: new Map() };
+  readonly main: Channel = { connections: new Map(), open: new Map() };
+  readonly bulk: Channel = { connections: new Map(), open: new Map() };
 
   constructor(incarnation: Incarnation, peers: readonly number[], clusterId: string) {
     this.incarnation = incarnation;
@@ -89,8 +89,8 @@ export class Port {
    * its own version. The node with the higher id dials.
    */
   refusalOf(other: Port, channel: ChannelName): Refusal | null {
-    const { checkHello, decodeHello } = this.incarnation.program;
-    const hello = decodeHello(other.incarnation.program.encodeHello(other.#identity(), this.id, channel));
+    const { checkHello, decodeHello } = this.incarnation.binary;
+    const hello = decodeHello(other.incarnation.binary.encodeHello(other.#identity(), this.id, channel));
     return checkHello(hello, this.#identity(), this.id > other.id ? { id: other.id, channel } : null);
   }
 
@@ -109,7 +109,7 @@ export class Port {
 
   /** Whether this end considers the connection to `peer` established. */
   isUp(channel: ChannelName, peer: number): boolean {
-    return this[channel].links.get(peer)?.sideOf(this).up === true;
+    return this[channel].connections.get(peer)?.sideOf(this).up === true;
   }
 }
 

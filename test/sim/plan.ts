@@ -3,10 +3,10 @@ import type { ReplicaTiming } from '../../src/replica/context.ts';
 import type { ClientLimits } from '../../src/server/sharing/limits.ts';
 import { Random } from '../support/random.ts';
 import { older } from './binaries.ts';
-import type { DiskHabits } from './disk.ts';
-import type { BulkHabits, NetworkHabits } from './network.ts';
+import type { DiskOptions } from './disk.ts';
+import type { BulkOptions, NetworkOptions } from './network.ts';
 import { SCENARIO_KINDS, type ScenarioKind } from './scenario-kinds.ts';
-import type { SocketHabits } from './socket.ts';
+import type { SocketOptions } from './socket.ts';
 import { SUSTAINED_FAULT_KINDS, type SustainedFaultKind } from './sustained-fault-kinds.ts';
 
 /**
@@ -24,21 +24,21 @@ const FAULT_KINDS = [
   'pause',
   'partitionOneWay',
   'isolate',
-  'depose',
+  'isolateLeader',
   'partition',
   'reset',
   'slowNetwork',
   'diskStall',
   'diskFails',
   'diskFull',
-  'wallJump',
+  'clockJump',
   'transfer',
   'resetBulk',
   'backup',
   'targetedFault',
   'wipe',
-  'rot',
-  'swapBack',
+  'corruptDisk',
+  'restoreOldDisk',
   ...MEMBER_CHANGES,
 ] as const;
 
@@ -46,31 +46,31 @@ const FAULT_KINDS = [
  * Faults for mixed-version clusters: a node restarts with the other version, or an operator requests the next cluster
  * level.
  */
-const UPGRADE_KINDS = ['upgrade', 'goBack', 'raiseLevel'] as const;
+const UPGRADE_KINDS = ['upgrade', 'rollBack', 'raiseLevel'] as const;
 export type FaultKind = (typeof FAULT_KINDS | typeof UPGRADE_KINDS)[number];
 
 /**
  * Each of these is enabled in only some runs, independently of other faults, because recovery is slow and they block
  * each other.
  */
-const RARE_KINDS: readonly FaultKind[] = ['wipe', 'rot', 'swapBack', ...MEMBER_CHANGES];
+const RARE_KINDS: readonly FaultKind[] = ['wipe', 'corruptDisk', 'restoreOldDisk', ...MEMBER_CHANGES];
 
 /** Small sets of fault kinds, so that faults of the same kind occur in quick succession. */
 const PROFILES: readonly (readonly FaultKind[])[] = [
   ['powerLoss', 'powerLossAll', 'dieAtEffect'],
   ['targetedFault', 'dieAtEffect'],
-  ['depose', 'targetedFault', 'reset'],
-  ['depose', 'powerLoss', 'transfer'],
+  ['isolateLeader', 'targetedFault', 'reset'],
+  ['isolateLeader', 'powerLoss', 'transfer'],
   ['isolate', 'pause', 'partition'],
   // Makes the other nodes compact entries that one node still lacks.
   ['isolate', 'resetBulk', 'targetedFault'],
   ['isolate', 'dieAtEffect', 'resetBulk', 'powerLoss'],
   ['wipe', 'dieAtEffect', 'resetBulk'],
-  ['wipe', 'rot', 'depose', 'kill'],
-  ['rot', 'powerLoss', 'targetedFault'],
-  ['swapBack', 'swapBack', 'depose', 'kill'],
-  ['swapBack', 'wipe', 'isolate', 'transfer'],
-  [...MEMBER_CHANGES, 'isolate', 'depose', 'partition'],
+  ['wipe', 'corruptDisk', 'isolateLeader', 'kill'],
+  ['corruptDisk', 'powerLoss', 'targetedFault'],
+  ['restoreOldDisk', 'restoreOldDisk', 'isolateLeader', 'kill'],
+  ['restoreOldDisk', 'wipe', 'isolate', 'transfer'],
+  [...MEMBER_CHANGES, 'isolate', 'isolateLeader', 'partition'],
   [...MEMBER_CHANGES, 'transfer', 'kill', 'targetedFault'],
   [...MEMBER_CHANGES, 'wipe', 'isolate'],
   ['diskFull', 'isolate', 'kill', 'backup'],
@@ -83,12 +83,12 @@ export interface Plan {
   /** Machines that may be added later. */
   readonly spareIds: readonly number[];
   readonly timing: ReplicaTiming;
-  readonly network: NetworkHabits;
-  readonly disk: DiskHabits;
-  readonly sockets: SocketHabits;
+  readonly network: NetworkOptions;
+  readonly disk: DiskOptions;
+  readonly sockets: SocketOptions;
   /** The clock drift of each node. */
   readonly drifts: readonly number[];
-  readonly turnMs: number;
+  readonly iterationMs: number;
   readonly limits: OpenReplicaOptions['limits'];
   /** If this is below the typical request size, all writes are scheduled as large writes (`LongWrites`). */
   readonly shortWriteBytesMax: number;
@@ -113,25 +113,25 @@ export interface Plan {
    * An initial member whose configuration file lists different nodes than the other files do, until the operator
    * corrects it.
    */
-  readonly oddFile: OddFile | null;
+  readonly misconfiguration: Misconfiguration | null;
   /** A single long-lasting fault that the other nodes must tolerate. It replaces the random faults. */
   readonly sustainedFault: SustainedFaultKind | null;
   /** The scenario to run at the end, once the cluster is healthy. */
   readonly scenario: ScenarioKind | null;
   readonly clients: number;
   /** The number of additional clients that use the client library. */
-  readonly programs: number;
+  readonly libraryClients: number;
   /** The number of additional clients that use transactions. */
-  readonly transactors: number;
+  readonly transactionClients: number;
   /** Between two requests of one client, on average. */
   readonly thinkMs: number;
   /**
    * The period of synchronized bursts: all clients are active for a fifth of it and idle for the rest. 0 if clients are
    * independent.
    */
-  readonly rhythmMs: number;
+  readonly burstPeriodMs: number;
   /** How long a client waits for a reply before failing over. */
-  readonly patienceMs: number;
+  readonly clientTimeoutMs: number;
   readonly keys: number;
   readonly operationsMax: number;
 }
@@ -141,10 +141,10 @@ interface UpgradePlan {
   readonly older: readonly number[];
 }
 
-interface OddFile {
+interface Misconfiguration {
   readonly node: number;
   readonly lists: readonly number[];
-  readonly rightAtMs: number;
+  readonly correctedAtMs: number;
   /** A node missing from the file may start late, so that it is known only from the other nodes' lists. */
   readonly late: number;
   readonly lateMs: number;
@@ -164,11 +164,11 @@ const WIDE = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflig
 const LOW = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflightBytesMax: 8 * KIB } };
 const NARROW = { appendBytesMax: 300, flow: { inflightMessagesMax: 2, inflightBytesMax: 1000 } };
 /** When clients saturate the disks, the flow control windows must not be a bottleneck as well. */
-const SENDING: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [LOW], disksChange: [WIDE, LOW] };
+const FLOW_LIMITS: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [LOW], disksChange: [WIDE, LOW] };
 
 /** Limits the size of a history, so that checking it takes only a small part of a run. */
 const OPERATIONS_MAX = 600;
-const ODD_FILE_SHARE = 0.1;
+const MISCONFIGURATION_SHARE = 0.1;
 const LOGINS_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
 const REQUESTS_PER_BURST = 2.3;
@@ -183,7 +183,7 @@ interface ScenarioNeeds {
 }
 
 const SCENARIO_NEEDS: Record<ScenarioKind, ScenarioNeeds> = {
-  nameTakenBack: { snapshotLogBytesMax: 64 * KIB },
+  lostRename: { snapshotLogBytesMax: 64 * KIB },
   tornTwice: {},
   oldDiskWrites: { nodes: [3, 5] },
   lateRegistration: { nodes: [3, 5] },
@@ -220,7 +220,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const randomFaults = faultsOf(random);
   const sustainedFault = sustainedFaultOf(random, nodes);
   const changesMembers = randomFaults.some((kind) => (MEMBER_CHANGES as readonly FaultKind[]).includes(kind));
-  const spares = sustainedFault === 'oldFile' ? 2 : changesMembers ? random.pick([1, 2, 4]) : 0;
+  const spares = sustainedFault === 'staleConfig' ? 2 : changesMembers ? random.pick([1, 2, 4]) : 0;
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
   const logins = new Random(seed, 18);
@@ -248,7 +248,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     },
     sockets: { delayMs: { min: 0.02, max: random.pick([0.1, 1, 5]) }, splitChance: random.pick([0, 0, 0.3]) },
     drifts: allIds.map(() => random.pick([0, 0, random.between(-0.001, 0.001), random.between(-0.1, 0.1)])),
-    turnMs: random.pick([0, 0.05, 1]),
+    iterationMs: random.pick([0, 0.05, 1]),
     limits: {
       itemBytesMax: 2 * KIB,
       storeBytesMax: random.pick([1 << 30, 1 << 30, 24 * KIB]),
@@ -270,7 +270,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       checkpointIntervalMs: electionTimeoutMs * new Random(seed, 9).pick([5, 30, 2000]),
       logCacheBytesMax: Math.min(random.pick([1, 2 * KIB, 16 * KIB, 1 << 25]), needs.cacheBytesMax ?? Infinity),
       // Small limits, so that windows fill up and appends are split.
-      ...random.pick(SENDING[sustainedFault ?? ''] ?? [WIDE, { ...WIDE, appendBytesMax: 1 }, NARROW]),
+      ...random.pick(FLOW_LIMITS[sustainedFault ?? ''] ?? [WIDE, { ...WIDE, appendBytesMax: 1 }, NARROW]),
       // Simulated time does not advance within an event loop iteration, so a time slice is either unlimited or zero.
       ...new Random(seed, 10).pick([{}, { longWorkMs: 0, applyStepBytes: 1 }]),
     },
@@ -289,24 +289,25 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     authorsFromMs: isLevelLate ? faultPhaseMs * logins.between(0.1, 0.5) : 0,
     faultIntervalMs: electionTimeoutMs * random.pick([0.3, 1, 2, 4]),
     faultPhaseMs,
-    oddFile: sustainedFault === null ? oddFileOf(new Random(seed, 5), nodeIds, electionTimeoutMs) : null,
+    misconfiguration:
+      sustainedFault === null ? misconfigurationOf(new Random(seed, 5), nodeIds, electionTimeoutMs) : null,
     sustainedFault,
     scenario,
     clients,
-    programs: new Random(seed, 14).pick([0, 1, 1, 3]),
-    transactors: new Random(seed, 16).pick([0, 0, 1, 3, 5]),
+    libraryClients: new Random(seed, 14).pick([0, 1, 1, 3]),
+    transactionClients: new Random(seed, 16).pick([0, 0, 1, 3, 5]),
     // Spreads the clients' request budget over roughly the whole fault phase.
     thinkMs: (faultPhaseMs * clients * REQUESTS_PER_BURST) / random.pick([300, OPERATIONS_MAX, OPERATIONS_MAX]),
-    rhythmMs: electionTimeoutMs * random.pick([0, 0, 2, 6]),
-    patienceMs: electionTimeoutMs * random.pick([1.5, 5, 30]),
+    burstPeriodMs: electionTimeoutMs * random.pick([0, 0, 2, 6]),
+    clientTimeoutMs: electionTimeoutMs * random.pick([1.5, 5, 30]),
     keys: random.pick([1, 3, 8]),
     operationsMax: OPERATIONS_MAX,
   };
 }
 
 function sustainedFaultOf(random: Random, nodes: number): SustainedFaultKind | null {
-  if (nodes === 1) return random.chance(0.3) ? 'oldFile' : null;
-  return random.chance(0.12) ? random.pick(SUSTAINED_FAULT_KINDS.filter((kind) => kind !== 'oldFile')) : null;
+  if (nodes === 1) return random.chance(0.3) ? 'staleConfig' : null;
+  return random.chance(0.12) ? random.pick(SUSTAINED_FAULT_KINDS.filter((kind) => kind !== 'staleConfig')) : null;
 }
 
 function scenarioOf(random: Random): ScenarioKind | null {
@@ -325,10 +326,10 @@ function faultsOf(random: Random): readonly FaultKind[] {
 /** Most runs upgrade the nodes one by one. In some, rollbacks are as frequent as upgrades. */
 function withUpgrades(random: Random, faults: readonly FaultKind[]): readonly FaultKind[] {
   const upgrades = Math.ceil(faults.length / random.pick([1, 2, 4]));
-  const goingBack = random.pick([0, Math.ceil(upgrades / 4), upgrades]);
-  const raising = random.pick([0, 1, 1]);
+  const rollbacks = random.pick([0, Math.ceil(upgrades / 4), upgrades]);
+  const raises = random.pick([0, 1, 1]);
   const times = (count: number, kind: FaultKind) => Array.from({ length: count }, () => kind);
-  return [...faults, ...times(upgrades, 'upgrade'), ...times(goingBack, 'goBack'), ...times(raising, 'raiseLevel')];
+  return [...faults, ...times(upgrades, 'upgrade'), ...times(rollbacks, 'rollBack'), ...times(raises, 'raiseLevel')];
 }
 
 /**
@@ -341,18 +342,22 @@ function olderOf(random: Random, ids: readonly number[], stay: boolean): readonl
 }
 
 /** Generates a member list with one node too few or too many, which can never pass for the whole cluster. */
-function oddFileOf(random: Random, nodeIds: readonly number[], electionTimeoutMs: number): OddFile | null {
-  if (nodeIds.length < 3 || !random.chance(ODD_FILE_SHARE)) return null;
+function misconfigurationOf(
+  random: Random,
+  nodeIds: readonly number[],
+  electionTimeoutMs: number,
+): Misconfiguration | null {
+  if (nodeIds.length < 3 || !random.chance(MISCONFIGURATION_SHARE)) return null;
   const node = random.pick(nodeIds);
   const missing = random.pick(nodeIds.filter((id) => id !== node));
   const short = nodeIds.filter((id) => id !== missing);
   const lists = random.chance(0.7) ? short : [...nodeIds, nodeIds.length + 1];
-  const rightAtMs = electionTimeoutMs * random.between(0.5, 8);
-  const lateMs = random.chance(0.5) ? rightAtMs * random.between(0.5, 1.5) : 0;
-  return { node, lists, rightAtMs, late: missing, lateMs };
+  const correctedAtMs = electionTimeoutMs * random.between(0.5, 8);
+  const lateMs = random.chance(0.5) ? correctedAtMs * random.between(0.5, 1.5) : 0;
+  return { node, lists, correctedAtMs, late: missing, lateMs };
 }
 
-function networkOf(random: Random, electionTimeoutMs: number): NetworkHabits {
+function networkOf(random: Random, electionTimeoutMs: number): NetworkOptions {
   const delayMs = random.pick([
     { min: 0.05, max: 0.5 },
     { min: electionTimeoutMs / 300, max: electionTimeoutMs / 30 },
@@ -363,22 +368,22 @@ function networkOf(random: Random, electionTimeoutMs: number): NetworkHabits {
   return {
     delayMs,
     redialMs: random.pick([5, 50, 250]),
-    silenceMs: electionTimeoutMs * random.pick([2, 5, 16]),
+    idleTimeoutMs: electionTimeoutMs * random.pick([2, 5, 16]),
     bufferBytesMax: random.pick([8 * KIB, 64 * KIB, 1 << 26]),
     // Each broken connection causes an election, or temporarily costs the leader a follower.
     breaks: lossy ? random.pick([0, 0.001, 0.005, 0.02]) : 0,
-    repeated: share(),
+    duplicated: share(),
     reordered: share(),
     bulk: bulkOf(random, lossy),
   };
 }
 
-function bulkOf(random: Random, lossy: boolean): BulkHabits {
+function bulkOf(random: Random, lossy: boolean): BulkOptions {
   const share = () => (lossy ? random.pick([0, 0.02, 0.1]) : 0);
   return {
     slowness: random.pick([1, 1, 5, 20]),
     breaks: random.pick([0, 0, 0.05, 0.3]),
-    repeated: share(),
+    duplicated: share(),
     reordered: share(),
   };
 }

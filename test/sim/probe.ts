@@ -2,7 +2,7 @@ import { outputOf } from './clients.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import { isRefused, isWithoutOutcome, ReplyReader } from './replies.ts';
+import { isOutcomeUnknown, isRefused, ReplyReader } from './replies.ts';
 import { bytesOf, request } from './requests.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
@@ -15,14 +15,14 @@ export class Probe {
   done = false;
   readonly node: SimNode;
   readonly #id: number;
-  readonly #what: 'read' | 'write';
+  readonly #kind: 'read' | 'write';
   readonly #world: World;
   readonly #plan: Plan;
   readonly #history: History;
   #attempt = 0;
 
-  constructor(id: number, what: 'read' | 'write', world: World, plan: Plan, node: SimNode, history: History) {
-    this.#what = what;
+  constructor(id: number, kind: 'read' | 'write', world: World, plan: Plan, node: SimNode, history: History) {
+    this.#kind = kind;
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
@@ -32,38 +32,38 @@ export class Probe {
 
   begin(): void {
     const attempt = ++this.#attempt;
-    const again = () => {
+    const retry = () => {
       if (attempt === this.#attempt) this.begin();
     };
     this.#world.after(this.#plan.timing.electionTimeoutMs / 4, () => {
       if (this.done || attempt !== this.#attempt) return;
-      if (this.#ask(attempt, again) === null) again();
+      if (this.#send(attempt, retry) === null) retry();
     });
   }
 
-  #ask(attempt: number, again: () => void): NodeSocket | null {
+  #send(attempt: number, retry: () => void): NodeSocket | null {
     const requests =
-      this.#what === 'write'
+      this.#kind === 'write'
         ? [request({ kind: 'set', key: `probe-${this.#id}`, value: `${attempt}` })]
         : this.#history.allKeys().map((key) => request({ kind: 'get', key }));
     const reader = new ReplyReader();
-    const call = this.#world.nextMoment();
-    let answered = 0;
+    const call = this.#world.nextTimestamp();
+    let replyCount = 0;
     const socket = this.node.connect({
       onBytes: (bytes) => {
         if (attempt !== this.#attempt) return;
         reader.append(bytes);
         for (let reply = reader.next(); reply !== null; reply = reader.next()) {
-          const asked = requests[answered++];
-          if (asked === undefined || isWithoutOutcome(reply) || isRefused(reply)) {
-            again();
+          const sent = requests[replyCount++];
+          if (sent === undefined || isOutcomeUnknown(reply) || isRefused(reply)) {
+            retry();
             return;
           }
-          this.#history.record(this.#id, asked.input, outputOf(asked.input, reply), call);
+          this.#history.record(this.#id, sent.input, outputOf(sent.input, reply), call);
         }
-        if (answered === requests.length) this.done = true;
+        if (replyCount === requests.length) this.done = true;
       },
-      onClosed: again,
+      onClosed: retry,
     });
     socket?.send(Buffer.from(requests.map(bytesOf).join(''), 'latin1'));
     return socket;

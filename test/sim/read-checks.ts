@@ -8,7 +8,7 @@ import type { World } from './world.ts';
  * tracks which directory responded to which round and requested which read, from the messages alone and independently
  * of the core.
  */
-interface Heard {
+interface Acknowledgments {
   /** The latest round that each directory has responded to while eligible, by node id and directory id. */
   readonly rounds: Map<string, number>;
   /** The directories whose read request also counts as an acknowledgment, by the `from id` of the read. */
@@ -17,35 +17,35 @@ interface Heard {
 
 export class ReadChecks {
   readonly #world: World;
-  readonly #heard = new WeakMap<Leadership, Heard>();
+  readonly #acknowledgments = new WeakMap<Leadership, Acknowledgments>();
 
   constructor(world: World) {
     this.#world = world;
   }
 
   /** To be called before each step. */
-  hear(core: Core, input: Input): void {
+  recordInput(core: Core, input: Input): void {
     const { leading } = core;
     if (leading === null || input.kind !== 'receive' || input.message.term !== core.term) return;
     const { message } = input;
     if (message.kind === 'heartbeatReply' && !message.withoutRights) {
-      const { rounds } = this.#of(leading);
+      const { rounds } = this.#acknowledgmentsOf(leading);
       const directoryId = keyOf(message.from, message.directoryId);
       rounds.set(directoryId, Math.max(rounds.get(directoryId) ?? 0, message.round));
     } else if (message.kind === 'readIndex' && !message.withoutRights) {
-      const { readers } = this.#of(leading);
+      const { readers } = this.#acknowledgmentsOf(leading);
       const name = nameOf(message.from, message.id);
       const directories = readers.get(name) ?? new Set();
       readers.set(name, directories.add(keyOf(message.from, message.directoryId)));
     }
   }
 
-  #of(leading: Leadership): Heard {
-    const known = this.#heard.get(leading);
+  #acknowledgmentsOf(leading: Leadership): Acknowledgments {
+    const known = this.#acknowledgments.get(leading);
     if (known !== undefined) return known;
-    const heard: Heard = { rounds: new Map(), readers: new Map() };
-    this.#heard.set(leading, heard);
-    return heard;
+    const acknowledgments: Acknowledgments = { rounds: new Map(), readers: new Map() };
+    this.#acknowledgments.set(leading, acknowledgments);
+    return acknowledgments;
   }
 
   /** `before` holds the reads that were pending before the step, each with its round at that time. */
@@ -86,7 +86,7 @@ export class ReadChecks {
   #checkConfirmed({ id, eligibility, configurations }: Core, leading: Leadership, read: string, round: number): void {
     const configuration = configurations.current;
     const { directoryId } = eligibility;
-    const { rounds, readers } = this.#of(leading);
+    const { rounds, readers } = this.#acknowledgmentsOf(leading);
     // Count the leader, the reader (whose request is also an acknowledgment), and every node that responded to this
     // round or a later one.
     const agrees = (key: string) =>

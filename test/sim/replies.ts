@@ -7,11 +7,15 @@ export interface Reply {
 }
 
 /** Whether the server reports that the outcome of the request is unknown. */
-export function isWithoutOutcome({ line }: Reply): boolean {
-  return WITHOUT_OUTCOME.some((start) => line.startsWith(start));
+export function isOutcomeUnknown({ line }: Reply): boolean {
+  return UNKNOWN_OUTCOME_PREFIXES.some((start) => line.startsWith(start));
 }
 
-const WITHOUT_OUTCOME = ['SERVER_ERROR no quorum', 'SERVER_ERROR node is stopping:', 'SERVER_ERROR node was behind'];
+const UNKNOWN_OUTCOME_PREFIXES = [
+  'SERVER_ERROR no quorum',
+  'SERVER_ERROR node is stopping:',
+  'SERVER_ERROR node was behind',
+];
 
 /**
  * Whether the server rejected the request without any effect, because all disks are full or the node is shutting down.

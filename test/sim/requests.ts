@@ -8,34 +8,34 @@ export interface Request {
   readonly input: MemcachedInput;
   readonly text: string;
   /** Whether the server sends no reply. */
-  readonly silent: boolean;
+  readonly noreply: boolean;
   /** Whether the stored item may expire. */
   readonly expires: boolean;
 }
 
-export interface Habits {
+export interface Workload {
   readonly keys: number;
   readonly flushes: boolean;
-  /** Returns the current name of the shared key identified by `place`. */
-  readonly keyNamed: (place: string) => string;
+  /** Returns the current name of the shared key identified by `keyId`. */
+  readonly currentKey: (keyId: string) => string;
 }
 
 /**
  * Generates a random request. `name` is unique to the request, and `unique` is the last CAS value that this client saw
  * for the key.
  */
-export function drawRequest(
+export function generateRequest(
   random: Random,
-  habits: Habits,
+  workload: Workload,
   name: string,
   uniqueOf: (key: string) => number | undefined,
 ): Request {
-  if (habits.flushes && random.chance(0.01)) return request({ kind: 'flush', key: '' });
+  if (workload.flushes && random.chance(0.01)) return request({ kind: 'flush', key: '' });
   const kind: KeyKind = random.pick(['n', 'n', 's', 's', 's', 's', 't', 'x', 'x']);
-  return drawFor(random, habits.keyNamed(`${kind}${random.below(habits.keys)}`), name, uniqueOf);
+  return generateForKey(random, workload.currentKey(`${kind}${random.below(workload.keys)}`), name, uniqueOf);
 }
 
-export function drawFor(
+export function generateForKey(
   random: Random,
   key: string,
   name: string,
@@ -46,50 +46,50 @@ export function drawFor(
       if (random.chance(0.15)) return request({ kind: 'add', key, value: '0' });
       return request(random.chance(0.8) ? { kind: 'incr', key, delta: 1 } : { kind: 'get', key });
     case 'n':
-      return drawForNumber(random, key);
+      return generateForNumber(random, key);
     case 't':
-      return drawForExpiring(random, key, name);
+      return generateForExpiring(random, key, name);
     default:
-      return drawForString(random, key, name, uniqueOf);
+      return generateForString(random, key, name, uniqueOf);
   }
 }
 
-function drawForNumber(random: Random, key: string): Request {
-  const draw = random.below(10);
-  if (draw < 4) return request({ kind: 'incr', key, delta: 1 + random.below(9) });
-  if (draw < 6) return request({ kind: 'decr', key, delta: 1 + random.below(9) });
-  if (draw < 9) return request({ kind: random.pick(['get', 'gets', 'gat']), key });
+function generateForNumber(random: Random, key: string): Request {
+  const roll = random.below(10);
+  if (roll < 4) return request({ kind: 'incr', key, delta: 1 + random.below(9) });
+  if (roll < 6) return request({ kind: 'decr', key, delta: 1 + random.below(9) });
+  if (roll < 9) return request({ kind: random.pick(['get', 'gets', 'gat']), key });
   return request({ kind: 'set', key, value: String(random.below(1000)) });
 }
 
-function drawForExpiring(random: Random, key: string, name: string): Request {
-  const draw = random.below(10);
+function generateForExpiring(random: Random, key: string, name: string): Request {
+  const roll = random.below(10);
   const seconds = random.pick([1, 1, 2, 5, 60]);
-  if (draw === 0)
+  if (roll === 0)
     return { ...withOption(request({ kind: 'set', key, value: name }, seconds), 'keepttl'), expires: true };
-  if (draw < 4) return { ...request({ kind: 'set', key, value: name }, seconds), expires: true };
-  if (draw < 8) return request({ kind: 'get', key });
+  if (roll < 4) return { ...request({ kind: 'set', key, value: name }, seconds), expires: true };
+  if (roll < 8) return request({ kind: 'get', key });
   // Whatever TTL it gets, any item stored under this key may expire at any time.
-  if (draw < 9) return request({ kind: random.pick(['touch', 'gat', 'gats']), key }, random.pick([0, seconds]));
+  if (roll < 9) return request({ kind: random.pick(['touch', 'gat', 'gats']), key }, random.pick([0, seconds]));
   return request({ kind: 'delete', key });
 }
 
-function drawForString(
+function generateForString(
   random: Random,
   key: string,
   name: string,
   uniqueOf: (key: string) => number | undefined,
 ): Request {
   const value = random.chance(0.25) ? `${name}${'-'.repeat(random.below(1500))}` : name;
-  const draw = random.below(20);
-  if (draw < 5) return request({ kind: 'get', key });
-  if (draw < 8) return request({ kind: 'gets', key });
-  if (draw < 10) return withOption(request({ kind: 'set', key, value }), draw === 8 ? 'keepold' : 'keepttl');
-  if (draw < 11) return request({ kind: 'set', key, value });
+  const roll = random.below(20);
+  if (roll < 5) return request({ kind: 'get', key });
+  if (roll < 8) return request({ kind: 'gets', key });
+  if (roll < 10) return withOption(request({ kind: 'set', key, value }), roll === 8 ? 'keepold' : 'keepttl');
+  if (roll < 11) return request({ kind: 'set', key, value });
   const unique = uniqueOf(key);
-  if (draw < 12 && unique !== undefined) return withOption(request({ kind: 'cas', key, value, unique }), 'keepttl');
-  if (draw < 14 && unique !== undefined) return request({ kind: 'cas', key, value, unique });
-  if (draw < 15) return { ...request({ kind: 'set', key, value }), silent: true };
+  if (roll < 12 && unique !== undefined) return withOption(request({ kind: 'cas', key, value, unique }), 'keepttl');
+  if (roll < 14 && unique !== undefined) return request({ kind: 'cas', key, value, unique });
+  if (roll < 15) return { ...request({ kind: 'set', key, value }), noreply: true };
   const kind = random.pick(['add', 'replace', 'append', 'prepend', 'delete', 'touch', 'gat', 'gats'] as const);
   switch (kind) {
     case 'add':
@@ -104,7 +104,7 @@ function drawForString(
 }
 
 export function request(input: MemcachedInput, exptime = 0): Request {
-  return { input, text: requestText(input, exptime), silent: false, expires: false };
+  return { input, text: requestText(input, exptime), noreply: false, expires: false };
 }
 
 /** The reply is the same with these options, but from cluster level 6 on the write is a different operation. */
@@ -113,6 +113,6 @@ function withOption(plain: Request, option: 'keepold' | 'keepttl'): Request {
 }
 
 /** Encodes a request for the wire, with `noreply` if it is silent. */
-export function bytesOf({ text, silent }: Request): string {
-  return silent ? text.replace('\r\n', ' noreply\r\n') : text;
+export function bytesOf({ text, noreply }: Request): string {
+  return noreply ? text.replace('\r\n', ' noreply\r\n') : text;
 }

@@ -6,7 +6,7 @@ import { holdLevelBack } from './delayed-level.ts';
 import { checkDiskUsage } from './disk-usage.ts';
 import { FaultCounts } from './fault-counts.ts';
 import { Faults } from './faults.ts';
-import { showBulkFrame, showFrame } from './format-frame.ts';
+import { formatBulkFrame, formatFrame } from './format-frame.ts';
 import { History } from './history.ts';
 import { IntactDirectories } from './intact-directories.ts';
 import { Ledger } from './ledger.ts';
@@ -17,11 +17,11 @@ import { SimNode } from './node.ts';
 import { Operator } from './operator.ts';
 import { type Plan, planOf } from './plan.ts';
 import { Probe } from './probe.ts';
-import { goBackAtRaise } from './rollback.ts';
+import { rollBackDuringRaise } from './rollback.ts';
 import type { RunResult } from './run-result.ts';
-import { playScenario } from './scenarios.ts';
+import { runScenario } from './scenarios.ts';
 import { SessionClient } from './session-client.ts';
-import { FollowerClient } from './subscriber-client.ts';
+import { SubscriberClient } from './subscriber-client.ts';
 import { grow, sustainFault } from './sustained-fault.ts';
 import { TransactionClient } from './transaction-client.ts';
 import { Upgrades } from './upgrades.ts';
@@ -31,7 +31,7 @@ import { World } from './world.ts';
 const FLUSHING_SHARE = 0.15;
 
 /** The possible numbers of subscribers. They are small because comparing mirrors is slow. */
-const FOLLOWERS = [0, 0, 1, 2] as const;
+const SUBSCRIBER_COUNTS = [0, 0, 1, 2] as const;
 
 /** One for each user. */
 const SESSION_CLIENTS = 3;
@@ -41,7 +41,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const plan = planOf(seed);
   const random = new Random(seed, 2);
   const world = new World(onTrace);
-  world.say(() => JSON.stringify(plan));
+  world.trace(() => JSON.stringify(plan));
   const network = new Network(world, random.fork(1), plan.network);
   const checks = new ClusterChecks(world, plan, network);
   if (onTrace !== null) traceFrames(world, network);
@@ -53,26 +53,26 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
     { length: plan.clients },
     (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, flushes),
   );
-  const programs = Array.from(
-    { length: flushes ? 0 : plan.programs },
+  const libraryClients = Array.from(
+    { length: flushes ? 0 : plan.libraryClients },
     (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history),
   );
   const ledger = new Ledger(world);
-  const transactors = Array.from(
-    { length: flushes ? 0 : plan.transactors },
+  const transactionClients = Array.from(
+    { length: flushes ? 0 : plan.transactionClients },
     (_, i) => new TransactionClient(i, world, plan, new Random(seed, 600 + i), nodes, ledger),
   );
-  const followers = Array.from(
-    { length: new Random(seed, 700).pick(FOLLOWERS) },
-    (_, i) => new FollowerClient(i, world, new Random(seed, 701 + i), nodes, checks),
+  const subscribers = Array.from(
+    { length: new Random(seed, 700).pick(SUBSCRIBER_COUNTS) },
+    (_, i) => new SubscriberClient(i, world, new Random(seed, 701 + i), nodes, checks),
   );
-  checks.copies.isOff = followers.length === 0;
+  checks.mirrors.isDisabled = subscribers.length === 0;
   const lister = new ListingClient(900, world, plan, new Random(seed, 710), nodes, history);
   const sessionClients = Array.from(
     { length: plan.hasLogins ? SESSION_CLIENTS : 0 },
     (_, i) => new SessionClient(800 + i, world, plan, new Random(seed, 800 + i), nodes, checks.authors),
   );
-  const users = [...clients, ...programs, ...transactors, ...sessionClients];
+  const users = [...clients, ...libraryClients, ...transactionClients, ...sessionClients];
   const directories = new IntactDirectories(nodes);
   const operator = new Operator(world, plan, random.fork(4), nodes, directories, checks);
   const faultCounts = new FaultCounts();
@@ -81,62 +81,65 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const faults = new Faults(world, plan, random.fork(3), nodes, network, ...parts, faultCounts);
 
   const releaseLevel = holdLevelBack(world, plan, network);
-  const { oddFile } = plan;
-  for (const node of nodes) world.after(node.id === oddFile?.late ? oddFile.lateMs : 0, () => node.start());
-  for (const client of [...users, ...followers, lister]) client.begin();
-  if (oddFile !== null)
-    world.after(oddFile.rightAtMs, () => nodes.find(({ id }) => id === oddFile.node)?.correctFile(plan.nodeIds));
+  const { misconfiguration } = plan;
+  for (const node of nodes)
+    world.after(node.id === misconfiguration?.late ? misconfiguration.lateMs : 0, () => node.start());
+  for (const client of [...users, ...subscribers, lister]) client.begin();
+  if (misconfiguration !== null)
+    world.after(misconfiguration.correctedAtMs, () =>
+      nodes.find(({ id }) => id === misconfiguration.node)?.correctConfigFile(plan.nodeIds),
+    );
   faults.begin();
-  upgrades.mind();
+  upgrades.watchVersions();
   if (plan.sustainedFault === null) world.run(plan.faultPhaseMs, () => false);
   else {
-    if (plan.sustainedFault === 'oldFile') {
+    if (plan.sustainedFault === 'staleConfig') {
       // A snapshot transfer whose connection breaks on every third chunk would not finish in time.
       network.lossy = false;
       grow(world, plan, nodes, operator, checks);
       network.lossy = true;
     }
-    const affected = nodes.filter(({ begun }) => begun);
-    const happened = faultCounts.plan(`sustained fault: ${plan.sustainedFault}`);
-    sustainFault(world, plan, random, affected, network, faults, checks, history, happened);
+    const affected = nodes.filter(({ isProvisioned }) => isProvisioned);
+    const onInjected = faultCounts.plan(`sustained fault: ${plan.sustainedFault}`);
+    sustainFault(world, plan, random, affected, network, faults, checks, history, onInjected);
   }
 
   releaseLevel();
-  const raisesAmidFaults = checks.levels.raises;
-  world.say(() => 'the fault phase is over');
+  const raisesDuringFaults = checks.levels.raises;
+  world.trace(() => 'the fault phase is over');
   faults.end();
-  operator.mindFiles();
+  operator.watchConfigFiles();
   for (const client of users) client.finish();
   // Check reads first: requests that were accepted earlier or lost in transit must complete without a new write.
   waitForService(world, plan, 'read', nodes, history, checks);
   waitForService(world, plan, 'write', nodes, history, checks);
-  for (const client of [...users, ...followers, lister]) client.end();
+  for (const client of [...users, ...subscribers, lister]) client.end();
   waitForHealth(world, plan, nodes, checks);
-  const sceneOf = (stream: number) => {
+  const contextOf = (stream: number) => {
     const common = { world, plan, random: new Random(seed, stream), network, faults, directories, checks, history };
     return { ...common, nodes: membersOf(nodes, checks) };
   };
   // Until now, the nodes ran whichever version they were left with.
   upgrades.finish();
   if (plan.upgrade !== null && world.violation === null) {
-    const happened = faultCounts.plan('goBackAtRaise');
-    if (goBackAtRaise(sceneOf(13), upgrades)) happened();
+    const onInjected = faultCounts.plan('rollBackDuringRaise');
+    if (rollBackDuringRaise(contextOf(13), upgrades)) onInjected();
     waitForService(world, plan, 'write', nodes, history, checks);
     upgrades.finish();
     waitForHealth(world, plan, nodes, checks);
   }
   waitForLevel(world, plan, membersOf(nodes, checks));
   if (plan.scenario !== null && world.violation === null) {
-    const happened = faultCounts.plan(`scenario: ${plan.scenario}`);
-    if (playScenario(plan.scenario, sceneOf(7))) happened();
+    const onInjected = faultCounts.plan(`scenario: ${plan.scenario}`);
+    if (runScenario(plan.scenario, contextOf(7))) onInjected();
     waitForService(world, plan, 'write', nodes, history, checks);
     waitForHealth(world, plan, nodes, checks);
   }
   if (world.violation === null) {
-    judge(world, plan, history, ledger, membersOf(nodes, checks));
+    checkFinalState(world, plan, history, ledger, membersOf(nodes, checks));
     checkDiskUsage(world, plan, membersOf(nodes, checks));
   }
-  const undecided = world.violation === null && !history.judge();
+  const undecided = world.violation === null && !history.checkLinearizability();
   return {
     seed,
     violation: world.violation === null ? null : { check: world.violation.check, message: world.violation.message },
@@ -153,7 +156,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
     counts: {
       ...operator.counts,
       ...countsOf(checks, network),
-      raisesAmidFaults,
+      raisesDuringFaults,
       writesRefused: history.refused,
       transactions: ledger.committed,
     },
@@ -163,13 +166,13 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
 
 /** Collects the other event counts for the summary. */
 function countsOf(
-  { authors, copies, levels, members, snapshots }: ClusterChecks,
+  { authors, mirrors, levels, members, snapshots }: ClusterChecks,
   network: Network,
 ): Record<string, number> {
   const { taken, installed, kept, compactions } = snapshots;
   return {
     intrusionsRejected: authors.intrusionsRejected,
-    copiesCompared: copies.compared,
+    mirrorsCompared: mirrors.compared,
     snapshotsTaken: taken,
     snapshotsInstalled: installed,
     logsKept: kept,
@@ -199,7 +202,8 @@ function waitForService(
   const { electionTimeoutMs, requestTimeoutMs } = plan.timing;
   // A wiped node may receive the log one entry at a time, each read from one disk and written to another.
   const copyMs = checks.entriesCommitted * 2 * (plan.network.delayMs.max + plan.disk.latencyMs.max);
-  const limitMs = world.nowMs + 20 * electionTimeoutMs + requestTimeoutMs + 2 * plan.network.silenceMs + 3000 + copyMs;
+  const limitMs =
+    world.nowMs + 20 * electionTimeoutMs + requestTimeoutMs + 2 * plan.network.idleTimeoutMs + 3000 + copyMs;
   const probes = nodes.map((node, i) => {
     return { node, probe: new Probe(1000 + i, what, world, plan, node, history), hasBatches: node.watchAccepted() };
   });
@@ -208,10 +212,11 @@ function waitForService(
     isMember(node, checks) && (!probe.done || hasBatches());
   world.stabilize(limitMs, () => !probes.some(isWaiting));
   if (world.violation !== null) return;
-  const left = probes
+  const remaining = probes
     .filter(isWaiting)
     .map(({ node, probe }) => `${node.id}${probe.done ? ' (has batches left)' : ''}`);
-  if (left.length > 0) world.fail('liveness', `after all had healed, no ${what} in time at node ${left.join(', ')}`);
+  if (remaining.length > 0)
+    world.fail('liveness', `after all had healed, no ${what} in time at node ${remaining.join(', ')}`);
 }
 
 function isMember({ id, isSpare }: SimNode, { members }: ClusterChecks): boolean {
@@ -230,23 +235,23 @@ function membersOf(nodes: readonly SimNode[], checks: ClusterChecks): readonly S
 function waitForHealth(world: World, plan: Plan, nodes: readonly SimNode[], checks: ClusterChecks): void {
   if (world.violation !== null) return;
   const { electionTimeoutMs } = plan.timing;
-  const limitMs = world.nowMs + 60 * electionTimeoutMs + 2 * plan.network.silenceMs + 20_000;
-  const wrong = () => {
+  const limitMs = world.nowMs + 60 * electionTimeoutMs + 2 * plan.network.idleTimeoutMs + 20_000;
+  const unhealthyMembers = () => {
     const newest = checks.members.newestCommitted;
     if (newest === null) return [];
-    const unwell = newest.details.filter(({ id, directoryId, joins }) => {
+    const unhealthy = newest.details.filter(({ id, directoryId, joins }) => {
       const core = nodes.find((node) => node.id === id)?.running?.replica.core;
       return joins || core?.eligibility.directoryId !== directoryId || core.eligibility.lifecycle !== 'normal';
     });
-    const leads = nodes.some(({ id, running }) => {
+    const hasLeader = nodes.some(({ id, running }) => {
       return running?.replica.core.role === 'leader' && newest.voters.includes(id);
     });
-    return newest.votersOutgoing.length > 0 || !leads ? newest.details : unwell;
+    return newest.votersOutgoing.length > 0 || !hasLeader ? newest.details : unhealthy;
   };
-  world.stabilize(limitMs, () => wrong().length === 0);
-  const left = wrong();
-  if (left.length === 0 || world.violation !== null) return;
-  world.fail('healing', `these are not well again: ${JSON.stringify(left)}`);
+  world.stabilize(limitMs, () => unhealthyMembers().length === 0);
+  const remaining = unhealthyMembers();
+  if (remaining.length === 0 || world.violation !== null) return;
+  world.fail('healing', `these are not well again: ${JSON.stringify(remaining)}`);
 }
 
 /** Checks that once all members support the latest cluster level, the cluster reaches it and stays there. */
@@ -254,12 +259,12 @@ function waitForLevel(world: World, plan: Plan, nodes: readonly SimNode[]): void
   if (world.violation !== null) return;
   const { electionTimeoutMs } = plan.timing;
   const levels = () => nodes.map(({ running }) => running?.replica.status().level);
-  const isRisen = () => levels().every((level) => level === newer.highestSupportedLevel());
-  world.stabilize(world.nowMs + 1.2 * plan.levelDelayMs + 20 * electionTimeoutMs, isRisen);
-  if (!isRisen()) world.fail('liveness', `the level stays: ${levels().join(', ')}`);
+  const isRaised = () => levels().every((level) => level === newer.highestSupportedLevel());
+  world.stabilize(world.nowMs + 1.2 * plan.levelDelayMs + 20 * electionTimeoutMs, isRaised);
+  if (!isRaised()) world.fail('liveness', `the level stays: ${levels().join(', ')}`);
 }
 
-function judge(world: World, plan: Plan, history: History, ledger: Ledger, nodes: readonly SimNode[]): void {
+function checkFinalState(world: World, plan: Plan, history: History, ledger: Ledger, nodes: readonly SimNode[]): void {
   const running = nodes.filter(({ running }) => running !== null);
   // A node with unapplied entries may be partway through one, in which case its state corresponds to no index.
   const progress = () => {
@@ -268,12 +273,12 @@ function judge(world: World, plan: Plan, history: History, ledger: Ledger, nodes
       return { id, applied: status?.appliedIndex, committed: status?.commitIndex };
     });
   };
-  const isEven = () => {
+  const haveConverged = () => {
     const all = progress();
     return all.every(({ applied, committed }) => applied === committed && applied === all[0]?.applied);
   };
-  world.stabilize(world.nowMs + 10 * plan.timing.electionTimeoutMs, isEven);
-  if (!isEven()) world.fail('liveness', `some nodes do not catch up: ${JSON.stringify(progress())}`);
+  world.stabilize(world.nowMs + 10 * plan.timing.electionTimeoutMs, haveConverged);
+  if (!haveConverged()) world.fail('liveness', `some nodes do not catch up: ${JSON.stringify(progress())}`);
   if (world.violation !== null) return;
   const hashes = running.map(({ id, running }) => ({ id, hash: running?.replica.stateMachine.hash() }));
   if (hashes.some(({ hash }) => hash !== hashes[0]?.hash))
@@ -281,12 +286,14 @@ function judge(world: World, plan: Plan, history: History, ledger: Ledger, nodes
   const machine = running[0]?.running?.replica.stateMachine;
   if (machine === undefined) return;
   history.checkCounters((key) => Number(machine.get(key)?.value ?? 0));
-  ledger.judge(machine);
+  ledger.check(machine);
 }
 
 function traceFrames(world: World, network: Network): void {
   network.onDelivery = (from, to, frame, channel) =>
-    world.say(() => `${from}→${to}: ${channel === 'main' ? showFrame(frame, from, to) : showBulkFrame(frame, from)}`);
+    world.trace(
+      () => `${from}→${to}: ${channel === 'main' ? formatFrame(frame, from, to) : formatBulkFrame(frame, from)}`,
+    );
 }
 
 function cpuMs(): number {

@@ -3,7 +3,7 @@ export const SCENARIO_KINDS = [
   /**
    * A process dies after renaming a snapshot but before the rename is durable. After the next start, the power fails.
    */
-  'nameTakenBack',
+  'lostRename',
   /** A large write is torn and overwritten by a smaller one. Then smaller writes are torn just before its remains. */
   'tornTwice',
   /** A node's old disk is reinstalled, and its clients write as they did with the replacement disk. */

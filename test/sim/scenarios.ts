@@ -11,19 +11,19 @@ import { addressOf, type SimNode } from './node.ts';
 import { request } from './requests.ts';
 import type { ScenarioKind } from './scenario-kinds.ts';
 import {
-  ask,
-  comesUp,
-  FILLING_WRITES_MAX,
-  fill,
-  filling,
-  isAnswered,
+  FILLER_WRITES_MAX,
+  fillerWrite,
   isLogWrite,
+  isolate,
   KEY,
-  linkAnew,
-  otherThan,
-  type Scene,
-  separate,
+  pickOtherNode,
+  reconnect,
+  type ScenarioContext,
+  send,
+  startAndWait,
   wait,
+  waitForReplies,
+  writeUntil,
 } from './scenario-steps.ts';
 import { drainMicrotasks } from './world.ts';
 
@@ -39,38 +39,38 @@ const SNAPSHOT_LOG_BYTES_MAX = 64 * 1024;
  */
 const DISK_OPERATIONS_PER_WRITE = 8;
 /** Spans many sectors, so that much of a torn write can survive. */
-const LONG_WRITE_BYTES = 6 * 512;
+const LARGE_WRITE_BYTES = 6 * 512;
 const ROUNDS = 4;
 
 /** Returns whether the scenario ran to completion. */
-export function playScenario(kind: ScenarioKind, scene: Scene): boolean {
-  const { world } = scene;
-  world.say(() => `scenario: ${kind}`);
-  const isOver = SCENARIOS[kind](scene);
-  world.say(() => (isOver ? 'the scenario is over' : 'the scenario finds no occasion'));
-  scene.network.healAll();
-  for (const node of scene.nodes) {
-    node.disk.goOnEverywhere();
-    if (!node.ended) node.start();
+export function runScenario(kind: ScenarioKind, context: ScenarioContext): boolean {
+  const { world } = context;
+  world.trace(() => `scenario: ${kind}`);
+  const isCompleted = SCENARIOS[kind](context);
+  world.trace(() => (isCompleted ? 'the scenario is over' : 'the scenario finds no occasion'));
+  context.network.healAll();
+  for (const node of context.nodes) {
+    node.disk.releaseHungOperations();
+    if (!node.isRemoved) node.start();
   }
   // Nodes that were down may have a lot to write, which is slow on disks that preallocate in small steps.
-  const catchUpMs = FILLING_WRITES_MAX * DISK_OPERATIONS_PER_WRITE * scene.plan.disk.latencyMs.max;
-  world.run(world.nowMs + catchUpMs, () => areEven(scene));
-  return isOver;
+  const catchUpMs = FILLER_WRITES_MAX * DISK_OPERATIONS_PER_WRITE * context.plan.disk.latencyMs.max;
+  world.run(world.nowMs + catchUpMs, () => haveConverged(context));
+  return isCompleted;
 }
 
-function areEven({ nodes }: Scene): boolean {
+function haveConverged({ nodes }: ScenarioContext): boolean {
   const ends = nodes.map(({ running }) => running?.replica.status().appliedIndex);
   return ends.every((end) => end !== undefined && end === ends[0]);
 }
 
-function takesSnapshots({ plan }: Scene): boolean {
+function takesSnapshots({ plan }: ScenarioContext): boolean {
   return plan.limits.snapshotLogBytes <= SNAPSHOT_LOG_BYTES_MAX;
 }
 
 /** Each function returns true if its scenario ran to completion. */
-const SCENARIOS: Record<ScenarioKind, (scene: Scene) => boolean> = {
-  nameTakenBack,
+const SCENARIOS: Record<ScenarioKind, (context: ScenarioContext) => boolean> = {
+  lostRename,
   tornTwice,
   oldDiskWrites,
   lateRegistration,
@@ -83,56 +83,56 @@ const SCENARIOS: Record<ScenarioKind, (scene: Scene) => boolean> = {
   allSuspended,
 };
 
-function nameTakenBack(scene: Scene): boolean {
-  const { random, nodes } = scene;
+function lostRename(context: ScenarioContext): boolean {
+  const { random, nodes } = context;
   const victim = random.pick(nodes);
-  if (!takesSnapshots(scene)) return false;
+  if (!takesSnapshots(context)) return false;
   victim.disk.hangAt(({ kind, path }) => kind === 'syncDirectory' && path.endsWith('/snapshots'));
-  if (!fill(scene, otherThan(scene, victim), () => victim.disk.hangs)) return false;
+  if (!writeUntil(context, pickOtherNode(context, victim), () => victim.disk.hangs)) return false;
   victim.kill();
-  victim.disk.goOnEverywhere();
-  if (!comesUp(scene, victim)) return false;
-  wait(scene, random.skewed(0, 3));
+  victim.disk.releaseHungOperations();
+  if (!startAndWait(context, victim)) return false;
+  wait(context, random.skewed(0, 3));
   victim.powerLoss();
-  return comesUp(scene, victim);
+  return startAndWait(context, victim);
 }
 
-function tornTwice(scene: Scene): boolean {
-  const { random, faults } = scene;
+function tornTwice(context: ScenarioContext): boolean {
+  const { random, faults } = context;
   const victim = faults.leader();
   if (victim === null) return false;
-  separate(scene, victim);
-  victim.disk.hangAt((operation) => isLogWrite(operation) && operation.length >= LONG_WRITE_BYTES);
-  ask(scene, victim, Array.from({ length: 6 }, filling), false);
-  const isLong = wait(scene, 0.5, () => victim.disk.hangs);
+  isolate(context, victim);
+  victim.disk.hangAt((operation) => isLogWrite(operation) && operation.length >= LARGE_WRITE_BYTES);
+  send(context, victim, Array.from({ length: 6 }, fillerWrite), false);
+  const isLarge = wait(context, 0.5, () => victim.disk.hangs);
   victim.powerLoss();
-  victim.disk.goOnEverywhere();
-  if (!isLong) return false;
+  victim.disk.releaseHungOperations();
+  if (!isLarge) return false;
   // The other nodes must continue without the torn write.
-  if (scene.nodes.length > 1 && !wait(scene, 20, () => faults.leader() !== null)) return false;
-  scene.network.healAll();
+  if (context.nodes.length > 1 && !wait(context, 20, () => faults.leader() !== null)) return false;
+  context.network.healAll();
   for (let round = 0; round < ROUNDS; round++) {
-    if (!comesUp(scene, victim) || !wait(scene, 20, () => faults.leader() !== null)) return false;
-    wait(scene, 1);
+    if (!startAndWait(context, victim) || !wait(context, 20, () => faults.leader() !== null)) return false;
+    wait(context, 1);
     const length = random.pick([2, 3, 4]) * 512;
     victim.disk.hangAt((operation) => isLogWrite(operation) && operation.length >= length);
-    const isTorn = fill(scene, otherThan(scene, victim), () => victim.disk.hangs, length);
+    const isTorn = writeUntil(context, pickOtherNode(context, victim), () => victim.disk.hangs, length);
     victim.powerLoss();
-    victim.disk.goOnEverywhere();
+    victim.disk.releaseHungOperations();
     if (!isTorn) return false;
   }
-  return comesUp(scene, victim);
+  return startAndWait(context, victim);
 }
 
-function oldDiskWrites(scene: Scene): boolean {
-  const { world, plan, random, nodes, directories, checks } = scene;
+function oldDiskWrites(context: ScenarioContext): boolean {
+  const { world, plan, random, nodes, directories, checks } = context;
   const victim = random.pick(nodes);
-  const other = otherThan(scene, victim);
+  const other = pickOtherNode(context, victim);
   // The operator who sets up a wiped node must list members that exist.
   const areInitialMembers = nodes.length === plan.nodeIds.length && !nodes.some(({ isSpare }) => isSpare);
-  if (nodes.length < 3 || !areInitialMembers || !directories.mayHarm(victim)) return false;
-  const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
-  if (!isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
+  if (nodes.length < 3 || !areInitialMembers || !directories.mayLoseData(victim)) return false;
+  const increment = [request({ kind: 'incr', key: KEY, delta: 1 })];
+  if (!waitForReplies(context, send(context, other, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
   // Add another disk that the cluster knows about by the time it is lost, although the node itself has not learned
   // that.
   if (random.chance(0.5)) {
@@ -142,45 +142,45 @@ function oldDiskWrites(scene: Scene): boolean {
         ({ directoryId }) => directoryId === victim.core?.eligibility.directoryId,
       );
     if (
-      !comesUp(scene, victim) ||
-      !wait(scene, 40, () => victim.core?.eligibility.directoryId !== 0 && isNamed() === true)
+      !startAndWait(context, victim) ||
+      !wait(context, 40, () => victim.core?.eligibility.directoryId !== 0 && isNamed() === true)
     )
       return false;
-    if (!directories.mayHarm(victim)) return false;
+    if (!directories.mayLoseData(victim)) return false;
   }
   victim.wipe(nodes.map(({ id }) => id));
-  if (!comesUp(scene, victim)) return false;
-  if (!wait(scene, 40, () => victim.core?.eligibility.lifecycle === 'normal')) return false;
-  if (!isAnswered(scene, ask(scene, victim, counting))) return false;
-  if (!victim.hasOldDisk || !directories.mayHarm(victim)) return false;
-  separate(scene, victim);
-  victim.swapBack();
-  if (!comesUp(scene, victim)) return false;
-  ask(scene, victim, counting);
-  const isAccepted = wait(scene, 1, () => (victim.running?.view.batches.length ?? 0) > 0);
-  scene.network.healAll();
-  wait(scene, 20);
+  if (!startAndWait(context, victim)) return false;
+  if (!wait(context, 40, () => victim.core?.eligibility.lifecycle === 'normal')) return false;
+  if (!waitForReplies(context, send(context, victim, increment))) return false;
+  if (!victim.hasOldDisk || !directories.mayLoseData(victim)) return false;
+  isolate(context, victim);
+  victim.restoreOldDisk();
+  if (!startAndWait(context, victim)) return false;
+  send(context, victim, increment);
+  const isAccepted = wait(context, 1, () => (victim.running?.view.batches.length ?? 0) > 0);
+  context.network.healAll();
+  wait(context, 20);
   return isAccepted && world.violation === null;
 }
 
-function lateRegistration(scene: Scene): boolean {
-  const { nodes, faults } = scene;
+function lateRegistration(context: ScenarioContext): boolean {
+  const { nodes, faults } = context;
   const leader = faults.leader();
   if (nodes.length < 3 || leader === null) return false;
-  const victim = otherThan(scene, leader);
+  const victim = pickOtherNode(context, leader);
   const sessionOf = () => victim.running?.view.batches.sessionId ?? 0;
-  const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
-  if (!isAnswered(scene, ask(scene, leader, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
+  const increment = [request({ kind: 'incr', key: KEY, delta: 1 })];
+  if (!waitForReplies(context, send(context, leader, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
   const ended = victim.running?.view.incarnation;
   victim.kill();
-  if (ended === undefined || !comesUp(scene, victim)) return false;
-  if (!wait(scene, 10, () => sessionOf() > 0)) return false;
+  if (ended === undefined || !startAndWait(context, victim)) return false;
+  if (!wait(context, 10, () => sessionOf() > 0)) return false;
   const sessionId = sessionOf();
   if (faults.leader() !== leader) return false;
   register(leader, victim.id, ended);
-  const question = ask(scene, victim, counting);
-  const isSuperseded = wait(scene, 10, () => sessionOf() === 0);
-  return isSuperseded && isAnswered(scene, question) && sessionOf() > sessionId;
+  const exchange = send(context, victim, increment);
+  const isSuperseded = wait(context, 10, () => sessionOf() === 0);
+  return isSuperseded && waitForReplies(context, exchange) && sessionOf() > sessionId;
 }
 
 /** Delivers a registration to the leader, as if a peer connection had delayed it for a long time. */
@@ -192,72 +192,76 @@ function register({ core, incarnation, running }: SimNode, proposer: number, reg
   incarnation?.call(() => running.replica.peerEvents.onFrame(proposer, frame));
 }
 
-function foreignDirectory(scene: Scene): boolean {
-  const { world, random, nodes, directories } = scene;
+function foreignDirectory(context: ScenarioContext): boolean {
+  const { world, random, nodes, directories } = context;
   const victim = random.pick(nodes);
-  const other = otherThan(scene, victim);
-  if (nodes.length < 3 || !directories.mayHarm(victim)) return false;
-  if (!isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'ours' })]))) return false;
-  victim.mountForeign(foreignDisk(scene, victim));
-  if (!comesUp(scene, victim)) return false;
+  const other = pickOtherNode(context, victim);
+  if (nodes.length < 3 || !directories.mayLoseData(victim)) return false;
+  if (!waitForReplies(context, send(context, other, [request({ kind: 'set', key: KEY, value: 'ours' })]))) return false;
+  victim.mountForeign(foreignDisk(context, victim));
+  if (!startAndWait(context, victim)) return false;
   // Any reply would have to contain a value from this cluster.
-  const reading = ask(scene, victim, [request({ kind: 'get', key: KEY })]);
-  const isServed = isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'ours, later' })]));
-  wait(scene, 20, () => reading.over);
+  const reading = send(context, victim, [request({ kind: 'get', key: KEY })]);
+  const isServed = waitForReplies(
+    context,
+    send(context, other, [request({ kind: 'set', key: KEY, value: 'ours, later' })]),
+  );
+  wait(context, 20, () => reading.isFinished);
   const { healthProblem = '' } = victim.running?.replica.status() ?? {};
   if (healthProblem === '')
     world.fail('one history', `node ${victim.id} has a directory of another history and says nothing`);
   // Follow the remedy in the error message.
   victim.wipe(nodes.map(({ id }) => id));
-  return comesUp(scene, victim) && isServed;
+  return startAndWait(context, victim) && isServed;
 }
 
-function flippedBit(scene: Scene): boolean {
-  const { world, random, nodes, faults, directories } = scene;
+function flippedBit(context: ScenarioContext): boolean {
+  const { world, random, nodes, faults, directories } = context;
   const victim = random.pick(nodes);
-  const other = otherThan(scene, victim);
-  if (nodes.length < 3 || !directories.mayHarm(victim)) return false;
+  const other = pickOtherNode(context, victim);
+  if (nodes.length < 3 || !directories.mayLoseData(victim)) return false;
   const item = request({ kind: 'set', key: FLIPPED_KEY, value: 'as it should be' });
-  if (!isAnswered(scene, ask(scene, other, [item], false)) || !wait(scene, 20, () => areEven(scene))) return false;
+  if (!waitForReplies(context, send(context, other, [item], false)) || !wait(context, 20, () => haveConverged(context)))
+    return false;
   const leader = faults.leader();
-  const isThere = leader === null ? null : victim.flipBit(FLIPPED_KEY);
-  if (leader === null || isThere === null) return false;
+  const isStillCorrupted = leader === null ? null : victim.flipBit(FLIPPED_KEY);
+  if (leader === null || isStillCorrupted === null) return false;
   leader.incarnation?.call(() => void leader.running?.replica.check().catch(() => {}));
   const problem = () => victim.running?.replica.status().healthProblem ?? '';
-  const isFound = wait(scene, 60, () => problem().includes('has digest'));
-  if (!isFound && isThere())
+  const isDetected = wait(context, 60, () => problem().includes('has digest'));
+  if (!isDetected && isStillCorrupted())
     world.fail('divergence is found', `node ${victim.id}, with a bit flipped, says "${problem()}"`);
-  const isServed = isAnswered(scene, ask(scene, other, [request({ kind: 'set', key: KEY, value: 'later' })]));
+  const isServed = waitForReplies(context, send(context, other, [request({ kind: 'set', key: KEY, value: 'later' })]));
   // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
-  return comesUp(scene, victim) && isServed && isFound;
+  return startAndWait(context, victim) && isServed && isDetected;
 }
 
-function flippedEntry(scene: Scene): boolean {
-  const { world, random, nodes, directories, checks } = scene;
+function flippedEntry(context: ScenarioContext): boolean {
+  const { world, random, nodes, directories, checks } = context;
   const victim = random.pick(nodes);
-  const other = otherThan(scene, victim);
-  if (nodes.length < 3 || !directories.mayHarm(victim)) return false;
-  const write = (value: string) => ask(scene, other, [request({ kind: 'set', key: KEY, value })]);
-  if (!isAnswered(scene, write('before')) || !wait(scene, 20, () => areEven(scene))) return false;
+  const other = pickOtherNode(context, victim);
+  if (nodes.length < 3 || !directories.mayLoseData(victim)) return false;
+  const write = (value: string) => send(context, other, [request({ kind: 'set', key: KEY, value })]);
+  if (!waitForReplies(context, write('before')) || !wait(context, 20, () => haveConverged(context))) return false;
   checks.flippedNode = victim.id;
-  const isThere = victim.flipEntry();
-  if (isThere === null) return false;
-  const isServed = isAnswered(scene, write('behind'));
+  const isStillCorrupted = victim.flipEntry();
+  if (isStillCorrupted === null) return false;
+  const isServed = waitForReplies(context, write('behind'));
   const problem = () => victim.running?.replica.status().healthProblem ?? '';
-  const isFound = wait(scene, 60, () => problem().includes('differs before entry'));
-  if (!isFound && isThere())
+  const isDetected = wait(context, 60, () => problem().includes('differs before entry'));
+  if (!isDetected && isStillCorrupted())
     world.fail('divergence is found', `node ${victim.id}, with a bit of its log flipped, says "${problem()}"`);
   // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
-  return comesUp(scene, victim) && isServed && isFound;
+  return startAndWait(context, victim) && isServed && isDetected;
 }
 
 /** Only this scenario writes the key, and no client reads it. */
 const FLIPPED_KEY = `${KEY}-flipped`;
 
 /** Builds the directory of a voter in a different cluster that has the same nodes, a longer log and later terms. */
-function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): MemoryDisk {
+function foreignDisk({ plan, nodes, random }: ScenarioContext, { id, core }: SimNode): MemoryDisk {
   const disk = new MemoryDisk();
   const state = new StateMachine();
   state.apply(createRegistrationBatch(ENTRY_HEADER_BYTES, id, 1), ENTRY_HEADER_BYTES, 1, null);
@@ -286,83 +290,84 @@ function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): Mem
   return disk;
 }
 
-function keptTail(scene: Scene): boolean {
-  const { nodes, faults, network } = scene;
+function keptTail(context: ScenarioContext): boolean {
+  const { nodes, faults, network } = context;
   const leader = faults.leader();
-  if (nodes.length !== 3 || leader?.core == null || !takesSnapshots(scene)) return false;
-  const follower = otherThan(scene, leader);
+  if (nodes.length !== 3 || leader?.core == null || !takesSnapshots(context)) return false;
+  const follower = pickOtherNode(context, leader);
   const next = nodes.find((node) => node !== leader && node !== follower);
   if (next === undefined) return false;
   const endOf = (node: SimNode) => node.core?.log.lastIndex ?? 0;
   const startOf = (node: SimNode) => node.core?.log.snapshotIndex ?? 0;
   // The next leader takes no snapshot, and so keeps its log.
-  const takesNone = () => next.disk.hangAt(({ path }) => path.includes('/snapshots/') && path.endsWith('.tmp'));
-  takesNone();
-  separate(scene, follower);
-  if (!fill(scene, leader, () => startOf(leader) > endOf(follower))) return false;
+  const blockSnapshots = () => next.disk.hangAt(({ path }) => path.includes('/snapshots/') && path.endsWith('.tmp'));
+  blockSnapshots();
+  isolate(context, follower);
+  if (!writeUntil(context, leader, () => startOf(leader) > endOf(follower))) return false;
   // After a restart the node has lost its commit index, and no peer sends it one.
   next.kill();
-  separate(scene, next);
-  linkAnew(scene, follower, leader);
-  if (!comesUp(scene, next)) return false;
+  isolate(context, next);
+  reconnect(context, follower, leader);
+  if (!startAndWait(context, next)) return false;
   // The whole snapshot has arrived, but is slow to become durable.
   follower.disk.hangAt(({ kind, path }) => kind === 'sync' && path.endsWith('.part'));
-  if (!wait(scene, 20, () => follower.disk.hangs)) return false;
+  if (!wait(context, 20, () => follower.disk.hangs)) return false;
   const snapshot = leader.core?.snapshot?.index ?? 0;
   if (startOf(next) > endOf(follower) || endOf(next) < snapshot) return false;
   leader.kill();
-  linkAnew(scene, follower, next);
-  if (!wait(scene, 20, () => endOf(follower) >= snapshot)) return false;
+  reconnect(context, follower, next);
+  if (!wait(context, 20, () => endOf(follower) >= snapshot)) return false;
   // Drop the follower's acknowledgments, so that nothing more is committed.
   network.partition(follower.id, next.id);
   if ((follower.core?.log.commitIndex ?? snapshot) >= snapshot) return false;
-  const { installed } = scene.checks.snapshots;
-  follower.disk.goOnEverywhere();
-  return wait(scene, 3, () => scene.checks.snapshots.installed > installed);
+  const { installed } = context.checks.snapshots;
+  follower.disk.releaseHungOperations();
+  return wait(context, 3, () => context.checks.snapshots.installed > installed);
 }
 
-function slowLog(scene: Scene): boolean {
-  const { nodes, faults } = scene;
+function slowLog(context: ScenarioContext): boolean {
+  const { nodes, faults } = context;
   const before = faults.leader();
-  if (nodes.length < 3 || before === null || !takesSnapshots(scene)) return false;
-  const follower = otherThan(scene, before);
-  separate(scene, follower);
+  if (nodes.length < 3 || before === null || !takesSnapshots(context)) return false;
+  const follower = pickOtherNode(context, before);
+  isolate(context, follower);
   const { incarnation, running } = before;
   incarnation?.call(() => void running?.replica.transferLeadership());
-  if (!wait(scene, 10, () => ![before, null].includes(faults.leader()))) return false;
+  if (!wait(context, 10, () => ![before, null].includes(faults.leader()))) return false;
   const leader = faults.leader();
   const core = leader?.core;
   if (leader === null || core == null) return false;
-  if (!fill(scene, leader, () => core.snapshot?.term === core.term)) return false;
+  if (!writeUntil(context, leader, () => core.snapshot?.term === core.term)) return false;
   follower.disk.hangAt(isLogWrite);
-  scene.network.healAll();
+  context.network.healAll();
   const isOffered = () => core.leading?.progress.get(follower.id)?.state === 'snapshot';
-  if (!fill(scene, leader, isOffered)) return false;
-  wait(scene, 4);
+  if (!writeUntil(context, leader, isOffered)) return false;
+  wait(context, 4);
   return isOffered();
 }
 
-function slowReader(scene: Scene): boolean {
-  const { nodes, faults } = scene;
+function slowReader(context: ScenarioContext): boolean {
+  const { nodes, faults } = context;
   const leader = faults.leader();
   const core = leader?.core;
-  if (nodes.length < 3 || leader === null || core == null || !takesSnapshots(scene)) return false;
-  const follower = otherThan(scene, leader);
-  separate(scene, follower);
+  if (nodes.length < 3 || leader === null || core == null || !takesSnapshots(context)) return false;
+  const follower = pickOtherNode(context, leader);
+  isolate(context, follower);
   const wanted = (follower.core?.log.lastIndex ?? 0) + 1;
-  if (!fill(scene, leader, () => core.log.firstCachedIndex > wanted) || core.log.snapshotIndex >= wanted) return false;
+  if (!writeUntil(context, leader, () => core.log.firstCachedIndex > wanted) || core.log.snapshotIndex >= wanted)
+    return false;
   const isFetching = () => core.leading?.progress.get(follower.id)?.readingBack === true;
   leader.disk.hangAt(({ kind }) => kind === 'open' && isFetching() && !leader.disk.hangs);
-  linkAnew(scene, follower, leader);
-  if (!wait(scene, 5, () => leader.disk.hangs)) return false;
-  if (!fill(scene, leader, () => (leader.running?.view.wal.firstIndex ?? 0) > wanted)) return false;
-  wait(scene, 1);
-  leader.disk.goOnEverywhere();
-  return wait(scene, 5, () => !isFetching());
+  reconnect(context, follower, leader);
+  if (!wait(context, 5, () => leader.disk.hangs)) return false;
+  if (!writeUntil(context, leader, () => (leader.running?.view.wal.firstIndex ?? 0) > wanted)) return false;
+  wait(context, 1);
+  leader.disk.releaseHungOperations();
+  return wait(context, 5, () => !isFetching());
 }
 
-function allSuspended(scene: Scene): boolean {
-  const { world, plan, random, nodes, faults } = scene;
+function allSuspended(context: ScenarioContext): boolean {
+  const { world, plan, random, nodes, faults } = context;
   const leader = faults.leader();
   // A write must take much less time than the item's TTL.
   if (leader === null || plan.timing.electionTimeoutMs > LEASE_SECONDS * 50) return false;
@@ -370,29 +375,29 @@ function allSuspended(scene: Scene): boolean {
   const ordered = random.chance(0.5) ? nodes : [...nodes].reverse();
   for (const node of ordered) {
     node.pause();
-    wait(scene, random.next() * spreadTimeouts);
+    wait(context, random.next() * spreadTimeouts);
   }
   const lease = request({ kind: 'set', key: LEASE_KEY, value: 'held' }, LEASE_SECONDS);
-  const taking = ask(scene, leader, [lease], false);
-  pass(scene, random.between(1, 10) * LEASE_SECONDS);
+  const taking = send(context, leader, [lease], false);
+  advanceTime(context, random.between(1, 10) * LEASE_SECONDS);
   for (const node of ordered) {
-    node.goOn();
-    wait(scene, random.next() * spreadTimeouts);
+    node.resume();
+    wait(context, random.next() * spreadTimeouts);
   }
-  if (!isAnswered(scene, taking)) return false;
+  if (!waitForReplies(context, taking)) return false;
   // If one clock is wrong and it is the only other clock that the leader knows, the leader can't tell which of the two
   // is right.
   const clocks = nodes.map(({ incarnation }) => incarnation?.clock.wallMs() ?? 0);
   if (Math.max(...clocks) - Math.min(...clocks) > LEASE_SECONDS * 100) return false;
-  pass(scene, LEASE_SECONDS / 4);
+  advanceTime(context, LEASE_SECONDS / 4);
   // This entry advances the time in the log to that of the clocks.
-  if (!isAnswered(scene, ask(scene, leader, [filling()], false)) || leader.running === null) return false;
+  if (!waitForReplies(context, send(context, leader, [fillerWrite()], false)) || leader.running === null) return false;
   if (leader.running.replica.get(LEASE_KEY) === undefined)
     world.fail('items live as long as they should', 'after a quarter of its time, an item has expired');
   return true;
 }
 
-function pass({ world }: Scene, seconds: number): void {
+function advanceTime({ world }: ScenarioContext, seconds: number): void {
   world.run(world.nowMs + seconds * 1000, () => false);
 }
 

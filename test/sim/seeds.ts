@@ -6,7 +6,7 @@ import type { RunResult } from './run-result.ts';
 const TRIES_MAX = 40;
 
 /** Runs one seed. Throws if an invariant was violated, or if the linearizability check reached no verdict. */
-export async function runKept(seed: number): Promise<RunResult> {
+export async function runChecked(seed: number): Promise<RunResult> {
   const result = await run(seed);
   if (result.violation !== null) throw new Error(`seed ${seed}: ${result.violation.message}`);
   if (result.undecided) throw new Error(`seed ${seed}: no verdict on its history`);
@@ -17,7 +17,7 @@ export async function runKept(seed: number): Promise<RunResult> {
  * Runs seeds whose plan `has` a fault until the fault occurs with the effect that the test `wants`. Which seed that is
  * changes with the source. Throws if the fault never occurs, or if an invariant is violated.
  */
-export async function runUntilHappened(
+export async function runUntilInjected(
   fault: string,
   has: (plan: Plan) => boolean,
   wants: (result: RunResult) => boolean = () => true,
@@ -28,8 +28,8 @@ export async function runUntilHappened(
     // Use only small clusters, which are cheaper to simulate.
     if (plan.clients > 6 || plan.nodeIds.length > 3 || !has(plan)) continue;
     tries++;
-    const result = await runKept(seed);
-    if ((result.faults[fault]?.happened ?? 0) > 0 && wants(result)) return result;
+    const result = await runChecked(seed);
+    if ((result.faults[fault]?.injected ?? 0) > 0 && wants(result)) return result;
   }
   throw new Error(`${fault} took place in none of ${TRIES_MAX} seeds that plan it`);
 }

@@ -56,7 +56,7 @@ export class SessionClient {
 
   end(): void {
     this.finish();
-    this.#leave(this.#visit);
+    this.#disconnect(this.#visit);
   }
 
   #connect(): void {
@@ -69,7 +69,7 @@ export class SessionClient {
       const reply = reader.next();
       if (reply !== null && visit !== null && visit === this.#visit) this.#handleReply(visit, reply.line);
     };
-    const socket = node.connect({ onBytes, onClosed: () => this.#leave(visit) }, this.#id);
+    const socket = node.connect({ onBytes, onClosed: () => this.#disconnect(visit) }, this.#id);
     const known = this.#checks.sessions;
     const session = known.length > 0 && this.#random.chance(0.85) ? this.#random.pick(known) : '';
     const visit: Visit | null = socket && machine ? { socket, machine, session, last: 0, attempt: null } : null;
@@ -79,22 +79,22 @@ export class SessionClient {
       return;
     }
     this.#send(visit, () => (session === '' ? 'session' : `session ${session} 1`));
-    this.#world.after(this.#plan.patienceMs, () => this.#leave(visit));
+    this.#world.after(this.#plan.clientTimeoutMs, () => this.#disconnect(visit));
   }
 
   #send(visit: Visit, requestOf: (needsAuthor: boolean) => string): void {
     const { level, timeMs } = visit.machine;
     const needsAuthor = level >= AUTHOR_LEVEL;
-    visit.attempt = { user: userOf(this.#id), call: this.#world.nextMoment(), needsAuthor, sentAtMs: timeMs };
+    visit.attempt = { user: userOf(this.#id), call: this.#world.nextTimestamp(), needsAuthor, sentAtMs: timeMs };
     const request = requestOf(needsAuthor);
-    this.#world.say(() => `s${this.#id}: ${JSON.stringify(request)} at level ${level}`);
+    this.#world.trace(() => `s${this.#id}: ${JSON.stringify(request)} at level ${level}`);
     visit.socket.send(Buffer.from(`${request}\r\n`));
   }
 
   #handleReply(visit: Visit, line: string): void {
     const { attempt, machine } = visit;
     if (attempt === null) return;
-    this.#world.say(() => `s${this.#id}: ${line}`);
+    this.#world.trace(() => `s${this.#id}: ${line}`);
     const [, opened, last] = /^OK (\S+) (\d+)$/.exec(line) ?? [];
     if (opened !== undefined) {
       if (visit.session === '') this.#checks.sessions.push(opened);
@@ -105,11 +105,11 @@ export class SessionClient {
     if (isAccepted) this.#checks.accepted(visit.session, attempt);
     else if (line.startsWith('SERVER_ERROR session ended'))
       this.#checks.rejected(visit.session, attempt, machine.timeMs);
-    if (!isAccepted || this.#random.chance(0.4)) this.#leave(visit);
+    if (!isAccepted || this.#random.chance(0.4)) this.#disconnect(visit);
     else this.#send(visit, (needsAuthor) => `${++visit.last} set ${signedKey(this.#id, needsAuthor)} 0 0 5\r\nvalue`);
   }
 
-  #leave(visit: Visit | null): void {
+  #disconnect(visit: Visit | null): void {
     if (visit === null || visit !== this.#visit) return;
     this.#visit = null;
     visit.socket.abort();

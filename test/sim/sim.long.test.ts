@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Plan } from './plan.ts';
 import { SCENARIO_KINDS } from './scenario-kinds.ts';
-import { runKept, runUntilHappened } from './seeds.ts';
+import { runChecked, runUntilInjected } from './seeds.ts';
 import { SUSTAINED_FAULT_KINDS } from './sustained-fault-kinds.ts';
 
 /**
@@ -11,7 +11,7 @@ import { SUSTAINED_FAULT_KINDS } from './sustained-fault-kinds.ts';
 describe('the simulator', () => {
   it('produces the same trace hash when a seed is rerun', async () => {
     for (const seed of [1, 5, 7]) {
-      const [once, again] = [await runKept(seed), await runKept(seed)];
+      const [once, again] = [await runChecked(seed), await runChecked(seed)];
       expect(again.traceHash, `seed ${seed}`).toBe(once.traceHash);
       expect(again.events).toBe(once.events);
     }
@@ -19,32 +19,35 @@ describe('the simulator', () => {
 
   it('verifies that sessions are protected from other users after the cluster level is raised during faults', async () => {
     const has = ({ authorsFromMs, faults }: Plan) => authorsFromMs > 0 && faults.includes('kill');
-    await runUntilHappened('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
+    await runUntilInjected('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
   });
 
   it.each(SUSTAINED_FAULT_KINDS)(
     'verifies that the cluster keeps serving during the sustained fault %s',
     async (kind) => {
-      await runUntilHappened(`sustained fault: ${kind}`, ({ sustainedFault }) => sustainedFault === kind);
+      await runUntilInjected(`sustained fault: ${kind}`, ({ sustainedFault }) => sustainedFault === kind);
     },
   );
 
   it.each(SCENARIO_KINDS)('verifies that a cluster survives the scenario %s', async (kind) => {
-    await runUntilHappened(`scenario: ${kind}`, ({ scenario }) => scenario === kind);
+    await runUntilInjected(`scenario: ${kind}`, ({ scenario }) => scenario === kind);
   });
 
-  it.each(['wipe', 'rot', 'swapBack'] as const)('verifies that a cluster recovers from the fault %s', async (kind) => {
-    const has = ({ sustainedFault, nodeIds, faults }: Plan) =>
-      sustainedFault === null && nodeIds.length > 1 && faults.includes(kind);
-    // A corrupt snapshot does not affect voting eligibility.
-    await runUntilHappened(kind, has, ({ counts }) => (counts['recoveries'] ?? 0) > 0);
-  });
+  it.each(['wipe', 'corruptDisk', 'restoreOldDisk'] as const)(
+    'verifies that a cluster recovers from the fault %s',
+    async (kind) => {
+      const has = ({ sustainedFault, nodeIds, faults }: Plan) =>
+        sustainedFault === null && nodeIds.length > 1 && faults.includes(kind);
+      // A corrupt snapshot does not affect voting eligibility.
+      await runUntilInjected(kind, has, ({ counts }) => (counts['recoveries'] ?? 0) > 0);
+    },
+  );
 
   it.each(['addMember', 'removeMember', 'replaceMember', 'promoteMember'] as const)(
     'verifies that %s completes',
     async (kind) => {
       const has = ({ sustainedFault, faults }: Plan) => sustainedFault === null && faults.includes(kind);
-      const { counts } = await runUntilHappened(kind, has);
+      const { counts } = await runUntilInjected(kind, has);
       expect(counts['configurations']).toBeGreaterThan(0);
     },
   );

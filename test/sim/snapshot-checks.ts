@@ -49,8 +49,8 @@ export class SnapshotChecks {
     if (incarnation.alive) this.#checkState(incarnation, machine, index, 'has installed');
   }
 
-  /** `agrees` is whether the log contained the last entry of the received snapshot before the step. */
-  stepped(incarnation: Incarnation, core: Core, input: Input, effects: Effects, agrees: boolean): void {
+  /** `hasSnapshotEntry` is whether the log contained the last entry of the received snapshot before the step. */
+  stepped(incarnation: Incarnation, core: Core, input: Input, effects: Effects, hasSnapshotEntry: boolean): void {
     const { log, snapshot } = core;
     if (input.kind === 'compact') this.compactions++;
     if (log.snapshotIndex > 0 && (snapshot === null || snapshot.index < log.snapshotIndex)) {
@@ -59,7 +59,7 @@ export class SnapshotChecks {
     if (input.kind === 'tick') this.#checkOffers(core, effects);
     if (effects.install === null) return;
     const { index, term, resetLog } = effects.install;
-    if (agrees && resetLog) {
+    if (hasSnapshotEntry && resetLog) {
       this.#fail(`node ${core.id} drops what its log holds behind entry ${index}, where the two agree`);
     }
     if (!resetLog) this.kept++;

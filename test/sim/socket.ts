@@ -7,7 +7,7 @@ import type { Incarnation } from './incarnation.ts';
  * that src/server/clients/connection.ts uses, and the client's end has three methods. Bytes arrive in order, delayed,
  * and split at arbitrary offsets.
  */
-export interface SocketHabits {
+export interface SocketOptions {
   readonly delayMs: { readonly min: number; readonly max: number };
   /** The probability that one write arrives in several chunks. */
   readonly splitChance: number;
@@ -27,7 +27,7 @@ export class NodeSocket extends EventEmitter {
   writableLength = 0;
   readonly #incarnation: Incarnation;
   readonly #random: Random;
-  readonly #habits: SocketHabits;
+  readonly #options: SocketOptions;
   readonly #client: ClientSide;
   #toNodeMs = 0;
   #toClientMs = 0;
@@ -38,12 +38,12 @@ export class NodeSocket extends EventEmitter {
   #ended = false;
   #closed = false;
 
-  constructor(incarnation: Incarnation, random: Random, habits: SocketHabits, client: ClientSide, port: number) {
+  constructor(incarnation: Incarnation, random: Random, options: SocketOptions, client: ClientSide, port: number) {
     super();
     this.remotePort = port;
     this.#incarnation = incarnation;
     this.#random = random;
-    this.#habits = habits;
+    this.#options = options;
     this.#client = client;
   }
 
@@ -70,7 +70,7 @@ export class NodeSocket extends EventEmitter {
     // The client closes its side as soon as it sees ours closed.
     this.#toClient(() => {
       this.#client.onClosed();
-      this.hangUp();
+      this.halfClose();
     });
     return this;
   }
@@ -97,7 +97,7 @@ export class NodeSocket extends EventEmitter {
   /** Sends bytes to the node, which may receive them in several chunks. */
   send(bytes: Buffer): void {
     let rest = bytes;
-    while (rest.length > 1 && this.#random.chance(this.#habits.splitChance)) {
+    while (rest.length > 1 && this.#random.chance(this.#options.splitChance)) {
       const length = 1 + this.#random.below(rest.length - 1);
       this.#toNode(rest.subarray(0, length));
       rest = rest.subarray(length);
@@ -106,7 +106,7 @@ export class NodeSocket extends EventEmitter {
   }
 
   /** Half-closes the connection. The node still replies to the requests it has received. */
-  hangUp(): void {
+  halfClose(): void {
     this.#toNodeMs = Math.max(this.#toNodeMs, this.#incarnation.world.nowMs + this.#delay());
     this.#incarnation.post(this.#toNodeMs - this.#incarnation.world.nowMs, () => {
       this.#clientEnded = true;
@@ -126,7 +126,7 @@ export class NodeSocket extends EventEmitter {
   }
 
   #delay(): number {
-    const { min, max } = this.#habits.delayMs;
+    const { min, max } = this.#options.delayMs;
     return this.#random.skewed(min, max);
   }
 

@@ -1,41 +1,41 @@
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
-import { type CopyLine, CopyLineReader } from './listing-lines.ts';
-import type { CopiedItem } from './mirror-checks.ts';
+import { type ListingLine, ListingLineReader } from './listing-lines.ts';
+import type { MirroredItem } from './mirror-checks.ts';
 import type { SimNode } from './node.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
-/** Placeholder for `#askedIndex` while the client is about to ask how current its mirror is. */
-const ABOUT_TO_ASK = -1;
+/** Placeholder for `#syncIndex` while the client is about to ask how current its mirror is. */
+const SYNC_SCHEDULED = -1;
 /** How long a subscriber waits without receiving anything before it fails over to another node. */
-const SILENCE_MS_MAX = 10_000;
+const IDLE_TIMEOUT_MS = 10_000;
 
 /**
  * A subscriber that mirrors items, and switches nodes at random or after a failure. Its mirror is compared with the
  * store at each `EN` line.
  */
-export class FollowerClient {
+export class SubscriberClient {
   readonly #id: number;
   readonly #world: World;
   readonly #random: Random;
   readonly #nodes: readonly SimNode[];
   readonly #checks: ClusterChecks;
-  readonly #copy = new Map<string, CopiedItem>();
+  readonly #mirror = new Map<string, MirroredItem>();
   #nodeAt: number;
   #prefix = '';
   #position = '';
   #socket: NodeSocket | null = null;
-  #reader = new CopyLineReader();
+  #reader = new ListingLineReader();
   /** The lines received since the last `EN`. */
-  #news: CopyLine[] = [];
+  #pendingLines: ListingLine[] = [];
   /** The next `EN` must include this index, because it was committed when the client sent its request. */
-  #owedIndex = 0;
-  /** Like `#owedIndex`, but for the first `EN` after the next `MN`. */
-  #askedIndex = 0;
+  #requiredIndex = 0;
+  /** Like `#requiredIndex`, but for the first `EN` after the next `MN`. */
+  #syncIndex = 0;
   /** The number of the current timer. Earlier timers are ignored. */
-  #wait = 0;
-  #isOver = false;
+  #timerId = 0;
+  #isStopped = false;
 
   constructor(id: number, world: World, random: Random, nodes: readonly SimNode[], checks: ClusterChecks) {
     this.#id = id;
@@ -47,108 +47,111 @@ export class FollowerClient {
   }
 
   begin(): void {
-    this.#world.after(this.#random.skewed(0, 1000), () => this.#follow());
+    this.#world.after(this.#random.skewed(0, 1000), () => this.#subscribe());
   }
 
   end(): void {
-    this.#isOver = true;
-    this.#leave();
+    this.#isStopped = true;
+    this.#disconnect();
   }
 
-  #follow(): void {
-    if (this.#isOver) return;
+  #subscribe(): void {
+    if (this.#isStopped) return;
     if (this.#random.chance(0.2)) {
       this.#position = '';
-      this.#copy.clear();
+      this.#mirror.clear();
       this.#prefix = this.#random.pick(['', '', 's', 't', 'n0']);
     }
     const node = this.#nodes[this.#nodeAt];
     const socket = node?.connect({
       onBytes: (bytes) => {
-        if (this.#socket === socket) this.#received(bytes);
+        if (this.#socket === socket) this.#handleBytes(bytes);
       },
       onClosed: () => {
-        if (this.#socket === socket) this.#elsewhere();
+        if (this.#socket === socket) this.#failOver();
       },
     });
     this.#socket = socket ?? null;
-    this.#reader = new CopyLineReader();
-    this.#news = [];
-    this.#askedIndex = 0;
-    this.#owedIndex = this.#checks.lastCommitted;
+    this.#reader = new ListingLineReader();
+    this.#pendingLines = [];
+    this.#syncIndex = 0;
+    this.#requiredIndex = this.#checks.lastCommitted;
     const line = `follow ${this.#prefix || '*'} v${this.#position === '' ? '' : ` P${this.#position}`}`;
-    this.#world.say(() => `f${this.#id}→${node?.id}: ${line}`);
+    this.#world.trace(() => `f${this.#id}→${node?.id}: ${line}`);
     this.#socket?.send(Buffer.from(`${line}\r\n`, 'latin1'));
-    this.#await();
+    this.#resetIdleTimer();
   }
 
-  #await(): void {
-    const wait = ++this.#wait;
-    this.#world.after(this.#socket === null ? 500 : SILENCE_MS_MAX, () => {
-      if (wait === this.#wait) this.#elsewhere();
+  #resetIdleTimer(): void {
+    const timerId = ++this.#timerId;
+    this.#world.after(this.#socket === null ? 500 : IDLE_TIMEOUT_MS, () => {
+      if (timerId === this.#timerId) this.#failOver();
     });
   }
 
-  #leave(): void {
-    this.#wait++;
+  #disconnect(): void {
+    this.#timerId++;
     this.#socket?.abort();
     this.#socket = null;
   }
 
-  #elsewhere(): void {
-    this.#leave();
+  #failOver(): void {
+    this.#disconnect();
     this.#nodeAt = (this.#nodeAt + 1 + this.#random.below(2)) % this.#nodes.length;
     this.begin();
   }
 
-  #received(bytes: Buffer): void {
-    this.#await();
+  #handleBytes(bytes: Buffer): void {
+    this.#resetIdleTimer();
     this.#reader.append(bytes);
     try {
       for (let line = this.#reader.next(); line !== null && this.#socket !== null; line = this.#reader.next()) {
-        this.#take(line);
+        this.#handleLine(line);
       }
     } catch (error) {
       this.#world.fail('replies are as the protocol has them', `follower ${this.#id}: ${(error as Error).message}`);
     }
   }
 
-  #take(line: CopyLine): void {
-    if (line.kind === 'refusal') this.#elsewhere();
+  #handleLine(line: ListingLine): void {
+    if (line.kind === 'refusal') this.#failOver();
     else if (line.kind === 'current') {
-      this.#owedIndex = Math.max(this.#owedIndex, this.#askedIndex);
-      this.#askedIndex = 0;
-    } else if (line.kind === 'end') this.#ended(line.word);
-    else this.#news.push(line);
+      this.#requiredIndex = Math.max(this.#requiredIndex, this.#syncIndex);
+      this.#syncIndex = 0;
+    } else if (line.kind === 'end') this.#applyPendingLines(line.word);
+    else this.#pendingLines.push(line);
   }
 
-  #ended(position: string): void {
-    for (const line of this.#news) {
-      if (line.kind === 'item') this.#copy.set(line.key, line);
-      else if (line.kind === 'gone') this.#copy.delete(line.key);
-      else this.#copy.clear();
+  #applyPendingLines(position: string): void {
+    for (const line of this.#pendingLines) {
+      if (line.kind === 'item') this.#mirror.set(line.key, line);
+      else if (line.kind === 'deleted') this.#mirror.delete(line.key);
+      else this.#mirror.clear();
     }
-    this.#news = [];
+    this.#pendingLines = [];
     this.#position = position;
     const index = Number(position.split('-')[1]);
-    const who = `follower ${this.#id}`;
-    this.#world.say(() => `f${this.#id}: ${this.#copy.size} items as of ${position}`);
-    if (index < this.#owedIndex)
-      this.#world.fail('copies are not stale', `${who} is told ${index}, and had asked after ${this.#owedIndex}`);
-    this.#owedIndex = 0;
-    this.#checks.copies.check(who, this.#copy, this.#prefix, index);
-    if (this.#random.chance(0.1)) this.#elsewhere();
-    else if (this.#askedIndex === 0 && this.#random.chance(0.2)) this.#ask();
+    const subscriber = `follower ${this.#id}`;
+    this.#world.trace(() => `f${this.#id}: ${this.#mirror.size} items as of ${position}`);
+    if (index < this.#requiredIndex)
+      this.#world.fail(
+        'copies are not stale',
+        `${subscriber} is told ${index}, and had asked after ${this.#requiredIndex}`,
+      );
+    this.#requiredIndex = 0;
+    this.#checks.mirrors.check(subscriber, this.#mirror, this.#prefix, index);
+    if (this.#random.chance(0.1)) this.#failOver();
+    else if (this.#syncIndex === 0 && this.#random.chance(0.2)) this.#requestSync();
   }
 
-  #ask(): void {
+  #requestSync(): void {
     const socket = this.#socket;
     // Only one request may be pending, because the reply does not identify its request.
-    this.#askedIndex = ABOUT_TO_ASK;
+    this.#syncIndex = SYNC_SCHEDULED;
     this.#world.after(this.#random.skewed(0, 500), () => {
       if (this.#socket !== socket) return;
-      this.#askedIndex = this.#checks.lastCommitted;
-      this.#world.say(() => `f${this.#id}: mn after ${this.#askedIndex}`);
+      this.#syncIndex = this.#checks.lastCommitted;
+      this.#world.trace(() => `f${this.#id}: mn after ${this.#syncIndex}`);
       socket?.send(Buffer.from('mn\r\n'));
     });
   }

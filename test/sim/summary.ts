@@ -7,7 +7,7 @@ import type { RunResult } from './run-result.ts';
  * without it happen about once in 2,000 runs. Kinds that are planned less often, such as scenarios and sustained faults
  * in short runs, are not checked here; `sim.long.test.ts` asserts that each of those occurs.
  */
-export const NEVER_HAPPENED_PLANS_MIN = 200;
+export const NEVER_INJECTED_PLANS_MIN = 200;
 
 /** A human-readable summary of many runs. */
 export class Summary {
@@ -28,9 +28,9 @@ export class Summary {
     for (const [what, count] of Object.entries({ ...totals, ...counts })) {
       this.#counts.set(what, (this.#counts.get(what) ?? 0) + count);
     }
-    for (const [kind, { planned, happened }] of Object.entries(result.faults)) {
-      const before = this.#faults.get(kind) ?? { planned: 0, happened: 0 };
-      this.#faults.set(kind, { planned: before.planned + planned, happened: before.happened + happened });
+    for (const [kind, { planned, injected }] of Object.entries(result.faults)) {
+      const before = this.#faults.get(kind) ?? { planned: 0, injected: 0 };
+      this.#faults.set(kind, { planned: before.planned + planned, injected: before.injected + injected });
     }
   }
 
@@ -43,15 +43,15 @@ export class Summary {
   }
 
   /** The kinds of faults that were planned often and never took place. */
-  neverHappened(plansMin = NEVER_HAPPENED_PLANS_MIN): readonly string[] {
-    const never = [...this.#faults].filter(([, { planned, happened }]) => planned >= plansMin && happened === 0);
+  neverInjected(plansMin = NEVER_INJECTED_PLANS_MIN): readonly string[] {
+    const never = [...this.#faults].filter(([, { planned, injected }]) => planned >= plansMin && injected === 0);
     return never.map(([kind]) => kind).sort();
   }
 
   /** Formats the event counts, and how often each kind of fault was planned and injected. */
   text(): string {
     const counts = [...this.#counts].map(([what, count]) => [wordsOf(what), `${count}`]);
-    const faults = [...this.#faults].map(([kind, { planned, happened }]) => [kind, `${planned}`, `${happened}`]);
+    const faults = [...this.#faults].map(([kind, { planned, injected }]) => [kind, `${planned}`, `${injected}`]);
     return [...table(['', 'count'], counts), '', ...table(['fault', 'planned', 'happened'], faults)].join('\n');
   }
 }

@@ -7,11 +7,11 @@ export const SUSTAINED_FAULT_KINDS = [
   /** All disks change speed together and occasionally stall together, while clients write continuously. */
   'disksChange',
   /** The node receives nothing, but all peers receive what it sends. */
-  'deaf',
-  'mute',
+  'inboundBlocked',
+  'outboundBlocked',
   'partitioned',
   'killed',
-  'withoutPower',
+  'poweredOff',
   'frozen',
   /** One direction of one peer connection is partitioned (Cloudflare, 2 November 2020). */
   'oneWay',
@@ -24,6 +24,6 @@ export const SUSTAINED_FAULT_KINDS = [
   /**
    * Like `wiped`, but for the node that bootstrapped the cluster alone, whose configuration file lists no other node.
    */
-  'oldFile',
+  'staleConfig',
 ] as const;
 export type SustainedFaultKind = (typeof SUSTAINED_FAULT_KINDS)[number];

@@ -22,7 +22,7 @@ import type { World } from './world.ts';
  */
 const RECOVERY_TIMEOUTS_MAX = 15;
 /** A duration that lasts until the sustained fault is explicitly ended. */
-const FOR_EVER_MS = 1e9;
+const FOREVER_MS = 1e9;
 /** The healthy nodes may need one election, and a second if the first winner can't reach them. */
 const ELECTIONS_MAX = 4;
 /** One request per new node would suffice, but the leader may not be ready, or a change may still be in progress. */
@@ -41,7 +41,7 @@ export function grow(
     const newest = members.newestCommitted;
     return newest !== null && newest.voters.length === nodes.length && newest.votersOutgoing.length === 0;
   };
-  for (let asked = 0; asked < GROWTH_REQUESTS_MAX && !isGrown() && world.violation === null; asked++) {
+  for (let attempt = 0; attempt < GROWTH_REQUESTS_MAX && !isGrown() && world.violation === null; attempt++) {
     operator.addAll();
     world.run(world.nowMs + 5 * electionTimeoutMs, isGrown);
   }
@@ -57,7 +57,7 @@ export function sustainFault(
   faults: Faults,
   checks: ClusterChecks,
   history: History,
-  happened: () => void,
+  onInjected: () => void,
 ): void {
   const { electionTimeoutMs } = plan.timing;
   const kind = plan.sustainedFault;
@@ -73,19 +73,19 @@ export function sustainFault(
   }
   const followers = nodes.filter((node) => node !== leader);
   const initialMember = nodes.find(({ id }) => id === 1) ?? leader;
-  const victim = kind === 'oneWay' ? random.pick(followers) : kind === 'oldFile' ? initialMember : leader;
-  world.say(() => `${victim.id}: sustainedFault: ${kind}`);
-  let met = false;
+  const victim = kind === 'oneWay' ? random.pick(followers) : kind === 'staleConfig' ? initialMember : leader;
+  world.trace(() => `${victim.id}: sustainedFault: ${kind}`);
+  let wasHit = false;
   let isOver = false;
-  const onMet = () => {
-    met = true;
+  const onHit = () => {
+    wasHit = true;
   };
   const { starts } = victim;
-  lay(kind, world, plan, random, network, leader, victim, nodes, onMet, () => !isOver);
+  inject(kind, world, plan, random, network, leader, victim, nodes, onHit, () => !isOver);
   const electionsBefore = checks.elections;
   const isEverywhere = kind === 'allFull' || kind === 'disksChange';
   const others = isEverywhere ? nodes : nodes.filter((node) => node !== victim);
-  const handoversBefore = checks.handovers;
+  const transfersBefore = checks.slowDiskTransfers;
   const mustServe = (what: 'read' | 'write', firstId: number) => {
     const probes = others.map((node, i) => new Probe(firstId + i, what, world, plan, node, history));
     for (const probe of probes) probe.begin();
@@ -105,16 +105,16 @@ export function sustainFault(
     world.fail('availability', `node ${victim.id} leads on though its disk hangs`);
   }
   // On a slow network, the followers lag as much as the leader's disk does.
-  const isNear = plan.network.delayMs.max < electionTimeoutMs / 10;
-  if (kind === 'diskSlow' && met && isNear && faults.leader() === victim) {
+  const isNetworkFast = plan.network.delayMs.max < electionTimeoutMs / 10;
+  if (kind === 'diskSlow' && wasHit && isNetworkFast && faults.leader() === victim) {
     world.fail('availability', `node ${victim.id} leads on though its disk is slower than the others`);
   }
   // With equally fast disks, each leader may wrongly transfer leadership once, while there are no writes.
-  const handovers = checks.handovers - handoversBefore;
-  if (kind === 'disksChange' && handovers > nodes.length)
-    world.fail('leadership stays', `${handovers} leaders left their disks, though all disks are alike`);
-  if (isInForce(kind, network, victim, met, victim.starts > starts)) happened();
-  if (kind === 'oldFile') victim.correctFile(nodes.map(({ id }) => id));
+  const slowDiskTransfers = checks.slowDiskTransfers - transfersBefore;
+  if (kind === 'disksChange' && slowDiskTransfers > nodes.length)
+    world.fail('leadership stays', `${slowDiskTransfers} leaders left their disks, though all disks are alike`);
+  if (isInEffect(kind, network, victim, wasHit, victim.starts > starts)) onInjected();
+  if (kind === 'staleConfig') victim.correctConfigFile(nodes.map(({ id }) => id));
   const elections = checks.elections - electionsBefore;
   // Each leader whose disk fills up transfers leadership to a node that may still have free space.
   if (elections > ELECTIONS_MAX + (kind === 'allFull' || kind === 'full' ? 2 * nodes.length : 0)) {
@@ -125,17 +125,17 @@ export function sustainFault(
 /** Writers per node: enough to saturate a slow disk, but few enough that no request times out. */
 const WRITERS = 4;
 
-/** Writes through `nodes`, one request at a time on each connection, as long as `goesOn` returns true. */
-function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], goesOn: () => boolean): void {
+/** Writes through `nodes`, one request at a time on each connection, as long as `isActive` returns true. */
+function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], isActive: () => boolean): void {
   const write = Buffer.from(`set load 0 0 300\r\n${'v'.repeat(300)}\r\n`);
   const pauseMs = plan.timing.electionTimeoutMs / 100;
   const begin = (node: SimNode) => {
     const socket = node.connect({
       onBytes: (bytes) => {
-        if (goesOn() && bytes.includes('\n')) world.after(pauseMs, () => socket?.send(write));
+        if (isActive() && bytes.includes('\n')) world.after(pauseMs, () => socket?.send(write));
       },
       onClosed: () => {
-        if (goesOn()) world.after(pauseMs, () => begin(node));
+        if (isActive()) world.after(pauseMs, () => begin(node));
       },
     });
     socket?.send(write);
@@ -143,28 +143,28 @@ function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], goesOn
   for (const node of nodes) for (let i = 0; i < WRITERS; i++) begin(node);
 }
 
-/** Repeatedly sets all disks to the same new speed, or stalls them all for a while. Calls `onMet` when they stall. */
+/** Repeatedly sets all disks to the same new speed, or stalls them all for a while. Calls `onHit` when they stall. */
 function changeDisks(
   world: World,
   plan: Plan,
   random: Random,
   nodes: readonly SimNode[],
-  onMet: () => void,
-  goesOn: () => boolean,
+  onHit: () => void,
+  isActive: () => boolean,
 ): void {
-  if (!goesOn()) return;
+  if (!isActive()) return;
   const { electionTimeoutMs } = plan.timing;
-  const slownessMs = random.pick([0.001, 0.01, 0.05]) * electionTimeoutMs;
+  const extraLatencyMs = random.pick([0.001, 0.01, 0.05]) * electionTimeoutMs;
   const stallMs = random.chance(0.3) ? random.between(0.5, 4) * electionTimeoutMs : 0;
   for (const { disk } of nodes) {
-    disk.slowDown(slownessMs);
-    if (stallMs > 0) disk.stall(world, world.nowMs + stallMs, onMet);
+    disk.slowDown(extraLatencyMs);
+    if (stallMs > 0) disk.stall(world, world.nowMs + stallMs, onHit);
   }
   const delayMs = stallMs + random.between(1, 5) * electionTimeoutMs;
-  world.after(delayMs, () => changeDisks(world, plan, random, nodes, onMet, goesOn));
+  world.after(delayMs, () => changeDisks(world, plan, random, nodes, onHit, isActive));
 }
 
-function lay(
+function inject(
   kind: SustainedFaultKind,
   world: World,
   plan: Plan,
@@ -173,51 +173,51 @@ function lay(
   leader: SimNode,
   victim: SimNode,
   nodes: readonly SimNode[],
-  onMet: () => void,
-  goesOn: () => boolean,
+  onHit: () => void,
+  isActive: () => boolean,
 ): void {
   for (const { id } of nodes) {
     if (id === victim.id) continue;
-    if (kind === 'deaf' || kind === 'partitioned') network.partition(id, victim.id);
-    if (kind === 'mute' || kind === 'partitioned') network.partition(victim.id, id);
+    if (kind === 'inboundBlocked' || kind === 'partitioned') network.partition(id, victim.id);
+    if (kind === 'outboundBlocked' || kind === 'partitioned') network.partition(victim.id, id);
   }
   switch (kind) {
     case 'diskHangs':
-      victim.disk.stall(world, world.nowMs + FOR_EVER_MS, onMet);
+      victim.disk.stall(world, world.nowMs + FOREVER_MS, onHit);
       return;
     case 'diskSlow': {
       victim.disk.slowDown(plan.timing.electionTimeoutMs / 10);
       // The load continues after the leadership transfer. Otherwise, leader placement could move leadership back to
       // this disk.
-      const entrances = random.chance(0.5) ? nodes : nodes.map(() => victim);
-      keepWriting(world, plan, entrances, () => {
+      const targets = random.chance(0.5) ? nodes : nodes.map(() => victim);
+      keepWriting(world, plan, targets, () => {
         const { core } = victim;
-        if (core?.role === 'leader' && proposalCapacityBytes(core) <= 0) onMet();
-        return goesOn();
+        if (core?.role === 'leader' && proposalCapacityBytes(core) <= 0) onHit();
+        return isActive();
       });
       return;
     }
     case 'disksChange':
-      changeDisks(world, plan, random, nodes, onMet, goesOn);
-      keepWriting(world, plan, nodes, goesOn);
+      changeDisks(world, plan, random, nodes, onHit, isActive);
+      keepWriting(world, plan, nodes, isActive);
       return;
     case 'killed':
       victim.kill();
       return;
-    case 'withoutPower':
+    case 'poweredOff':
       victim.powerLoss();
       return;
     case 'full':
-      victim.disk.fillUp(onMet);
+      victim.disk.fillUp(onHit);
       return;
     case 'allFull':
-      for (const { disk } of nodes) disk.fillUp(onMet);
+      for (const { disk } of nodes) disk.fillUp(onHit);
       return;
     case 'wiped':
       victim.wipe();
-      world.after(random.next() * FOR_EVER_MS * 1e-6, () => victim.start());
+      world.after(random.next() * FOREVER_MS * 1e-6, () => victim.start());
       return;
-    case 'oldFile':
+    case 'staleConfig':
       victim.loseData();
       victim.start();
       return;
@@ -228,20 +228,20 @@ function lay(
       if (random.chance(0.5)) network.partition(leader.id, victim.id);
       else network.partition(victim.id, leader.id);
       return;
-    case 'deaf':
-    case 'mute':
+    case 'inboundBlocked':
+    case 'outboundBlocked':
     case 'partitioned':
       return;
   }
 }
 
 /** Whether the sustained fault is still active, and has affected the node or its disk. */
-function isInForce(
+function isInEffect(
   kind: SustainedFaultKind,
   network: Network,
   victim: SimNode,
-  met: boolean,
-  startedAgain: boolean,
+  wasHit: boolean,
+  hasRestarted: boolean,
 ): boolean {
   switch (kind) {
     case 'diskHangs':
@@ -249,17 +249,17 @@ function isInForce(
     case 'disksChange':
     case 'full':
     case 'allFull':
-      return met;
+      return wasHit;
     case 'killed':
-    case 'withoutPower':
+    case 'poweredOff':
       return victim.incarnation === null;
     case 'frozen':
       return victim.incarnation?.paused === true;
     case 'wiped':
-    case 'oldFile':
-      return victim.hasOldDisk && startedAgain;
-    case 'deaf':
-    case 'mute':
+    case 'staleConfig':
+      return victim.hasOldDisk && hasRestarted;
+    case 'inboundBlocked':
+    case 'outboundBlocked':
     case 'partitioned':
     case 'oneWay':
       return network.hasPartitions;

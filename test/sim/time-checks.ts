@@ -20,7 +20,7 @@ const TOLERANCE_MS = 1_000 + 1_000;
 /** The largest drift of a simulated clock; see `drifts` in plan.ts. */
 const DRIFT_MAX = 0.1;
 /** How long a leader relies on a sample of another node's clock (`REPLY_AGE_MS_MAX`). */
-const KNOWN_MS_MAX = 10_000;
+const SAMPLE_AGE_MS_MAX = 10_000;
 
 interface Stamp {
   readonly term: number;
@@ -31,7 +31,7 @@ interface Stamp {
 
 export class TimeChecks {
   readonly #world: World;
-  readonly #knownMs: number;
+  readonly #sampleAgeMsMax: number;
   /** The furthest that the clock of each node has been ahead of true time. */
   readonly #aheadMs = new Map<NodeId, number>();
   readonly #incarnations = new Map<NodeId, Incarnation>();
@@ -43,7 +43,7 @@ export class TimeChecks {
 
   constructor(world: World, { timing }: Plan) {
     this.#world = world;
-    this.#knownMs = Math.max(KNOWN_MS_MAX, 2 * timing.electionTimeoutMs);
+    this.#sampleAgeMsMax = Math.max(SAMPLE_AGE_MS_MAX, 2 * timing.electionTimeoutMs);
   }
 
   opened(incarnation: Incarnation): void {
@@ -80,7 +80,7 @@ export class TimeChecks {
     for (const electorate of [this.#voters, voters]) {
       const latestFirst = electorate.map((voter) => this.#aheadMs.get(voter) ?? -Infinity).sort((a, b) => b - a);
       const majorityMs = latestFirst[Math.floor(electorate.length / 2)] ?? -Infinity;
-      const toleranceMs = TOLERANCE_MS + DRIFT_MAX * (this.#knownMs + TOLERANCE_MS);
+      const toleranceMs = TOLERANCE_MS + DRIFT_MAX * (this.#sampleAgeMsMax + TOLERANCE_MS);
       this.#limitMs = Math.max(this.#limitMs, majorityMs + toleranceMs);
     }
     this.#voters = voters;

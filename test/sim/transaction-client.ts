@@ -4,7 +4,7 @@ import type { Random } from '../support/random.ts';
 import { type Ledger, lineOf, type Transaction } from './ledger.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
-import { isRefused, isWithoutOutcome, type Reply, ReplyReader } from './replies.ts';
+import { isOutcomeUnknown, isRefused, type Reply, ReplyReader } from './replies.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
@@ -12,7 +12,7 @@ const ACCOUNTS = ['account0', 'account1', 'account2', 'account3', 'account4'];
 const READ = `gets ${ACCOUNTS.join(' ')}\r\n`;
 const TRANSACTIONS_MAX = 150;
 
-interface Asked {
+interface PendingRequest {
   readonly call: number;
   readonly kind: 'read' | 'begin' | 'commit' | 'session' | 'line';
 }
@@ -33,11 +33,11 @@ export class TransactionClient {
   #nodeAt: number;
   #socket: NodeSocket | null = null;
   #reader = new ReplyReader();
-  #asked: Asked[] = [];
+  #pending: PendingRequest[] = [];
   /** The lines of the `commit` reply received so far. */
   #lines: string[] = [];
   /** The number of the current connection or pause. Callbacks from earlier ones are ignored. */
-  #turn = 0;
+  #generation = 0;
   #finishing = false;
   /** The name of the session; empty if there is none. */
   #session = '';
@@ -46,7 +46,7 @@ export class TransactionClient {
   #open: Transaction | null = null;
   #count = 0;
   /** The receipt of the last transaction, if it was committed. */
-  #paid = '';
+  #lastReceipt = '';
   /** The balances most recently read. */
   #balances = new Map<string, { readonly value: string; readonly unique: number | null }>();
 
@@ -62,9 +62,9 @@ export class TransactionClient {
   }
 
   begin(): void {
-    const turn = ++this.#turn;
+    const generation = ++this.#generation;
     this.#world.after(this.#random.skewed(0, this.#plan.thinkMs * 4), () => {
-      if (turn === this.#turn) this.#work();
+      if (generation === this.#generation) this.#work();
     });
   }
 
@@ -76,7 +76,7 @@ export class TransactionClient {
   /** Records a pending transaction in the ledger with an unknown outcome. */
   end(): void {
     this.#finishing = true;
-    this.#leave();
+    this.#disconnect();
     if (this.#open !== null) this.#close(null);
   }
 
@@ -93,64 +93,64 @@ export class TransactionClient {
     const socket = node?.connect(
       {
         onBytes: (bytes) => {
-          if (this.#socket === socket) this.#received(bytes);
+          if (this.#socket === socket) this.#handleBytes(bytes);
         },
         onClosed: () => {
-          if (this.#socket === socket) this.#goElsewhere('was closed');
+          if (this.#socket === socket) this.#failOver('was closed');
         },
       },
       this.#id,
     );
     this.#socket = socket ?? null;
     if (this.#socket === null) {
-      this.#goElsewhere('was not let in');
+      this.#failOver('was not let in');
       return;
     }
     // After the first of these commands on a connection, nothing may be sent until its reply arrives.
     if (this.#usesSession) {
-      this.#ask('session', this.#session === '' ? 'session\r\n' : `session ${this.#session} ${this.#number}\r\n`);
-    } else this.#ask('begin', 'begin\r\n');
-    this.#wait();
+      this.#send('session', this.#session === '' ? 'session\r\n' : `session ${this.#session} ${this.#number}\r\n`);
+    } else this.#send('begin', 'begin\r\n');
+    this.#startTimeout();
   }
 
   #transact(): void {
-    this.#open ??= this.#draw();
-    if (this.#random.chance(0.5)) this.#ask('read', READ);
+    this.#open ??= this.#generate();
+    if (this.#random.chance(0.5)) this.#send('read', READ);
     const lines = this.#open.commands.map(lineOf).join('');
-    this.#ask('line', 'begin\r\n');
-    this.#ask('commit', `${lines}${this.#session === '' ? '' : `${this.#number} `}commit\r\n`);
-    if (this.#random.chance(0.7)) this.#ask('read', READ);
-    this.#wait();
+    this.#send('line', 'begin\r\n');
+    this.#send('commit', `${lines}${this.#session === '' ? '' : `${this.#number} `}commit\r\n`);
+    if (this.#random.chance(0.7)) this.#send('read', READ);
+    this.#startTimeout();
   }
 
-  #ask(kind: Asked['kind'], text: string): void {
-    this.#asked.push({ kind, call: this.#world.nextMoment() });
-    this.#world.say(() => `t${this.#id}→${this.#nodes[this.#nodeAt]?.id}: ${text.replaceAll('\r\n', '⏎')}`);
+  #send(kind: PendingRequest['kind'], text: string): void {
+    this.#pending.push({ kind, call: this.#world.nextTimestamp() });
+    this.#world.trace(() => `t${this.#id}→${this.#nodes[this.#nodeAt]?.id}: ${text.replaceAll('\r\n', '⏎')}`);
     this.#socket?.send(Buffer.from(text, 'latin1'));
   }
 
-  #wait(): void {
-    const turn = ++this.#turn;
-    this.#world.after(this.#plan.patienceMs, () => {
-      if (turn === this.#turn) this.#goElsewhere('waited too long');
+  #startTimeout(): void {
+    const generation = ++this.#generation;
+    this.#world.after(this.#plan.clientTimeoutMs, () => {
+      if (generation === this.#generation) this.#failOver('waited too long');
     });
   }
 
-  #draw(): Transaction {
+  #generate(): Transaction {
     const receipt = `receipt${this.#id}.${++this.#count}`;
-    const commands = [...this.#drawTransfer(), { op: Op.put, key: receipt, value: 'paid' }];
-    if (this.#paid !== '') commands.push({ op: Op.delete, key: this.#paid });
+    const commands = [...this.#generateTransfer(), { op: Op.put, key: receipt, value: 'paid' }];
+    if (this.#lastReceipt !== '') commands.push({ op: Op.delete, key: this.#lastReceipt });
     const [first, ...rest] = commands;
     const isMixed = first !== undefined && this.#random.chance(0.5);
     return {
       client: this.#id,
       receipt,
       commands: isMixed ? [...rest, first] : commands,
-      call: this.#world.nextMoment(),
+      call: this.#world.nextTimestamp(),
     };
   }
 
-  #drawTransfer(): Command[] {
+  #generateTransfer(): Command[] {
     const missing = ACCOUNTS.filter((key) => !this.#balances.has(key));
     if (missing.length > 0) return missing.map((key) => ({ op: Op.add, key, value: '1000' }));
     const from = this.#random.pick(ACCOUNTS);
@@ -158,38 +158,38 @@ export class TransactionClient {
     const amount = 1 + this.#random.below(9);
     const uniqueOf = (key: string) => BigInt(this.#balances.get(key)?.unique ?? 0);
     const balanceOf = (key: string) => Number(this.#balances.get(key)?.value ?? 0);
-    const blindly = [
+    const unconditional = [
       { op: Op.decr, key: from, arg: BigInt(amount) },
       { op: Op.incr, key: to, arg: BigInt(amount) },
     ];
     switch (this.#random.below(4)) {
       case 0:
-        return [...blindly, { op: Op.check, key: from, arg: uniqueOf(from) }];
+        return [...unconditional, { op: Op.check, key: from, arg: uniqueOf(from) }];
       case 1:
         return [
           { op: Op.cas, key: from, value: `${balanceOf(from) - amount}`, arg: uniqueOf(from) },
           { op: Op.cas, key: to, value: `${balanceOf(to) + amount}`, arg: uniqueOf(to) },
         ];
       default:
-        return blindly;
+        return unconditional;
     }
   }
 
-  #received(bytes: Buffer): void {
+  #handleBytes(bytes: Buffer): void {
     this.#world.hashBytes(bytes);
     this.#reader.append(bytes);
     for (let reply = this.#reader.next(); reply !== null; reply = this.#reader.next()) {
-      const [asked] = this.#asked;
-      if (asked === undefined) {
+      const [pending] = this.#pending;
+      if (pending === undefined) {
         this.#world.fail('replies are as the protocol has them', `client ${this.#id}: ${reply.line} without a request`);
         return;
       }
-      this.#world.say(() => `t${this.#id}: ${reply.line} ← ${asked.kind}`);
-      if (asked.kind === 'commit' && !this.#isComplete(reply.line)) continue;
-      this.#asked.shift();
-      if (!this.#answered(asked, reply)) return;
+      this.#world.trace(() => `t${this.#id}: ${reply.line} ← ${pending.kind}`);
+      if (pending.kind === 'commit' && !this.#isComplete(reply.line)) continue;
+      this.#pending.shift();
+      if (!this.#handleReply(pending, reply)) return;
     }
-    if (this.#asked.length === 0) this.begin();
+    if (this.#pending.length === 0) this.begin();
   }
 
   #isComplete(line: string): boolean {
@@ -198,11 +198,11 @@ export class TransactionClient {
   }
 
   /** Handles a reply. Returns false if no more replies are expected on this connection. */
-  #answered({ kind, call }: Asked, reply: Reply): boolean {
-    if (isWithoutOutcome(reply) || isRefused(reply) || reply.line.startsWith('SERVER_ERROR no ')) {
+  #handleReply({ kind, call }: PendingRequest, reply: Reply): boolean {
+    if (isOutcomeUnknown(reply) || isRefused(reply) || reply.line.startsWith('SERVER_ERROR no ')) {
       // A rejected write is known to have had no effect. After any other error, the outcome is unknown.
       if (kind === 'commit' && this.#session === '') this.#close(isRefused(reply) ? this.#lines : null);
-      this.#goElsewhere(reply.line);
+      this.#failOver(reply.line);
       return false;
     }
     switch (kind) {
@@ -213,11 +213,11 @@ export class TransactionClient {
       case 'session':
         return this.#beginSession(reply.line);
       case 'begin':
-        this.#mustBe('OK', reply.line);
-        this.#ask('line', 'abort\r\n');
+        this.#expectReply('OK', reply.line);
+        this.#send('line', 'abort\r\n');
         return true;
       case 'line':
-        this.#mustBe('OK', reply.line);
+        this.#expectReply('OK', reply.line);
         return true;
       case 'commit':
         return this.#committed(reply.line);
@@ -228,25 +228,25 @@ export class TransactionClient {
     const [, session, last] = /^OK ([0-9a-f]+-\d+) (\d+)$/.exec(line) ?? [];
     if (session === undefined) {
       if (line.startsWith('SERVER_ERROR session ended')) this.#loseSession();
-      else this.#mustBe('OK', line);
+      else this.#expectReply('OK', line);
       return false;
     }
-    if (Number(last) > this.#number) this.#mustBe(`at most ${this.#number}`, line);
+    if (Number(last) > this.#number) this.#expectReply(`at most ${this.#number}`, line);
     this.#session = session;
-    this.#ask('begin', 'begin\r\n');
+    this.#send('begin', 'begin\r\n');
     return true;
   }
 
   #committed(line: string): boolean {
     if (line.startsWith('SERVER_ERROR session moved')) {
-      this.#goElsewhere(line);
+      this.#failOver(line);
       return false;
     }
     if (line.startsWith('SERVER_ERROR session ended')) {
       this.#loseSession();
       return false;
     }
-    if (!/^(NOT_)?COMMITTED /.test(line)) this.#mustBe('an outcome', line);
+    if (!/^(NOT_)?COMMITTED /.test(line)) this.#expectReply('an outcome', line);
     if (this.#session !== '') this.#number++;
     this.#close(this.#lines);
     return true;
@@ -257,38 +257,38 @@ export class TransactionClient {
     this.#session = '';
     this.#number = 1;
     if (this.#open !== null) this.#close(null);
-    this.#goElsewhere('lost its session');
+    this.#failOver('lost its session');
   }
 
   /** Finishes the pending transaction. */
   #close(reply: readonly string[] | null): void {
     if (this.#open === null) return;
     this.#ledger.end(this.#open, reply);
-    this.#paid = reply?.at(-1)?.startsWith('COMMITTED') === true ? this.#open.receipt : '';
+    this.#lastReceipt = reply?.at(-1)?.startsWith('COMMITTED') === true ? this.#open.receipt : '';
     this.#open = null;
     this.#lines = [];
   }
 
-  #mustBe(expected: string, line: string): void {
+  #expectReply(expected: string, line: string): void {
     if (line === expected) return;
     this.#world.fail('transactions are answered', `client ${this.#id}: ${line} instead of ${expected}`);
   }
 
-  #goElsewhere(why: string): void {
-    this.#world.say(() => `t${this.#id}: ${why}`);
-    this.#leave();
+  #failOver(why: string): void {
+    this.#world.trace(() => `t${this.#id}: ${why}`);
+    this.#disconnect();
     if (this.#session === '' && this.#open !== null) this.#close(null);
     this.#nodeAt = (this.#nodeAt + 1) % this.#nodes.length;
     this.begin();
   }
 
-  #leave(): void {
-    this.#turn++;
+  #disconnect(): void {
+    this.#generation++;
     // The node may still read what was sent before, however late.
-    if (this.#random.chance(0.7)) this.#socket?.hangUp();
+    if (this.#random.chance(0.7)) this.#socket?.halfClose();
     else this.#socket?.abort();
     this.#socket = null;
-    this.#asked = [];
+    this.#pending = [];
     this.#lines = [];
   }
 }

@@ -1,9 +1,9 @@
 import { RaftkvError } from '../../src/base/errors.ts';
 import { jointVoteResult } from '../../src/raft/state/quorum.ts';
 import type { Random } from '../support/random.ts';
-import { newer, older, type Program } from './binaries.ts';
+import { type Binary, newer, older } from './binaries.ts';
 import type { ClusterChecks } from './checks.ts';
-import { isWithoutRights } from './member-checks.ts';
+import { isIneligible } from './member-checks.ts';
 import type { Network } from './network.ts';
 import type { SimNode } from './node.ts';
 import { isNotLeader } from './operator.ts';
@@ -11,7 +11,7 @@ import type { Plan } from './plan.ts';
 import type { World } from './world.ts';
 
 /** How often the operator checks for nodes whose version is too old for their peers, in election timeouts. */
-const LOOKS_TIMEOUTS = 3;
+const VERSION_CHECK_TIMEOUTS = 3;
 
 /**
  * A simulated operator who upgrades or rolls back the nodes of a running cluster one by one, and raises the cluster
@@ -45,14 +45,14 @@ export class Upgrades {
    * Call once. From then on, the operator upgrades nodes whose connections are refused as too old, and nodes that
    * reject an entry while neither they nor the others form a majority.
    */
-  mind(): void {
+  watchVersions(): void {
     if (this.#plan.upgrade === null) return;
-    this.#world.after(LOOKS_TIMEOUTS * this.#plan.timing.electionTimeoutMs, () => {
+    this.#world.after(VERSION_CHECK_TIMEOUTS * this.#plan.timing.electionTimeoutMs, () => {
       for (const node of this.#nodes) {
         const isStuck = this.#network.isBehindLevel(node.id) && this.#isSplit();
         if (isStuck || this.#network.isTooOld(node.id)) this.startWith(newer, node, () => {});
       }
-      this.mind();
+      this.watchVersions();
     });
   }
 
@@ -61,48 +61,48 @@ export class Upgrades {
       voters: this.#plan.nodeIds,
       votersOutgoing: [],
     };
-    const isMajority = (program: Program | null) => {
-      const hasVote = ({ core }: SimNode) => core !== null && !isWithoutRights(core);
-      const votes = new Map(this.#nodes.map((node) => [node.id, node.program === program && hasVote(node)]));
+    const isMajority = (binary: Binary | null) => {
+      const canVote = ({ core }: SimNode) => core !== null && !isIneligible(core);
+      const votes = new Map(this.#nodes.map((node) => [node.id, node.binary === binary && canVote(node)]));
       return jointVoteResult(voters, votersOutgoing, votes) === 'won';
     };
     return !isMajority(newer) && !isMajority(older);
   }
 
-  upgradeOne(happened: () => void): void {
-    this.#startOneWith(newer, happened);
+  upgradeOne(onInjected: () => void): void {
+    this.#startOneWith(newer, onInjected);
   }
 
-  oneGoesBack(happened: () => void): void {
-    if (older !== null) this.#startOneWith(older, happened);
+  rollBackOne(onInjected: () => void): void {
+    if (older !== null) this.#startOneWith(older, onInjected);
   }
 
-  #startOneWith(program: Program, happened: () => void): void {
-    const others = this.#nodes.filter((node) => node.begun && !node.ended && node.program !== program);
-    if (others.length > 0) this.startWith(program, this.#random.pick(others), happened);
+  #startOneWith(binary: Binary, onInjected: () => void): void {
+    const others = this.#nodes.filter((node) => node.isProvisioned && !node.isRemoved && node.binary !== binary);
+    if (others.length > 0) this.startWith(binary, this.#random.pick(others), onInjected);
   }
 
-  goBack(nodes: readonly SimNode[], happened: () => void): void {
-    for (const node of nodes) if (older !== null && !node.ended) this.startWith(older, node, happened);
+  rollBack(nodes: readonly SimNode[], onInjected: () => void): void {
+    for (const node of nodes) if (older !== null && !node.isRemoved) this.startWith(older, node, onInjected);
   }
 
   /**
    * Stops or kills a node, and restarts it with this version. A node that is already down uses the version on its next
    * start.
    */
-  startWith(program: Program, node: SimNode, happened: () => void): void {
-    this.#world.say(() => `${node.id}: is to run the ${program === older ? 'older' : 'newer'} program`);
-    node.program = program;
-    if (node.incarnation === null || node.incarnation.program === program) return;
+  startWith(binary: Binary, node: SimNode, onInjected: () => void): void {
+    this.#world.trace(() => `${node.id}: is to run the ${binary === older ? 'older' : 'newer'} program`);
+    node.binary = binary;
+    if (node.incarnation === null || node.incarnation.binary === binary) return;
     if (this.#random.chance(0.5)) {
-      node.stop(happened);
+      node.stop(onInjected);
       return;
     }
     node.kill();
-    happened();
+    onInjected();
     const delayMs = this.#plan.timing.electionTimeoutMs * this.#random.skewed(0.05, 2);
     this.#world.after(delayMs, () => {
-      if (!node.ended) node.start();
+      if (!node.isRemoved) node.start();
     });
   }
 
@@ -112,35 +112,35 @@ export class Upgrades {
   }
 
   /** Restarts a node with this version immediately, unless it already runs it. */
-  restart(node: SimNode, program: Program | null): void {
-    if (program === null) return;
-    node.program = program;
-    if (node.incarnation === null || node.incarnation.program === program) return;
+  restart(node: SimNode, binary: Binary | null): void {
+    if (binary === null) return;
+    node.binary = binary;
+    if (node.incarnation === null || node.incarnation.binary === binary) return;
     node.kill();
     node.start();
   }
 
   /** Raises the cluster level through a random node, as `raftkv upgrade finish` does. */
-  raise(happened: () => void): void {
+  raise(onInjected: () => void): void {
     const up = this.#nodes.filter(({ incarnation, running }) => running !== null && incarnation?.paused === false);
     if (up.length === 0) return;
     const leaders = up.filter(({ core }) => core?.role === 'leader');
     const { id, incarnation, running } = this.#random.pick(leaders.length > 0 ? leaders : up);
     if (incarnation === null || running === null) return;
-    this.#world.say(() => `${id}: is asked to raise the level`);
-    this.#checks.levels.asked(incarnation, this.#plan.timing.requestTimeoutMs);
+    this.#world.trace(() => `${id}: is asked to raise the level`);
+    this.#checks.levels.raiseRequested(incarnation, this.#plan.timing.requestTimeoutMs);
     const expected = (older ?? newer).highestSupportedLevel();
     incarnation.call(() => {
       running.replica.raiseLevel().then(
         () => {
           const { level } = running.replica.status();
           if (!incarnation.alive) return;
-          happened();
+          onInjected();
           if (level >= expected) return;
           this.#world.fail('operators are answered', `node ${id} says that the level is raised; it is ${level}`);
         },
         (error: unknown) => {
-          this.#world.say(() => `${id}: refuses: ${(error as Error).message}`);
+          this.#world.trace(() => `${id}: refuses: ${(error as Error).message}`);
           if (isNotLeader(error) || (error instanceof RaftkvError && error.code === 'UPGRADE_REFUSED')) return;
           this.#world.fail('operators are answered', `raising the level: ${(error as Error).stack}`);
         },

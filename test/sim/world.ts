@@ -44,7 +44,7 @@ export class World {
   /** Receives human-readable trace lines; null if tracing is off. */
   readonly onTrace: ((line: string) => void) | null;
   readonly #queue = new EventQueue();
-  #moments = 0;
+  #lastTimestamp = 0;
   #hashA = 0x811c9dc5;
   #hashB = 0x9e3779b9;
 
@@ -86,14 +86,14 @@ export class World {
   }
 
   /** Returns a logical timestamp that orders client events with the same simulated time. */
-  nextMoment(): number {
-    return ++this.#moments;
+  nextTimestamp(): number {
+    return ++this.#lastTimestamp;
   }
 
   fail(check: string, message: string): void {
     if (this.violation !== null) return;
     this.violation = new Violation(check, message);
-    this.say(() => `VIOLATION ${check}: ${message}`);
+    this.trace(() => `VIOLATION ${check}: ${message}`);
   }
 
   /** Mixes a number into the trace hash. */
@@ -110,7 +110,7 @@ export class World {
     this.hash(bytes.length);
   }
 
-  say(line: () => string): void {
+  trace(line: () => string): void {
     if (this.onTrace !== null) this.onTrace(`${this.nowMs.toFixed(3).padStart(12)} ${line()}`);
   }
 
