@@ -3,7 +3,7 @@ import type { Plan } from './plan.ts';
 import { userOf } from './users.ts';
 import type { World } from './world.ts';
 
-/** A session's owner, and the moment and cluster time from which it has been the owner at the latest. */
+/** A session's owner, and the logical timestamp and cluster time from which it has been the owner at the latest. */
 interface Ownership {
   readonly user: string;
   readonly sinceTimestamp: number;
@@ -56,7 +56,7 @@ export class AuthorChecks {
     if (this.#hasLogins && (kind === undefined || (kind === 'own' && author === null))) return;
     const expected = this.#hasLogins ? userOf(Number(clientId)) : null;
     if (author !== expected)
-      this.#world.fail('commands have their author', `a command for ${key} is by ${author} instead of ${expected}`);
+      this.#world.fail('command authorship', `a command for ${key} has author ${author} instead of ${expected}`);
   }
 
   accepted(session: string, { user, call, needsAuthor, sentAtMs }: SessionAttempt): void {
@@ -73,11 +73,11 @@ export class AuthorChecks {
   rejected(session: string, { user, call }: SessionAttempt, nowMs: number): void {
     const owner = this.#owners.get(session);
     if (owner === undefined || call < owner.sinceTimestamp || nowMs - owner.sinceMs >= SESSION_LIFETIME_MS) return;
-    if (owner.user === user) this.#fail(`${user} is told that session ${session} has ended, but owns it`);
+    if (owner.user === user) this.#fail(`session ${session} was reported as ended to its owner ${user}`);
     else this.intrusionsRejected++;
   }
 
   #fail(message: string): void {
-    this.#world.fail('sessions belong to their author', message);
+    this.#world.fail('session ownership', message);
   }
 }

@@ -23,13 +23,13 @@ export class BatchChecks {
     const batch = `batch ${sequence} of session ${sessionId} of node ${proposer}`;
     const known = this.#indexes.get(batch);
     if (known !== undefined && known !== index)
-      this.#world.fail('no copies in the log', `entries ${known} and ${index} are both ${batch}`);
+      this.#world.fail('no duplicate batches', `entries ${known} and ${index} are both ${batch}`);
     this.#indexes.set(batch, index);
     const session = machine.session(proposer);
     if (session?.sessionId === sessionId && session.lastSequence < sequence)
       this.#world.fail(
-        'no gaps in the log',
-        `entry ${index} is ${batch}, and the last one was ${session.lastSequence}`,
+        'no batch gaps',
+        `entry ${index} is ${batch}, but the last applied sequence number was ${session.lastSequence}`,
       );
   }
 }

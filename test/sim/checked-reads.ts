@@ -39,8 +39,8 @@ export class CheckedReads implements Replica {
       const appliedIndex = this.#replica.view.index ?? this.#replica.status().appliedIndex;
       if (this.#incarnation.alive && appliedIndex < committed) {
         const { nodeId } = this.#incarnation;
-        const message = `node ${nodeId} serves at ${appliedIndex} a read that came after ${committed} was committed`;
-        this.#world.fail('reads are not stale', message);
+        const message = `node ${nodeId} serves a read at index ${appliedIndex}, although it arrived after ${committed} was committed`;
+        this.#world.fail('no stale reads', message);
       }
       completion.onReadReady();
     };

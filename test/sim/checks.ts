@@ -132,7 +132,7 @@ export class ClusterChecks {
    * other nodes.
    */
   opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isStateChecked: boolean): void {
-    this.#guard('invariants of a core', () => checkCore(core));
+    this.#guard('Raft core invariants', () => checkCore(core));
     this.#checkCommitted(core, 0);
     this.durability.started(core);
     this.time.opened(incarnation);
@@ -167,7 +167,7 @@ export class ClusterChecks {
     effects: Effects,
     { summary: before, unpersistedBytes, matched, rounds, wasIneligible, lifecycle, hasSnapshotEntry }: StateBefore,
   ): void {
-    this.#guard('invariants of a core', () => {
+    this.#guard('Raft core invariants', () => {
       checkCore(core);
       checkStep(before, core);
     });
@@ -181,7 +181,7 @@ export class ClusterChecks {
     if (truncated > 0) this.truncations++;
     for (const entry of effects.append) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     if (effects.difference !== null && this.flippedNode === NO_NODE)
-      this.#world.fail('log matching', `node ${core.id} finds its log different from that of a leader`);
+      this.#world.fail('log matching', `node ${core.id} reports that its log differs from the leader's`);
     this.members.stepped(core, effects, wasIneligible);
     this.levels.stepped(incarnation, core, effects);
     this.members.checkHeartbeat(core, input, before.commitIndex);
@@ -198,7 +198,7 @@ export class ClusterChecks {
   /** Checks that after a committed batch all nodes have the same state, and that cluster time advances. */
   applied(incarnation: Incarnation, machine: StateMachine, entry: Entry): void {
     if (machine.timeMs < (this.#timesMs.get(incarnation) ?? 0)) {
-      this.#world.fail('time goes on', `cluster time fell at node ${incarnation.nodeId}`);
+      this.#world.fail('cluster time advances', `cluster time went backward on node ${incarnation.nodeId}`);
     }
     this.#timesMs.set(incarnation, machine.timeMs);
     this.levels.applied(machine, entry);
@@ -209,14 +209,20 @@ export class ClusterChecks {
   #checkLeading(core: Core, committedBefore: number, matchedBefore: ReadonlyMap<Progress, number>): void {
     const { log, leading, id } = core;
     if (log.commitIndex > committedBefore && log.termAt(log.commitIndex) !== core.term) {
-      this.#world.fail('commits its own term only', `leader ${id} commits entry ${log.commitIndex} by counting copies`);
+      this.#world.fail(
+        'current-term commit rule',
+        `leader ${id} commits entry ${log.commitIndex} of an earlier term by counting replicas`,
+      );
     }
     // A different data directory has its own progress object.
     if ([...matchedBefore].some(([progress, match]) => progress.matchIndex < match)) {
-      this.#world.fail('progress does not go back', `leader ${id} forgets what a follower has acknowledged`);
+      this.#world.fail('monotonic match index', `leader ${id} decreased a follower's match index`);
     }
     if ((leading?.transfer?.deadline ?? Infinity) < core.now) {
-      this.#world.fail('a transfer ends', `leader ${id} has been handing over for more than an election timeout`);
+      this.#world.fail(
+        'leadership transfer timeout',
+        `leader ${id} has been transferring leadership for more than an election timeout`,
+      );
     }
   }
 
@@ -231,7 +237,7 @@ export class ClusterChecks {
       if (!isOwn && unpersistedBytes >= options.flow.inflightBytesMax)
         this.#world.fail(
           'bounded queues',
-          `leader ${id} takes a batch, though ${unpersistedBytes} bytes wait for its disk`,
+          `leader ${id} accepts a batch despite an unsynced backlog of ${unpersistedBytes} bytes`,
         );
       unpersistedBytes += entryMemoryBytes(bytes);
     }
@@ -245,10 +251,7 @@ export class ClusterChecks {
     if (!granted || lastTerm > before.lastTerm) return;
     if (lastTerm === before.lastTerm && lastIndex >= before.lastIndex) return;
     const own = `${before.lastIndex}@${before.lastTerm}`;
-    this.#world.fail(
-      'votes go to the better log',
-      `node ${core.id} (${own}) votes for ${from} (${lastIndex}@${lastTerm})`,
-    );
+    this.#world.fail('election restriction', `node ${core.id} (${own}) votes for ${from} (${lastIndex}@${lastTerm})`);
   }
 
   /**
@@ -259,7 +262,10 @@ export class ClusterChecks {
     this.slowDiskTransfers++;
     const matchIndex = leading?.progress.get(to)?.matchIndex ?? 0;
     if (leading?.transfer?.force !== true && matchIndex <= log.persistedIndex)
-      this.#world.fail('leadership goes to no worse disk', `leader ${id} left its disk for that of node ${to}`);
+      this.#world.fail(
+        'leadership transfer target',
+        `leader ${id} transfers leadership to node ${to}, whose disk is no faster`,
+      );
   }
 
   #checkElected(core: Core): void {
@@ -298,7 +304,7 @@ export class ClusterChecks {
     if (known.crc !== seen.crc || known.previousTerm !== seen.previousTerm) {
       this.#world.fail(
         'log matching',
-        `node ${core.id} has another entry ${index} of term ${term} than was seen before`,
+        `node ${core.id} has an entry ${index} of term ${term} that differs from the one seen before`,
       );
     }
   }
@@ -310,7 +316,7 @@ export class ClusterChecks {
       const term = core.log.termAt(index);
       const known = this.#committed[index];
       if (known === undefined && index > this.lastCommitted + 1) {
-        this.#world.fail('committed for ever', `node ${core.id} holds a snapshot up to ${index}, never committed`);
+        this.#world.fail('commit stability', `node ${core.id} holds a snapshot up to ${index}, never committed`);
       } else if (known === undefined) {
         this.#committed[index] = term;
         this.#committedIn[index] = core.term;
@@ -318,7 +324,7 @@ export class ClusterChecks {
         this.#world.hash(index);
       } else if (known !== term) {
         this.#world.fail(
-          'committed for ever',
+          'commit stability',
           `node ${core.id} commits entry ${index} of term ${term}; one of term ${known} was committed there`,
         );
       }
@@ -337,7 +343,7 @@ export class ClusterChecks {
       const what = `after entry ${index} from node ${proposer}`;
       this.#world.fail(
         'state-machine safety',
-        `node ${incarnation.nodeId} has state ${state} ${what}, another had ${known}`,
+        `node ${incarnation.nodeId} has state ${state} ${what}, but another replica had ${known}`,
       );
     }
   }
@@ -367,7 +373,7 @@ export class ClusterChecks {
     const { proposer } = readBatchHeader(last.bytes, ENTRY_HEADER_BYTES);
     const state = this.#stateOf(machine, last.term, last.index, proposer);
     if (state === known) return;
-    const message = `node ${incarnation.nodeId} recovered entry ${last.index} to state ${state}, another had ${known}`;
+    const message = `node ${incarnation.nodeId} recovered entry ${last.index} to state ${state}, but another replica had ${known}`;
     this.#world.fail('state-machine safety', message);
   }
 

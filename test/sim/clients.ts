@@ -76,7 +76,7 @@ export class Client {
 
   /** Records all pending requests in the history with an unknown outcome. */
   end(): void {
-    this.#disconnect('ends');
+    this.#disconnect('closes');
   }
 
   begin(): void {
@@ -121,7 +121,7 @@ export class Client {
     const burst = ++this.#burst;
     this.#world.after(this.#plan.clientTimeoutMs, () => {
       if (burst !== this.#burst) return;
-      this.#disconnect('waited too long');
+      this.#disconnect('timed out');
       this.#failOver();
     });
   }
@@ -150,7 +150,7 @@ export class Client {
         },
         onClosed: () => {
           if (this.#socket !== socket || socket === null) return;
-          this.#disconnect('was closed');
+          this.#disconnect('connection closed');
           this.#failOver();
         },
       },
@@ -181,7 +181,7 @@ export class Client {
       if (!this.#reader.isEmpty) throw new Error('a reply without a request');
       this.#scheduleBurst();
     } catch (error) {
-      this.#world.fail('replies are as the protocol has them', `client ${this.id}: ${(error as Error).message}`);
+      this.#world.fail('protocol conformance', `client ${this.id}: ${(error as Error).message}`);
     }
   }
 
@@ -227,7 +227,7 @@ export class Client {
     if (after === undefined) {
       this.#world.fail(
         'program order',
-        `client ${this.id}: ${JSON.stringify(input)} answered ${JSON.stringify(output)} in ${JSON.stringify(this.#ownState)}`,
+        `client ${this.id}: ${JSON.stringify(input)} returned ${JSON.stringify(output)} in ${JSON.stringify(this.#ownState)}`,
       );
       return;
     }
@@ -243,13 +243,13 @@ export class Client {
 export function outputOf(input: MemcachedInput, { line, items }: Reply): MemcachedOutput {
   const isRead = input.kind === 'get' || input.kind === 'gets' || input.kind === 'gat' || input.kind === 'gats';
   if (!isRead) {
-    if (items.length > 0) throw new Error(`${input.kind} was answered with an item`);
+    if (items.length > 0) throw new Error(`${input.kind} returned an item`);
     return { kind: 'reply', text: line };
   }
-  if (line !== 'END' || items.length > 1) throw new Error(`${input.kind} was answered ${show(line)}`);
+  if (line !== 'END' || items.length > 1) throw new Error(`${input.kind} returned ${show(line)}`);
   const item = items[0];
   if (item === undefined) return { kind: 'miss' };
-  if (item.key !== input.key) throw new Error(`${input.kind} ${input.key} was answered with ${item.key}`);
+  if (item.key !== input.key) throw new Error(`${input.kind} ${input.key} returned ${item.key}`);
   return { kind: 'value', value: item.value, unique: item.unique };
 }
 

@@ -20,7 +20,7 @@ export function checkDiskUsage(world: World, plan: Plan, nodes: readonly SimNode
   world.stabilize(limitMs, () => nodes.every((node) => describeExcess(plan, node) === ''));
   for (const node of nodes) {
     const what = describeExcess(plan, node);
-    if (what !== '') world.fail('disks stay small', `node ${node.id} ${what}`);
+    if (what !== '') world.fail('bounded disk usage', `node ${node.id} ${what}`);
   }
 }
 

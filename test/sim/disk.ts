@@ -162,7 +162,7 @@ export class SimDisk {
     // Half of the time, flip a bit near the end, where corruption is easily mistaken for a torn write.
     const from = this.#random.chance(0.5) ? Math.max(0, end - 600) : 0;
     const bit = from * 8 + this.#random.below((end - from) * 8);
-    trace(`bit ${bit % 8} of byte ${bit >>> 3} of ${path} turns over`);
+    trace(`bit ${bit % 8} of byte ${bit >>> 3} of ${path} is flipped`);
     this.memory.flipBit(path, bit);
     return true;
   }

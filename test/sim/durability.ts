@@ -66,7 +66,7 @@ export class Durability {
     const term = hardState?.term ?? this.#submittedTerms.get(core) ?? 0;
     this.#submittedTerms.set(core, term);
     const lastTerm = entries.at(-1)?.term ?? reset?.term ?? 0;
-    if (lastTerm > term) this.#fail(`node ${core.id} writes what is of term ${lastTerm}; its disk knows term ${term}`);
+    if (lastTerm > term) this.#fail(`node ${core.id} writes log data of term ${lastTerm}; its disk has term ${term}`);
   }
 
   /**
@@ -105,7 +105,7 @@ export class Durability {
     const by = [...voters].join(', ');
     const { voters: of, votersOutgoing } = core.configurations.current;
     this.#fail(
-      `node ${core.id} leads in term ${core.term} by the written votes of ${by} only, of ${of} and ${votersOutgoing}`,
+      `node ${core.id} leads in term ${core.term} with durable votes only from ${by}; voters: ${of}, outgoing: ${votersOutgoing}`,
     );
   }
 
@@ -123,7 +123,7 @@ export class Durability {
     if (written === undefined) return;
     if (input.kind === 'lifecycle' || input.kind === 'begin') this.#adopt(written);
     if (input.kind === 'snapshotReceived' && input.term > written.term) {
-      this.#fail(`node ${core.id} stores a snapshot of term ${input.term}; its disk knows term ${written.term}`);
+      this.#fail(`node ${core.id} stores a snapshot of term ${input.term}; its disk has term ${written.term}`);
     }
     const truncated = findTruncationIndex(before, effects);
     if (truncated > 0) written.index = Math.min(written.index, truncated - 1);
@@ -134,17 +134,17 @@ export class Durability {
       if (install.resetLog) written.installing = install.index;
     }
     if (core.log.persistedIndex > written.index) {
-      this.#fail(`node ${core.id} takes entry ${core.log.persistedIndex} for written; its disk has ${written.index}`);
+      this.#fail(
+        `node ${core.id} considers entry ${core.log.persistedIndex} durable; its log on disk ends at ${written.index}`,
+      );
     }
     for (const message of effects.sendNow) {
       const needsPersistence =
         (message.kind === 'voteReply' && message.granted) || (message.kind === 'appendReply' && message.success);
-      if (needsPersistence) this.#fail(`node ${core.id} sends a ${message.kind} that waits for no disk`);
+      if (needsPersistence) this.#fail(`node ${core.id} sends a ${message.kind} before persisting its state`);
     }
     if (core.role === 'leader' && (written.term !== core.term || written.vote !== core.id)) {
-      this.#fail(
-        `node ${core.id} leads in term ${core.term}; its disk knows term ${written.term}, vote ${written.vote}`,
-      );
+      this.#fail(`node ${core.id} leads in term ${core.term}; its disk has term ${written.term}, vote ${written.vote}`);
     }
     const { commitIndex } = core.log;
     if (core.role === 'leader' && commitIndex > before.commitIndex) this.#checkCommitted(core, commitIndex);
@@ -160,14 +160,14 @@ export class Durability {
     const isLost = index > core.log.snapshotIndex && termBefore !== -1 && core.log.termAt(index) !== termBefore;
     if (isLost && !isForgotten) {
       const has = `its log has term ${core.log.termAt(index)} there and ends at ${core.log.lastIndex}`;
-      this.#fail(`node ${core.id} had written entry ${index} of term ${termBefore}; after its start ${has}`);
+      this.#fail(`node ${core.id} had persisted entry ${index} of term ${termBefore}; after a restart ${has}`);
     }
     // An initial member that was wiped before any peer learned of its first campaign starts over. Its only vote was for
     // itself, and that candidacy ended with the wipe.
     if (vote === core.id && before.log.lastIndex === 0) return;
     if (core.term < term || (core.term === term && vote !== NO_NODE && core.vote !== vote)) {
       const has = `it starts with term ${core.term}, vote ${core.vote}`;
-      this.#fail(`node ${core.id} had written term ${term}, vote ${vote}; ${has}`);
+      this.#fail(`node ${core.id} had persisted term ${term}, vote ${vote}; ${has}`);
     }
   }
 
@@ -184,12 +184,12 @@ export class Durability {
     const where = [...this.#directories.keys()].filter(holds).join(', ');
     this.#fail(
       `leader ${leader.id} commits entry ${index} for ${configuration.voters} and ${configuration.votersOutgoing}; ` +
-        `it is on the disks of ${where} only`,
+        `it is durable only on ${where}`,
     );
   }
 
   #fail(message: string): void {
-    this.#world.fail('promises rest on disks', message);
+    this.#world.fail('durability', message);
   }
 }
 

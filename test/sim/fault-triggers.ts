@@ -18,7 +18,7 @@ export const TRIGGERS = [
   'reconfigured',
   'recovered',
 ] as const;
-/** Additional moments for mixed-version clusters. */
+/** Additional triggers for mixed-version clusters. */
 export const UPGRADE_TRIGGERS = ['raised'] as const;
 export type Trigger = (typeof TRIGGERS | typeof UPGRADE_TRIGGERS)[number];
 

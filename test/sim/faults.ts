@@ -40,7 +40,7 @@ const TARGETED_FAULTS_MAX = 4;
 interface TargetedFault {
   readonly trigger: Trigger;
   readonly action: (typeof TARGETED_ACTIONS | typeof UPGRADE_ACTIONS)[number];
-  /** How many matching moments to skip before injecting the fault. */
+  /** How many matching steps to skip before injecting the fault. */
   skip: number;
   readonly onInjected: readonly (() => void)[];
 }
@@ -414,7 +414,12 @@ export class Faults {
     const trigger = this.#random.pick(triggers);
     const action = this.#random.pick(actions);
     const skip = this.#random.pick([0, 0, 1, 5]);
-    this.#targetedFaults.push({ trigger, action, skip, onInjected: [onInjected, this.#counts.plan(`at: ${trigger}`)] });
+    this.#targetedFaults.push({
+      trigger,
+      action,
+      skip,
+      onInjected: [onInjected, this.#counts.plan(`trigger: ${trigger}`)],
+    });
     if (this.#targetedFaults.length > TARGETED_FAULTS_MAX) this.#targetedFaults.shift();
   }
 
@@ -427,8 +432,8 @@ export class Faults {
     const node = this.#nodes.find(({ id }) => id === incarnation.nodeId);
     if (node === undefined || node.incarnation !== incarnation) return;
     for (const onInjected of targeted.onInjected) onInjected();
-    this.#world.trace(() => `${node.id}: has ${targeted.trigger}: ${targeted.action}`);
-    this.#injectTargeted(node, targeted.action, this.#counts.plan(`strike: ${targeted.action}`));
+    this.#world.trace(() => `${node.id}: targeted fault on trigger ${targeted.trigger}: ${targeted.action}`);
+    this.#injectTargeted(node, targeted.action, this.#counts.plan(`targeted: ${targeted.action}`));
   }
 
   #injectTargeted(node: SimNode, action: TargetedFault['action'], onInjected: () => void): void {
@@ -443,7 +448,7 @@ export class Faults {
         this.#dieSoon(this.leader() ?? node, 0, onInjected);
         return;
       case 'powerLossSoon':
-        // Strike while this step's write is in flight.
+        // Cut the power while this step's write is in flight.
         this.#later(this.#random.next() * this.#plan.disk.latencyMs.max, () =>
           this.#takeDown(node, () => node.powerLoss(), onInjected),
         );

@@ -103,8 +103,8 @@ export class History {
       if (!name.startsWith('x')) continue;
       const value = countIn(name);
       if (value >= acknowledgedSum && value <= acknowledgedSum + unknownSum) continue;
-      const sum = `${acknowledgedSum} were acknowledged and ${unknownSum} may have been`;
-      this.#world.fail('exactly once', `counter ${name} stands at ${value}; ${sum}`);
+      const sum = `${acknowledgedSum} increments were acknowledged and ${unknownSum} have an unknown outcome`;
+      this.#world.fail('exactly once', `counter ${name} is ${value}; ${sum}`);
     }
   }
 
@@ -120,7 +120,7 @@ export class History {
     if (result.verdict === 'not-linearizable') {
       const last = result.longest.slice(-6).map((operation) => JSON.stringify(operation));
       const stuck = result.stuck.map((operation) => JSON.stringify(operation));
-      const message = `key ${result.key}: after\n  ${last.join('\n  ')}\nnone fits of\n  ${stuck.join('\n  ')}`;
+      const message = `key ${result.key}: after\n  ${last.join('\n  ')}\nnone of these can be linearized next:\n  ${stuck.join('\n  ')}`;
       this.#world.fail('linearizability', message);
     }
     return result.verdict !== 'unknown';

@@ -80,7 +80,7 @@ export class Ledger {
     for (const key of new Set(this.#finished.flatMap(({ commands }) => commands.map(({ key: name = '' }) => name)))) {
       const [expected, found] = [last.get(key), machine.get(key)];
       if (expected?.value !== found?.value || expected?.cas !== found?.cas)
-        this.#fail('exactly once', `${key} is ${show(found)}, and by the transactions ${show(expected)}`);
+        this.#fail('exactly once', `${key} is ${show(found)}, but replaying the transactions gives ${show(expected)}`);
     }
     for (const read of this.#reads) this.#checkRead(read, states);
     for (const finished of this.#finished) this.#checkRejection(finished, states);
@@ -103,7 +103,7 @@ export class Ledger {
       const [, ...expected] = text.split(' ');
       const actual = reply?.slice(0, -1).map(resultNameOf) ?? [];
       if (code !== 'committed' || (actual.length > 0 && actual.join() !== expected.join()))
-        this.#fail('transactions as one by one', `${unique} of client ${client}: ${actual} instead of ${code} ${text}`);
+        this.#fail('serializability', `${unique} of client ${client}: ${actual} instead of ${code} ${text}`);
       lastCall = Math.max(lastCall, call);
       states.push({ unique, items: store.items, lastCall, firstReturnAfter: 0 });
     }
@@ -116,7 +116,10 @@ export class Ledger {
       const { reply = null, return: returned = 0 } = committed[i - 1] ?? {};
       if (reply !== null) firstReturn = Math.min(firstReturn, returned);
       if (state.lastCall > state.firstReturnAfter)
-        this.#fail('real time', `a transaction after ${state.unique} had ended before one up to there began`);
+        this.#fail(
+          'real-time order',
+          `a transaction ordered after CAS value ${state.unique} returned before an earlier one was sent`,
+        );
     }
     return states;
   }
@@ -132,7 +135,7 @@ export class Ledger {
     };
     if (possibleAt(call, returned, states).some(matches)) return;
     const seen = items.map(({ key, value, unique }) => `${key}=${value} (${unique})`).join(', ');
-    this.#fail('a short read shows one moment', `client ${client} read ${seen}`);
+    this.#fail('atomic multi-key reads', `client ${client} read ${seen}`);
   }
 
   #checkRejection({ client, commands, reply, call, return: returned }: Finished, states: readonly State[]): void {
@@ -144,7 +147,7 @@ export class Ledger {
       return text === `${position} ${resultNameOf(reason)}`;
     };
     if (possibleAt(call, returned, states).some(matches)) return;
-    this.#fail('transactions as one by one', `client ${client} was told ${reply}`);
+    this.#fail('serializability', `client ${client} received ${reply}`);
   }
 
   #fail(check: string, message: string): void {

@@ -103,13 +103,15 @@ export class LevelChecks {
   #checkSupported({ nodeId, binary }: Incarnation, level: number, what: string): void {
     if (level > (this.#onDisk.get(nodeId) ?? FIRST_LEVEL)) this.#onDisk.set(nodeId, level);
     if (level <= binary.highestSupportedLevel()) return;
-    this.#fail(`node ${nodeId} has ${what} of level ${level}, which it does not know`);
+    this.#fail(`node ${nodeId} has ${what} of level ${level}, which it does not support`);
   }
 
   #checkConnection(from: Incarnation, to: Incarnation): void {
     const level = this.#machines.get(from)?.level ?? FIRST_LEVEL;
     if (level <= to.binary.supportedVersions.protocolMax) return;
-    this.#fail(`node ${from.nodeId}, of level ${level}, has a new link to node ${to.nodeId}, which does not know that`);
+    this.#fail(
+      `node ${from.nodeId}, of level ${level}, connects to node ${to.nodeId}, which does not support that level`,
+    );
   }
 
   #recordHandshake(incarnation: Incarnation, peer: NodeId, binary: Binary): void {
@@ -133,7 +135,7 @@ export class LevelChecks {
     for (const id of others) {
       const binary = this.#network.binaryAt(core.id, id);
       if (binary !== null && binary.highestSupportedLevel() >= level) continue;
-      const why = binary === null ? 'is away' : 'does not know it';
+      const why = binary === null ? 'is disconnected' : 'does not support it';
       this.#fail(`leader ${core.id} raises the level to ${level}, though member ${id} ${why}`);
     }
     const nowMs = incarnation.clock.monotonicMs();
@@ -143,7 +145,7 @@ export class LevelChecks {
     const peerVersions = this.#peerVersions.get(incarnation);
     const sinceMs = Math.max(0, ...others.map((id) => peerVersions?.get(id)?.sinceMs ?? nowMs));
     if (nowMs - sinceMs >= this.#levelDelayMs) return;
-    this.#fail(`leader ${core.id} raises the level after ${nowMs - sinceMs} ms; any member could still go back`);
+    this.#fail(`leader ${core.id} raises the level after ${nowMs - sinceMs} ms; the rollback window is still open`);
   }
 
   /** A level entry from an earlier term will raise the level, unless it is overwritten. */
@@ -155,7 +157,7 @@ export class LevelChecks {
   }
 
   #fail(message: string): void {
-    this.#world.fail('who does not know a level stays behind it', message);
+    this.#world.fail('cluster level compatibility', message);
   }
 }
 

@@ -183,7 +183,7 @@ export class LibraryClient {
     const hasCause =
       /no answer within|was closed/.test(message) || (this.#losesSessions && /session ended/.test(message));
     const isExpected = code === 'OUTCOME_UNKNOWN' && (!isInSession || hasCause);
-    if (!isExpected) this.#world.fail('a session has an answer for each write', `client ${this.#id}: ${message}`);
+    if (!isExpected) this.#world.fail('known outcomes in a session', `client ${this.#id}: ${message}`);
     return undefined;
   }
 
@@ -203,7 +203,7 @@ export class LibraryClient {
       }
       const after = output === undefined ? undefined : memcachedModel.step(this.#ownState, input, output);
       if (after === undefined) {
-        if (output !== undefined) this.#failOrder(`${JSON.stringify(input)} answered ${output.text}`);
+        if (output !== undefined) this.#failOrder(`${JSON.stringify(input)} returned ${output.text}`);
         this.#takeNewOwnKey();
         return;
       }
@@ -218,7 +218,7 @@ export class LibraryClient {
   #failOrder(what: string): void {
     if (!this.#hasSession) return;
     const { value } = this.#ownState;
-    this.#world.fail('program order over all connections', `client ${this.#id}, with ${value}: ${what}`);
+    this.#world.fail('program order across connections', `client ${this.#id}, with ${value}: ${what}`);
   }
 
   #takeNewOwnKey(): void {

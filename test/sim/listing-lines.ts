@@ -29,7 +29,8 @@ export class ListingLineReader {
     const start = end + 2;
     const after = start + Number(length);
     if (this.#bytes.length < after + 2) return null;
-    if (this.#bytes.slice(after, after + 2) !== '\r\n') throw new Error(`the value behind "${line}" does not end`);
+    if (this.#bytes.slice(after, after + 2) !== '\r\n')
+      throw new Error(`the value after "${line}" is not terminated by CRLF`);
     const value = this.#bytes.slice(start, after);
     this.#bytes = this.#bytes.slice(after + 2);
     return { kind: 'item', key: key.slice(1), unique: Number(unique.slice(1)), value };
@@ -50,6 +51,6 @@ function parseLine(line: string, name: string, [word = '']: readonly string[]): 
     case 'SERVER_ERROR':
       return { kind: 'refusal', text: line };
     default:
-      throw new Error(`"${line}" is no line of a copy`);
+      throw new Error(`"${line}" is not a valid line in a list or follow reply`);
   }
 }

@@ -55,7 +55,7 @@ function runOne(seed: number, runSeed: typeof import('./run.ts').runSeed): void 
   summary.add(result);
   console.log(summary.text());
   console.log(`seed ${seed}: ${Math.round(simulatedMs)} ms simulated, trace hash ${traceHash}`);
-  console.log(violation === null ? 'every promise was kept' : `VIOLATION ${violation.message}`);
+  console.log(violation === null ? 'no invariant violations' : `VIOLATION ${violation.message}`);
   process.exitCode = violation === null ? 0 : 1;
 }
 
@@ -85,7 +85,7 @@ async function runMany(): Promise<void> {
   printStatus(`\n${summary.text()}`);
   if (summary.failures.length > 0) printStatus(`failed seeds: ${summary.failures.map(({ seed }) => seed).join(' ')}`);
   const never = summary.neverInjected();
-  if (never.length > 0) printStatus(`planned often, but never happened: ${never.join(', ')}`);
+  if (never.length > 0) printStatus(`planned often, but never injected: ${never.join(', ')}`);
   if (options.json) console.log(JSON.stringify(summary.failures.map(({ seed, violation }) => ({ seed, violation }))));
   process.exitCode = summary.failures.length + never.length === 0 ? 0 : 1;
 }

@@ -61,7 +61,7 @@ export class MemberChecks {
     // The node's configuration file may differ, but is not used for decisions.
     if (expected === null && core.eligibility.lifecycle !== 'normal') return;
     const should = expected === null ? 'none' : textOf(expected);
-    this.#fail(`node ${core.id} goes by ${actual}; the newest configuration in its log is ${should}`);
+    this.#fail(`node ${core.id} uses configuration ${actual}; the newest configuration in its log is ${should}`);
   }
 
   #isInitial({ voters, votersOutgoing, learners }: Configuration): boolean {
@@ -98,7 +98,7 @@ export class MemberChecks {
     this.changes++;
     this.#world.trace(() => `${core.id}: entry ${index} makes the configuration ${textOf(configuration)}`);
     if (core.log.termAt(core.log.commitIndex) !== core.term) {
-      this.#fail(`leader ${core.id} changes members before anything of its term ${core.term} is committed`);
+      this.#fail(`leader ${core.id} changes members before an entry of its term ${core.term} is committed`);
     }
     if (before === undefined) return;
     if (before.index > core.log.commitIndex) {
@@ -119,7 +119,7 @@ export class MemberChecks {
       const progress = leading.progress.get(voter);
       const wanted = this.#lastIndexOf(core, CAUGHT_UP_TIMEOUTS * core.options.electionTimeoutTicks);
       if (progress?.canVote === true && progress.matchIndex >= wanted) continue;
-      const has = `it has ${progress?.matchIndex}, where the log had ${wanted} for long; has rights: ${progress?.canVote}`;
+      const has = `match index ${progress?.matchIndex}, expected at least ${wanted}; can vote: ${progress?.canVote}`;
       this.#fail(`leader ${id} promotes node ${voter}, which has not caught up: ${has}`);
     }
   }
@@ -159,7 +159,7 @@ export class MemberChecks {
   checkRemoved(id: NodeId): void {
     const newest = this.newestCommitted;
     if (newest !== null && !newest.details.some((detail) => detail.id === id)) return;
-    this.#fail(`node ${id} ends as removed, and is a member`);
+    this.#fail(`node ${id} exits as removed, but is still a member`);
   }
 
   /** Checks that the voting eligibility that a node reports is already durable. */
@@ -168,7 +168,7 @@ export class MemberChecks {
     const meta = durable.paths().find((path) => path === META_PATH);
     const text = meta === undefined ? 'nothing' : durable.contentOf(meta).toString('latin1');
     if (text.includes(`"lifecycle":"${lifecycle}","directoryId":${directoryId}`)) return;
-    this.#fail(`node ${id} takes itself for ${lifecycle}, directory ${directoryId}; its disk says: ${text}`);
+    this.#fail(`node ${id} reports lifecycle ${lifecycle}, directory ${directoryId}; its meta file contains: ${text}`);
   }
 
   /** Checks that a heartbeat does not commit entries based on the leader's knowledge of a different directory's log. */
@@ -178,16 +178,18 @@ export class MemberChecks {
       return;
     if (log.commitIndex === committedBefore) return;
     this.#fail(
-      `node ${id} commits entry ${log.commitIndex} by a heartbeat for its directory ${input.message.directoryId}`,
+      `node ${id} commits entry ${log.commitIndex} based on a heartbeat for another directory, ${input.message.directoryId}`,
     );
   }
 
   #checkIneligible(core: Core, effects: Effects): void {
     if (core.role !== 'follower')
-      this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and is ${core.role}`);
+      this.#fail(`node ${core.id} is ineligible to vote (${core.eligibility.lifecycle}) but is ${core.role}`);
     for (const message of [...effects.sendNow, ...effects.sendAfterPersist]) {
       if (claimsEligibility(message)) {
-        this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and says ${JSON.stringify(message)}`);
+        this.#fail(
+          `node ${core.id} is ineligible to vote (${core.eligibility.lifecycle}) but sends ${JSON.stringify(message)}`,
+        );
       }
     }
   }
@@ -197,12 +199,12 @@ export class MemberChecks {
     const detail = committedIn(core).details.find(({ id }) => id === core.id);
     if (detail?.directoryId === core.eligibility.directoryId) return;
     this.#fail(
-      `node ${core.id} takes its directory ${core.eligibility.directoryId} for a member's; committed is ${detail?.directoryId ?? 'none'}`,
+      `node ${core.id} considers its directory ${core.eligibility.directoryId} eligible; the committed configuration has ${detail?.directoryId ?? 'none'}`,
     );
   }
 
   #fail(message: string): void {
-    this.#world.fail('members change by consensus', message);
+    this.#world.fail('membership safety', message);
   }
 }
 
@@ -250,12 +252,12 @@ function claimsEligibility(message: Message): boolean {
 function describeInvalidTransition(before: Configuration, after: Configuration): string {
   if (before.votersOutgoing.length > 0) {
     if (after.votersOutgoing.length > 0) return 'a joint configuration is followed by another';
-    return isSame(before.voters, after.voters) ? '' : 'leaving it changes its voters';
+    return isSame(before.voters, after.voters) ? '' : 'the voters change on leaving the joint configuration';
   }
   if (after.votersOutgoing.length > 0) {
-    return isSame(before.voters, after.votersOutgoing) ? '' : 'it does not ask the voters that were';
+    return isSame(before.voters, after.votersOutgoing) ? '' : 'the outgoing voters are not the previous voters';
   }
-  return isSame(before.voters, after.voters) ? '' : 'voters change without both halves being asked';
+  return isSame(before.voters, after.voters) ? '' : 'the voters change without a joint configuration';
 }
 
 function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {

@@ -70,8 +70,8 @@ export class MirrorChecks {
       const has = item === undefined ? 'nothing' : `${item.unique}: ${item.value.slice(0, 40)}`;
       const had = exists ? `${version.unique}: ${version.value.slice(0, 40)}` : 'nothing';
       this.#world.fail(
-        'a copy equals the store',
-        `${subscriber} has as of ${index} for ${key} ${has}; the store had ${had}`,
+        'mirror consistency',
+        `${subscriber} has ${has} for ${key} at index ${index}; the store had ${had}`,
       );
       return;
     }

@@ -28,10 +28,10 @@ export const older = binary as unknown as typeof import('./binary.ts');
  * ```
  */
 export function writeMixedProject(folder: string, { both = [], newer = [] }: MixedFaults = {}): void {
-  copyProject(folder, changed('the newer program', [...both, ...nextRelease, ...newer]));
+  copyProject(folder, changed('the newer version', [...both, ...nextRelease, ...newer]));
   const older = join(folder, 'older');
   cpSync(join(root, 'src'), join(older, 'src'), { recursive: true });
-  writeSources(older, changed('the older program', both));
+  writeSources(older, changed('the older version', both));
   mkdirSync(join(older, 'test/sim'), { recursive: true });
   for (const file of ['binary.ts', 'client-port.ts']) {
     const text = readFileSync(join(root, 'test/sim', file), 'utf8');

@@ -142,7 +142,7 @@ export class Network {
   #setClusterId(port: Port, clusterId: string): void {
     port.clusterId = clusterId;
     if (port.events === null) return;
-    this.#world.trace(() => `${port.id}: is part of cluster id ${clusterId} now`);
+    this.#world.trace(() => `${port.id}: adopts cluster id ${clusterId}`);
     for (const name of CHANNELS)
       for (const connection of port[name].connections.values()) this.#close(connection, port);
   }
@@ -350,7 +350,7 @@ export class Network {
     side.bytesInFlight -= chunk.bytes;
     for (const { bytes, parts } of chunk.frames) {
       if (!isUnchanged(bytes, parts)) {
-        this.#world.fail('sent bytes stay as they are', `node ${from} changed a frame to node ${to} after sending it`);
+        this.#world.fail('sent frames are immutable', `node ${from} changed a frame to node ${to} after sending it`);
       }
       if (port.events === null || port[channel].connections.get(from) !== connection) return;
       this.#world.hash(bytes.length * 64 + from * 8 + to);
@@ -365,13 +365,13 @@ export class Network {
       } catch (error) {
         if (!(error instanceof RaftkvError)) throw error;
         if (error.code === 'FORMAT_UNSUPPORTED' && port.incarnation.binary === older) {
-          this.#world.trace(() => `${to}: closes the link to ${from}: ${error.message}`);
+          this.#world.trace(() => `${to}: closes the connection to ${from}: ${error.message}`);
           port.isBehindLevel = true;
           this.#break(connection, side);
           return;
         }
         if (error.code !== 'MESSAGE_INVALID' && error.code !== 'FORMAT_UNSUPPORTED') throw error;
-        this.#world.fail('messages are understood', `node ${to} refuses a message of node ${from}: ${error.message}`);
+        this.#world.fail('valid peer messages', `node ${to} rejects a message from node ${from}: ${error.message}`);
       }
     }
   }
@@ -429,7 +429,7 @@ export class Network {
       if (refusal === null || !port.peers.has(refuser.id)) continue;
       port.refusals.set(refuser.id, refusal);
       refuser.refusals.set(port.id, refusal);
-      this.#world.trace(() => `${refuser.id}: refuses a link to ${port.id} (${refusal.code}): ${refusal.text}`);
+      this.#world.trace(() => `${refuser.id}: refuses a connection to ${port.id} (${refusal.code}): ${refusal.text}`);
       if (refusal.code === 'removed') this.#notifyRemoved(port, refuser.id);
       else
         refuser.incarnation.post(0, () => {
@@ -447,7 +447,7 @@ export class Network {
       connection === undefined ? 0 : Math.max(0, connection.sideOf(port).lastArrivalMs - this.#world.nowMs);
     port.incarnation.post(arrivalMs, () => {
       if (port.events === null || this.isPartitioned(by, port.id)) return;
-      this.#world.trace(() => `${port.id}: is told by ${by} that it was removed`);
+      this.#world.trace(() => `${port.id}: receives a removal notice from ${by}`);
       port.events.onRemovalNotice(by);
     });
   }
@@ -470,7 +470,7 @@ export class Network {
       port.incarnation.post(side.lastArrivalMs - this.#world.nowMs, () => {
         if (port[channel].connections.get(peer) !== connection || port.events === null) return;
         side.up = true;
-        this.#world.trace(() => `${port.id}: ${channel} link to ${peer} up`);
+        this.#world.trace(() => `${port.id}: ${channel} connection to ${peer} up`);
         if (channel === 'bulk') {
           port.events.onSnapshotConnectionUp(peer);
           return;
@@ -510,7 +510,7 @@ export class Network {
       this.#disconnect(bulk, bulk.sideOf(port));
     }
     if (port.events === null || !connection.sideOf(port).up) return;
-    this.#world.trace(() => `${port.id}: ${channel} link to ${peer} lost`);
+    this.#world.trace(() => `${port.id}: ${channel} connection to ${peer} lost`);
     if (channel === 'main') port.events.onPeerDisconnected(peer);
   }
 }

@@ -152,21 +152,21 @@ export class SimNode {
 
   /** Replaces the node's disk with one from an earlier incarnation. */
   restoreOldDisk(): void {
-    this.#terminate('gets an old disk back', false);
+    this.#terminate('has an old disk reinstalled', false);
     this.disk.processExited();
     const directoryId = this.#random.pick([...this.#oldDisks.keys()]);
     const old = this.#oldDisks.get(directoryId);
     if (old === undefined) return;
     this.#keepDisk();
     this.#oldDisks.delete(directoryId);
-    this.#world.trace(() => `${this.id}: that of directory ${directoryId}`);
+    this.#world.trace(() => `${this.id}: the old disk holds directory ${directoryId}`);
     this.disk.exchange(old);
     this.core = null;
   }
 
   /** Replaces the data directory with one from a different cluster, until the node is wiped. */
   mountForeign(foreign: MemoryDisk): void {
-    this.#terminate('gets a directory of another history', false);
+    this.#terminate('gets a data directory from another cluster', false);
     this.disk.processExited();
     this.#keepDisk();
     this.disk.exchange(foreign);
@@ -228,7 +228,7 @@ export class SimNode {
 
   /** Corrects the node's configuration file and restarts it. */
   correctConfigFile(lists: readonly NodeId[]): void {
-    this.#world.trace(() => `${this.id}: has its file corrected: it lists ${lists.join(', ')}`);
+    this.#world.trace(() => `${this.id}: configuration file corrected to list ${lists.join(', ')}`);
     this.#initial = { kind: this.#initial.kind, nodes: addressesOf(lists) };
     this.kill();
     this.start();
@@ -252,7 +252,7 @@ export class SimNode {
     this.incarnation = incarnation;
     this.starts++;
     this.#diskAtStartup = this.binary === older ? this.disk.memory.clone() : null;
-    this.#world.trace(() => `${this.id}: starts${this.binary === older ? ' the older program' : ''}`);
+    this.#world.trace(() => `${this.id}: starts${this.binary === older ? ' the older version' : ''}`);
     this.#world.hash(this.id);
     incarnation.call(() => {
       this.#assemble(incarnation).then(
@@ -280,7 +280,7 @@ export class SimNode {
 
   resume(): void {
     if (this.incarnation?.paused !== true) return;
-    this.#world.trace(() => `${this.id}: goes on`);
+    this.#world.trace(() => `${this.id}: resumes`);
     this.incarnation.resume();
   }
 
@@ -380,8 +380,8 @@ export class SimNode {
     if (this.isDiskCorrupted) return;
     const quarantined = this.disk.memory.paths().filter((path) => path.includes('/damaged/'));
     if (quarantined.length === 0) return;
-    const message = `node ${this.id} took for damaged what was not harmed: ${quarantined.join(', ')}`;
-    this.#world.fail('damage is found where it was done', message);
+    const message = `node ${this.id} quarantined intact files: ${quarantined.join(', ')}`;
+    this.#world.fail('no false corruption reports', message);
   }
 
   #started(incarnation: Incarnation, running: Running): void {
@@ -400,13 +400,13 @@ export class SimNode {
    */
   #fatal(incarnation: Incarnation, error: unknown): void {
     if (!incarnation.alive) return;
-    this.#world.trace(() => `${this.id}: gives up: ${error instanceof Error ? error.message : String(error)}`);
+    this.#world.trace(() => `${this.id}: fatal error: ${error instanceof Error ? error.message : String(error)}`);
     const isExpected = this.#isTooOld(incarnation, error) || (this.isDiskCorrupted && isCorruption(error));
     if (!isExpected && (this.disk.failuresHit === 0 || !isDiskFailure(error))) {
-      this.#world.fail('a node fails only where its disk does', `node ${this.id}: ${describe(error)}`);
+      this.#world.fail('no unexpected fatal error', `node ${this.id}: ${describe(error)}`);
     }
     if (this.running !== null && isFull(error)) {
-      this.#world.fail('a node outlives a full disk', `node ${this.id}: ${describe(error)}`);
+      this.#world.fail('full disk tolerance', `node ${this.id}: ${describe(error)}`);
     }
     this.kill();
     this.#world.after(this.#plan.timing.electionTimeoutMs, () => this.start());

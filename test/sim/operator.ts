@@ -126,7 +126,7 @@ export class Operator {
       for (const id of members) {
         const node = this.#nodes.find((each) => each.id === id);
         if (node === undefined || !this.#hasStaleConfig(node, members)) continue;
-        this.#count('fileCorrected');
+        this.#count('configFileCorrected');
         node.correctConfigFile(members);
       }
       this.watchConfigFiles();
@@ -152,7 +152,7 @@ export class Operator {
     const { incarnation, running } = node;
     if (incarnation === null || running === null || incarnation.paused) return;
     const committed = this.#checks.lastCommitted;
-    this.#world.trace(() => `${node.id}: is asked for a backup`);
+    this.#world.trace(() => `${node.id}: receives a backup request`);
     incarnation.call(() => {
       this.#readBackup(node, running.replica, committed).then(
         () => onAccepted(),
@@ -230,7 +230,7 @@ export class Operator {
     redirects: number,
   ): void {
     if (incarnation === null || incarnation.paused || running === null) return;
-    this.#world.trace(() => `${id}: is asked to ${JSON.stringify(change)}`);
+    this.#world.trace(() => `${id}: receives membership change ${JSON.stringify(change)}`);
     incarnation.call(() => {
       running.replica.changeMembers(change).then(
         () => {
@@ -253,10 +253,10 @@ export class Operator {
   }
 
   #handleAccepted(change: MemberChange): void {
-    this.#count(`${change.op} agreed`);
-    this.#world.trace(() => `agreed: ${JSON.stringify(change)}`);
+    this.#count(`${change.op} accepted`);
+    this.#world.trace(() => `accepted: ${JSON.stringify(change)}`);
     if (this.#checks.members.wasEverCommitted((configuration) => isDone(configuration, change))) return;
-    this.#world.fail('members change by consensus', `not committed, though agreed to: ${JSON.stringify(change)}`);
+    this.#world.fail('membership safety', `accepted but not committed: ${JSON.stringify(change)}`);
   }
 
   #handleRejected(what: string, error: unknown): void {
@@ -265,7 +265,7 @@ export class Operator {
     this.#count(`${what} ${reason}`);
     this.#world.trace(() => `refused: ${what}: ${(error as Error).message}`);
     if (code === 'MEMBER_CHANGE_REFUSED' || code === 'NOT_LEADER' || code === 'BACKUP_INVALID') return;
-    this.#world.fail('operators are answered', `${what}: ${(error as Error).stack}`);
+    this.#world.fail('admin responses', `${what}: ${(error as Error).stack}`);
   }
 
   async #readBackup({ id, disk }: SimNode, replica: NodeReplica, committed: number): Promise<void> {
@@ -279,9 +279,13 @@ export class Operator {
     const isWhole = Buffer.concat(pieces).equals(disk.memory.contentOf(info.path));
     release();
     if (info.index < committed) {
-      this.#world.fail('backups hold all', `node ${id} gives a backup of ${info.index}; committed was ${committed}`);
+      this.#world.fail(
+        'backup completeness',
+        `node ${id} serves a backup at index ${info.index}; the commit index was ${committed}`,
+      );
     }
-    if (!isWhole) this.#world.fail('backups hold all', `node ${id} gives a backup that is not its file ${info.path}`);
+    if (!isWhole)
+      this.#world.fail('backup completeness', `node ${id} serves a backup that differs from its file ${info.path}`);
   }
 
   #count(what: string): void {

@@ -90,7 +90,7 @@ export interface Plan {
   readonly drifts: readonly number[];
   readonly iterationMs: number;
   readonly limits: OpenReplicaOptions['limits'];
-  /** If this is below the typical request size, all writes are scheduled as large writes (`LongWrites`). */
+  /** If this is below the typical request size, all writes are scheduled as large writes (`LargeWrites`). */
   readonly shortWriteBytesMax: number;
   /** In some runs, all commands or the larger ones are split into parts in the log. */
   readonly inParts: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;

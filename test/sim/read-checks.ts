@@ -60,7 +60,7 @@ export class ReadChecks {
     if (leading === null) return;
     for (const read of leading.reads) {
       if (read.round !== 0 && read.round <= roundBefore && !before.has(read)) {
-        this.#fail(`leader ${id} lets a read go by round ${read.round}, begun before`);
+        this.#fail(`leader ${id} assigns a read to round ${read.round}, which started before the read arrived`);
       }
     }
     const rounds = new Map<string, number>();
@@ -95,11 +95,11 @@ export class ReadChecks {
       (round > 0 && (rounds.get(key) ?? 0) >= round);
     if (isQuorum(configuration, agrees)) return;
     const keys = configuration.details.map((each) => keyOf(each.id, each.directoryId)).filter(agrees);
-    this.#fail(`leader ${id} confirms a read by round ${round} with ${keys.join(', ')} only`);
+    this.#fail(`leader ${id} confirms a read in round ${round}, acknowledged only by ${keys.join(', ')}`);
   }
 
   #fail(message: string): void {
-    this.#world.fail('reads wait for their round', message);
+    this.#world.fail('read index quorum', message);
   }
 }
 

@@ -52,7 +52,8 @@ export class ReplyReader {
       const start = end + 2;
       const after = start + Number(length);
       if (this.#bytes.length < after + 2) return null;
-      if (this.#bytes.slice(after, after + 2) !== '\r\n') throw new Error(`a value of key ${key} does not end`);
+      if (this.#bytes.slice(after, after + 2) !== '\r\n')
+        throw new Error(`the value of key ${key} is not terminated by CRLF`);
       const value = this.#bytes.slice(start, after);
       this.#items.push({ key, value, unique: unique === undefined ? null : Number(unique) });
       this.#bytes = this.#bytes.slice(after + 2);

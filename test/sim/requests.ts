@@ -21,7 +21,7 @@ export interface Workload {
 }
 
 /**
- * Generates a random request. `name` is unique to the request, and `unique` is the last CAS value that this client saw
+ * Generates a random request. `name` is unique to the request, and `uniqueOf` returns the last CAS value that this client saw
  * for the key.
  */
 export function generateRequest(
@@ -112,7 +112,7 @@ function withOption(plain: Request, option: 'keepold' | 'keepttl'): Request {
   return { ...plain, text: plain.text.replace('\r\n', ` ${option}\r\n`) };
 }
 
-/** Encodes a request for the wire, with `noreply` if it is silent. */
+/** Encodes a request for the wire, adding `noreply` if it is set. */
 export function bytesOf({ text, noreply }: Request): string {
   return noreply ? text.replace('\r\n', ' noreply\r\n') : text;
 }

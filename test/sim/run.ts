@@ -214,9 +214,9 @@ function waitForService(
   if (world.violation !== null) return;
   const remaining = probes
     .filter(isWaiting)
-    .map(({ node, probe }) => `${node.id}${probe.done ? ' (has batches left)' : ''}`);
+    .map(({ node, probe }) => `${node.id}${probe.done ? ' (has pending batches)' : ''}`);
   if (remaining.length > 0)
-    world.fail('liveness', `after all had healed, no ${what} in time at node ${remaining.join(', ')}`);
+    world.fail('liveness', `after all faults were reverted, a ${what} timed out on node ${remaining.join(', ')}`);
 }
 
 function isMember({ id, isSpare }: SimNode, { members }: ClusterChecks): boolean {
@@ -251,7 +251,7 @@ function waitForHealth(world: World, plan: Plan, nodes: readonly SimNode[], chec
   world.stabilize(limitMs, () => unhealthyMembers().length === 0);
   const remaining = unhealthyMembers();
   if (remaining.length === 0 || world.violation !== null) return;
-  world.fail('healing', `these are not well again: ${JSON.stringify(remaining)}`);
+  world.fail('automatic recovery', `these members did not recover: ${JSON.stringify(remaining)}`);
 }
 
 /** Checks that once all members support the latest cluster level, the cluster reaches it and stays there. */
@@ -261,7 +261,7 @@ function waitForLevel(world: World, plan: Plan, nodes: readonly SimNode[]): void
   const levels = () => nodes.map(({ running }) => running?.replica.status().level);
   const isRaised = () => levels().every((level) => level === newer.highestSupportedLevel());
   world.stabilize(world.nowMs + 1.2 * plan.levelDelayMs + 20 * electionTimeoutMs, isRaised);
-  if (!isRaised()) world.fail('liveness', `the level stays: ${levels().join(', ')}`);
+  if (!isRaised()) world.fail('liveness', `the cluster level was not raised; node levels: ${levels().join(', ')}`);
 }
 
 function checkFinalState(world: World, plan: Plan, history: History, ledger: Ledger, nodes: readonly SimNode[]): void {

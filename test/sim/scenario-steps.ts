@@ -28,7 +28,7 @@ export interface ScenarioContext {
 
 /** Enough writes to trigger a snapshot in runs with frequent snapshots. Other runs don't wait for one. */
 export const FILLER_WRITES_MAX = 80;
-/** The value size of each filling write, close to the item size limit. */
+/** The value size of each filler write, close to the item size limit. */
 const FILLER_BYTES = 1400;
 const CLIENT = 5000;
 /** The key that scenarios use as a counter. */
@@ -63,7 +63,7 @@ export interface Exchange {
   hasAllReplies: boolean;
 }
 
-/** Sends requests to a node once, without retries. Keys that are not `isRecorded` in the history are read only here. */
+/** Sends requests to a node once, without retries. `isRecorded` is false for keys that no client reads. */
 export function send(
   context: ScenarioContext,
   node: SimNode,

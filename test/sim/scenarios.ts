@@ -47,7 +47,7 @@ export function runScenario(kind: ScenarioKind, context: ScenarioContext): boole
   const { world } = context;
   world.trace(() => `scenario: ${kind}`);
   const isCompleted = SCENARIOS[kind](context);
-  world.trace(() => (isCompleted ? 'the scenario is over' : 'the scenario finds no occasion'));
+  world.trace(() => (isCompleted ? 'scenario completed' : 'scenario abandoned: a precondition was not met'));
   context.network.healAll();
   for (const node of context.nodes) {
     node.disk.releaseHungOperations();
@@ -209,7 +209,10 @@ function foreignDirectory(context: ScenarioContext): boolean {
   wait(context, 20, () => reading.isFinished);
   const { healthProblem = '' } = victim.running?.replica.status() ?? {};
   if (healthProblem === '')
-    world.fail('one history', `node ${victim.id} has a directory of another history and says nothing`);
+    world.fail(
+      'cluster id isolation',
+      `node ${victim.id} has a data directory from another cluster but reports no problem`,
+    );
   // Follow the remedy in the error message.
   victim.wipe(nodes.map(({ id }) => id));
   return startAndWait(context, victim) && isServed;
@@ -230,7 +233,7 @@ function flippedBit(context: ScenarioContext): boolean {
   const problem = () => victim.running?.replica.status().healthProblem ?? '';
   const isDetected = wait(context, 60, () => problem().includes('has digest'));
   if (!isDetected && isStillCorrupted())
-    world.fail('divergence is found', `node ${victim.id}, with a bit flipped, says "${problem()}"`);
+    world.fail('divergence detection', `node ${victim.id}, with a bit flipped, reports "${problem()}"`);
   const isServed = waitForReplies(context, send(context, other, [request({ kind: 'set', key: KEY, value: 'later' })]));
   // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
@@ -251,7 +254,7 @@ function flippedEntry(context: ScenarioContext): boolean {
   const problem = () => victim.running?.replica.status().healthProblem ?? '';
   const isDetected = wait(context, 60, () => problem().includes('differs before entry'));
   if (!isDetected && isStillCorrupted())
-    world.fail('divergence is found', `node ${victim.id}, with a bit of its log flipped, says "${problem()}"`);
+    world.fail('divergence detection', `node ${victim.id}, with a bit of its log flipped, reports "${problem()}"`);
   // Follow the remedy in the node's error message.
   victim.wipe(nodes.map(({ id }) => id));
   return startAndWait(context, victim) && isServed && isDetected;
@@ -393,7 +396,7 @@ function allSuspended(context: ScenarioContext): boolean {
   // This entry advances the time in the log to that of the clocks.
   if (!waitForReplies(context, send(context, leader, [fillerWrite()], false)) || leader.running === null) return false;
   if (leader.running.replica.get(LEASE_KEY) === undefined)
-    world.fail('items live as long as they should', 'after a quarter of its time, an item has expired');
+    world.fail('no early expiration', 'an item expired after a quarter of its TTL');
   return true;
 }
 

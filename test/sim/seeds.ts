@@ -9,7 +9,7 @@ const TRIES_MAX = 40;
 export async function runChecked(seed: number): Promise<RunResult> {
   const result = await run(seed);
   if (result.violation !== null) throw new Error(`seed ${seed}: ${result.violation.message}`);
-  if (result.undecided) throw new Error(`seed ${seed}: no verdict on its history`);
+  if (result.undecided) throw new Error(`seed ${seed}: the linearizability check was inconclusive`);
   return result;
 }
 
@@ -31,7 +31,7 @@ export async function runUntilInjected(
     const result = await runChecked(seed);
     if ((result.faults[fault]?.injected ?? 0) > 0 && wants(result)) return result;
   }
-  throw new Error(`${fault} took place in none of ${TRIES_MAX} seeds that plan it`);
+  throw new Error(`${fault} was not injected in any of ${TRIES_MAX} seeds that plan it`);
 }
 
 /** The simulation drains microtasks itself, so it must not run inside a microtask. */

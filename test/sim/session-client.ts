@@ -24,7 +24,7 @@ interface Visit {
 
 /**
  * A user who visits one node after another. On each visit it opens a session or resumes one, no matter whose, and
- * writes in it a few times. `AuthorChecks` judges the replies.
+ * writes in it a few times. `AuthorChecks` checks the replies.
  */
 export class SessionClient {
   readonly #id: number;

@@ -42,7 +42,9 @@ export class SnapshotChecks {
   /** Called when the replica reports that it has replaced its state with a snapshot up to `index`. */
   replaced(incarnation: Incarnation, machine: StateMachine, index: number): void {
     if (this.#installing.get(incarnation) !== index) {
-      this.#fail(`node ${incarnation.nodeId} replaces its state by that at ${index}, which its core did not ask for`);
+      this.#fail(
+        `node ${incarnation.nodeId} replaces its state with the snapshot at ${index}, which its core did not request`,
+      );
       return;
     }
     this.#installing.delete(incarnation);
@@ -54,13 +56,15 @@ export class SnapshotChecks {
     const { log, snapshot } = core;
     if (input.kind === 'compact') this.compactions++;
     if (log.snapshotIndex > 0 && (snapshot === null || snapshot.index < log.snapshotIndex)) {
-      this.#fail(`node ${core.id} forgot its log up to ${log.snapshotIndex}; its snapshot is ${snapshot?.index ?? 0}`);
+      this.#fail(
+        `node ${core.id} compacted its log up to ${log.snapshotIndex}; its snapshot is ${snapshot?.index ?? 0}`,
+      );
     }
     if (input.kind === 'tick') this.#checkOffers(core, effects);
     if (effects.install === null) return;
     const { index, term, resetLog } = effects.install;
     if (hasSnapshotEntry && resetLog) {
-      this.#fail(`node ${core.id} drops what its log holds behind entry ${index}, where the two agree`);
+      this.#fail(`node ${core.id} discards its log after entry ${index}, although the log matches the snapshot`);
     }
     if (!resetLog) this.kept++;
     this.installed++;
@@ -85,10 +89,10 @@ export class SnapshotChecks {
     const known = this.#hashes.get(index);
     this.#hashes.set(index, known ?? hash);
     if (known === undefined || known === hash) return;
-    this.#fail(`node ${incarnation.nodeId} ${how} state ${hash} at entry ${index}, another had ${known}`);
+    this.#fail(`node ${incarnation.nodeId} ${how} state ${hash} at entry ${index}, but another replica had ${known}`);
   }
 
   #fail(message: string): void {
-    this.#world.fail('snapshots are the state', message);
+    this.#world.fail('snapshot consistency', message);
   }
 }

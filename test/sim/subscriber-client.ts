@@ -109,7 +109,7 @@ export class SubscriberClient {
         this.#handleLine(line);
       }
     } catch (error) {
-      this.#world.fail('replies are as the protocol has them', `follower ${this.#id}: ${(error as Error).message}`);
+      this.#world.fail('protocol conformance', `subscriber ${this.#id}: ${(error as Error).message}`);
     }
   }
 
@@ -131,12 +131,12 @@ export class SubscriberClient {
     this.#pendingLines = [];
     this.#position = position;
     const index = Number(position.split('-')[1]);
-    const subscriber = `follower ${this.#id}`;
+    const subscriber = `subscriber ${this.#id}`;
     this.#world.trace(() => `f${this.#id}: ${this.#mirror.size} items as of ${position}`);
     if (index < this.#requiredIndex)
       this.#world.fail(
-        'copies are not stale',
-        `${subscriber} is told ${index}, and had asked after ${this.#requiredIndex}`,
+        'no stale mirrors',
+        `${subscriber} received index ${index}, but ${this.#requiredIndex} was committed before its request`,
       );
     this.#requiredIndex = 0;
     this.#checks.mirrors.check(subscriber, this.#mirror, this.#prefix, index);

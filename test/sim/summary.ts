@@ -42,7 +42,7 @@ export class Summary {
     return `${this.seeds} seeds, ${hours.toFixed(1)} cluster-hours (${rate}), ${this.failures.length} failed`;
   }
 
-  /** The kinds of faults that were planned often and never took place. */
+  /** The kinds of faults that were planned often but never injected. */
   neverInjected(plansMin = NEVER_INJECTED_PLANS_MIN): readonly string[] {
     const never = [...this.#faults].filter(([, { planned, injected }]) => planned >= plansMin && injected === 0);
     return never.map(([kind]) => kind).sort();
@@ -52,7 +52,7 @@ export class Summary {
   text(): string {
     const counts = [...this.#counts].map(([what, count]) => [wordsOf(what), `${count}`]);
     const faults = [...this.#faults].map(([kind, { planned, injected }]) => [kind, `${planned}`, `${injected}`]);
-    return [...table(['', 'count'], counts), '', ...table(['fault', 'planned', 'happened'], faults)].join('\n');
+    return [...table(['', 'count'], counts), '', ...table(['fault', 'planned', 'injected'], faults)].join('\n');
   }
 }
 

@@ -45,7 +45,7 @@ export function grow(
     operator.addAll();
     world.run(world.nowMs + 5 * electionTimeoutMs, isGrown);
   }
-  if (!isGrown()) world.fail('liveness', 'the cluster does not grow, though nothing went wrong');
+  if (!isGrown()) world.fail('liveness', 'the cluster does not grow, although no fault was injected');
 }
 
 export function sustainFault(
@@ -68,13 +68,13 @@ export function sustainFault(
   const leader = faults.leader();
   if (world.violation !== null) return;
   if (leader === null) {
-    world.fail('liveness', 'no leader, though nothing went wrong');
+    world.fail('liveness', 'no leader, although no fault was injected');
     return;
   }
   const followers = nodes.filter((node) => node !== leader);
   const initialMember = nodes.find(({ id }) => id === 1) ?? leader;
   const victim = kind === 'oneWay' ? random.pick(followers) : kind === 'staleConfig' ? initialMember : leader;
-  world.trace(() => `${victim.id}: sustainedFault: ${kind}`);
+  world.trace(() => `${victim.id}: sustained fault: ${kind}`);
   let wasHit = false;
   let isOver = false;
   const onHit = () => {
@@ -94,7 +94,10 @@ export function sustainFault(
     const left = probes.filter(({ done }) => !done).map(({ node }) => node.id);
     // A node whose disk filled up first may lack entries that the others still had space for.
     if (left.length <= (kind === 'allFull' ? (nodes.length - 1) / 2 : 0) || world.violation !== null) return;
-    world.fail('availability', `no ${what} at node ${left.join(', ')} while node ${victim.id} is ${kind}`);
+    world.fail(
+      'availability',
+      `a ${what} timed out on node ${left.join(', ')} during fault ${kind} on node ${victim.id}`,
+    );
   };
   mustServe(kind === 'allFull' ? 'read' : 'write', 2000);
   if (world.violation !== null) return;
@@ -102,23 +105,26 @@ export function sustainFault(
   mustServe(kind === 'allFull' ? 'read' : 'write', 3000);
   isOver = true;
   if (kind === 'diskHangs' && faults.leader() === victim) {
-    world.fail('availability', `node ${victim.id} leads on though its disk hangs`);
+    world.fail('availability', `node ${victim.id} is still the leader although its disk hangs`);
   }
   // On a slow network, the followers lag as much as the leader's disk does.
   const isNetworkFast = plan.network.delayMs.max < electionTimeoutMs / 10;
   if (kind === 'diskSlow' && wasHit && isNetworkFast && faults.leader() === victim) {
-    world.fail('availability', `node ${victim.id} leads on though its disk is slower than the others`);
+    world.fail('availability', `node ${victim.id} is still the leader although its disk is slower than the others`);
   }
   // With equally fast disks, each leader may wrongly transfer leadership once, while there are no writes.
   const slowDiskTransfers = checks.slowDiskTransfers - transfersBefore;
   if (kind === 'disksChange' && slowDiskTransfers > nodes.length)
-    world.fail('leadership stays', `${slowDiskTransfers} leaders left their disks, though all disks are alike`);
+    world.fail(
+      'leader stability',
+      `${slowDiskTransfers} leadership transfers for a slow disk, although all disks are equally fast`,
+    );
   if (isInEffect(kind, network, victim, wasHit, victim.starts > starts)) onInjected();
   if (kind === 'staleConfig') victim.correctConfigFile(nodes.map(({ id }) => id));
   const elections = checks.elections - electionsBefore;
   // Each leader whose disk fills up transfers leadership to a node that may still have free space.
   if (elections > ELECTIONS_MAX + (kind === 'allFull' || kind === 'full' ? 2 * nodes.length : 0)) {
-    world.fail('availability', `${elections} elections while node ${victim.id} is ${kind}`);
+    world.fail('availability', `${elections} elections during fault ${kind} on node ${victim.id}`);
   }
 }
 

@@ -14,12 +14,12 @@ import type { World } from './world.ts';
 
 /**
  * The skew allowed before the leader follows the other clocks (`SKEW_MS_MAX`), plus the interval at which it compares
- * them (`COMPARE_INTERVAL_MS`).
+ * them (`SKEW_CHECK_INTERVAL_MS`).
  */
 const TOLERANCE_MS = 1_000 + 1_000;
 /** The largest drift of a simulated clock; see `drifts` in plan.ts. */
 const DRIFT_MAX = 0.1;
-/** How long a leader relies on a sample of another node's clock (`REPLY_AGE_MS_MAX`). */
+/** How long a leader relies on a sample of another node's clock (`SAMPLE_AGE_MS_MAX` in cluster-clock.ts). */
 const SAMPLE_AGE_MS_MAX = 10_000;
 
 interface Stamp {
@@ -90,7 +90,7 @@ export class TimeChecks {
     const aheadMs = timeMs - this.#world.nowMs;
     if (aheadMs <= this.#limitMs) return;
     const most = `${Math.round(aheadMs - this.#limitMs)} ms later than a majority of the clocks ever was`;
-    this.#world.fail('time is that of a majority', `leader ${id} writes a time that is ${most}`);
+    this.#world.fail('cluster time follows the majority', `leader ${id} writes a time that is ${most}`);
   }
 
   #checkProgress(incarnation: Incarnation, stamp: Stamp): void {
@@ -101,7 +101,7 @@ export class TimeChecks {
     const writtenMs = stamp.timeMs - last.timeMs;
     // Both times are whole milliseconds.
     if (writtenMs >= passedMs / 2 - 1) return;
-    const message = `in ${Math.round(passedMs)} ms, the time that leader ${incarnation.nodeId} writes went on by ${writtenMs}`;
-    this.#world.fail('time goes on', message);
+    const message = `in ${Math.round(passedMs)} ms, the time that leader ${incarnation.nodeId} writes advanced by only ${writtenMs} ms`;
+    this.#world.fail('cluster time advances', message);
   }
 }

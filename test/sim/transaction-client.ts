@@ -96,14 +96,14 @@ export class TransactionClient {
           if (this.#socket === socket) this.#handleBytes(bytes);
         },
         onClosed: () => {
-          if (this.#socket === socket) this.#failOver('was closed');
+          if (this.#socket === socket) this.#failOver('connection closed');
         },
       },
       this.#id,
     );
     this.#socket = socket ?? null;
     if (this.#socket === null) {
-      this.#failOver('was not let in');
+      this.#failOver('connection refused');
       return;
     }
     // After the first of these commands on a connection, nothing may be sent until its reply arrives.
@@ -132,7 +132,7 @@ export class TransactionClient {
   #startTimeout(): void {
     const generation = ++this.#generation;
     this.#world.after(this.#plan.clientTimeoutMs, () => {
-      if (generation === this.#generation) this.#failOver('waited too long');
+      if (generation === this.#generation) this.#failOver('timed out');
     });
   }
 
@@ -181,7 +181,7 @@ export class TransactionClient {
     for (let reply = this.#reader.next(); reply !== null; reply = this.#reader.next()) {
       const [pending] = this.#pending;
       if (pending === undefined) {
-        this.#world.fail('replies are as the protocol has them', `client ${this.#id}: ${reply.line} without a request`);
+        this.#world.fail('protocol conformance', `client ${this.#id}: ${reply.line} without a request`);
         return;
       }
       this.#world.trace(() => `t${this.#id}: ${reply.line} ← ${pending.kind}`);
@@ -271,7 +271,7 @@ export class TransactionClient {
 
   #expectReply(expected: string, line: string): void {
     if (line === expected) return;
-    this.#world.fail('transactions are answered', `client ${this.#id}: ${line} instead of ${expected}`);
+    this.#world.fail('transaction replies', `client ${this.#id}: ${line} instead of ${expected}`);
   }
 
   #failOver(why: string): void {

@@ -91,7 +91,7 @@ export class Upgrades {
    * start.
    */
   startWith(binary: Binary, node: SimNode, onInjected: () => void): void {
-    this.#world.trace(() => `${node.id}: is to run the ${binary === older ? 'older' : 'newer'} program`);
+    this.#world.trace(() => `${node.id}: will run the ${binary === older ? 'older' : 'newer'} version`);
     node.binary = binary;
     if (node.incarnation === null || node.incarnation.binary === binary) return;
     if (this.#random.chance(0.5)) {
@@ -127,7 +127,7 @@ export class Upgrades {
     const leaders = up.filter(({ core }) => core?.role === 'leader');
     const { id, incarnation, running } = this.#random.pick(leaders.length > 0 ? leaders : up);
     if (incarnation === null || running === null) return;
-    this.#world.trace(() => `${id}: is asked to raise the level`);
+    this.#world.trace(() => `${id}: receives a request to raise the level`);
     this.#checks.levels.raiseRequested(incarnation, this.#plan.timing.requestTimeoutMs);
     const expected = (older ?? newer).highestSupportedLevel();
     incarnation.call(() => {
@@ -137,12 +137,12 @@ export class Upgrades {
           if (!incarnation.alive) return;
           onInjected();
           if (level >= expected) return;
-          this.#world.fail('operators are answered', `node ${id} says that the level is raised; it is ${level}`);
+          this.#world.fail('admin responses', `node ${id} reports that the level was raised, but it is ${level}`);
         },
         (error: unknown) => {
           this.#world.trace(() => `${id}: refuses: ${(error as Error).message}`);
           if (isNotLeader(error) || (error instanceof RaftkvError && error.code === 'UPGRADE_REFUSED')) return;
-          this.#world.fail('operators are answered', `raising the level: ${(error as Error).stack}`);
+          this.#world.fail('admin responses', `raising the level: ${(error as Error).stack}`);
         },
       );
     });

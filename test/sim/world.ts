@@ -74,7 +74,7 @@ export class World {
       try {
         event.run();
       } catch (error) {
-        this.fail('the simulator works', error instanceof Error ? (error.stack ?? error.message) : String(error));
+        this.fail('no simulator error', error instanceof Error ? (error.stack ?? error.message) : String(error));
       }
     }
   }
