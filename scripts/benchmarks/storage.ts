@@ -3,7 +3,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../test/support/cluster.ts';
 import { probe } from '../../test/support/probe.ts';
-import { diskBytes, fill, logged, measureSets, residentBytes } from '../../test/support/stored-data.ts';
+import { diskBytes, fill, findLogLines, measureSets, residentBytes } from '../../test/support/stored-data.ts';
 import { clientPorts, compare, elapsedMs, MIB, type Size, withCluster } from './benchmark.ts';
 
 const VALUE = 'x'.repeat(100);
@@ -52,7 +52,7 @@ export function snapshots(size: Size): Promise<void> {
     }
     compare('sets during a snapshot', during, between);
     const disksMib = cluster.running().map((id) => mib(diskBytes(cluster.directory(id))));
-    console.log(`  ${logged(cluster, 'took a snapshot').length} snapshots; ${disksMib.join(', ')} MiB on disk`);
+    console.log(`  ${findLogLines(cluster, 'took a snapshot').length} snapshots; ${disksMib.join(', ')} MiB on disk`);
     console.log(`  restart of all nodes: ${await restartMs(cluster, cluster.running())} ms`);
   });
 }

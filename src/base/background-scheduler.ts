@@ -96,11 +96,11 @@ export class BackgroundScheduler {
   /** The node's internal jobs, such as snapshots and digests, that are waiting for the next time slice. */
   readonly #internalJobs = new JobQueue();
 
-  /** @param isWriting returns whether any client is waiting for a write to complete */
-  constructor(clock: Clock, sliceMsMax: number, isWriting: () => boolean) {
+  /** @param hasWritesInFlight returns whether any client is waiting for a write to complete */
+  constructor(clock: Clock, sliceMsMax: number, hasWritesInFlight: () => boolean) {
     this.#clock = clock;
     this.#sliceMsMax = sliceMsMax;
-    this.#hasWritesInFlight = isWriting;
+    this.#hasWritesInFlight = hasWritesInFlight;
   }
 
   /** Must be called for each accepted connection. */

@@ -76,15 +76,15 @@ export class CommandExecutor {
   }
 
   execute(payload: Buffer, limits: BatchHeader): ResultCode {
-    const { op, sessionId, sessionEpoch: epoch, writeNumber: number, author } = this.#command;
+    const { op, sessionId, sessionEpoch: epoch, writeNumber, author } = this.#command;
     const { clientSessions, timeMs } = this.#state;
     this.item = null;
     this.text = '';
     this.detail = null;
     if (op === Op.part) return this.#bufferCommandPart(payload, limits);
     if (isSessionOp(op))
-      return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs, author));
-    const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs, author);
+      return this.#setResult(clientSessions.execute(op, sessionId, writeNumber, nextCas(this.#state), timeMs, author));
+    const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, writeNumber, timeMs, author);
     if (cached !== null) return this.#replayCachedResult(cached);
     this.#hooks.beforeCommand?.(this.#command, payload);
     let code: ResultCode;

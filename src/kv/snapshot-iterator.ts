@@ -198,11 +198,11 @@ export class SnapshotIterator {
   }
 
   #writeKeyAndValue(chunk: Buffer, item: StoredItem, at: number): number {
-    const { segment, keyOffset: keyAt, valueOffset: valueAt, valueLength, largeValue } = item;
-    const fitsInChunk = largeValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
-    const end = fitsInChunk ? valueAt + valueLength : valueAt;
-    copyBytes(segment.bytes, keyAt, end, chunk, at);
-    const keyEnd = at + end - keyAt;
+    const { segment, keyOffset, valueOffset, valueLength, largeValue } = item;
+    const fitsInChunk = largeValue === null && at + valueOffset - keyOffset + valueLength <= chunk.length;
+    const end = fitsInChunk ? valueOffset + valueLength : valueOffset;
+    copyBytes(segment.bytes, keyOffset, end, chunk, at);
+    const keyEnd = at + end - keyOffset;
     // Copy an inline value, because the item may change before the remainder is written to the next chunk.
     return fitsInChunk ? keyEnd : this.#writeValue(chunk, largeValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
   }
@@ -250,12 +250,12 @@ function secondChunkOf({ flushAuthor, clientSessions, level }: MachineState): Bu
 }
 
 function writeItemHeader(view: DataView, at: number, item: StoredItem): void {
-  const { segment, recordOffset: recordAt } = item;
+  const { segment, recordOffset } = item;
   view.setUint32(at, item.keyLength | (item.tokens << 8), true);
   view.setUint32(at + 4, item.flags, true);
   view.setUint32(at + 8, item.valueLength, true);
-  view.setUint32(at + 12, segment.word(recordAt, WordField.casHigh), true);
-  view.setUint32(at + 16, segment.word(recordAt, WordField.casLow), true);
+  view.setUint32(at + 12, segment.word(recordOffset, WordField.casHigh), true);
+  view.setUint32(at + 16, segment.word(recordOffset, WordField.casLow), true);
   view.setFloat64(at + 20, item.expiresAtMs, true);
   view.setFloat64(at + 28, item.accessedAtSeconds, true);
 }

@@ -88,8 +88,8 @@ export class SnapshotLoader {
    */
   finish(index = 0): StateMachine {
     const header = this.#header;
-    const clients = this.#clientSessions;
-    if (header === null || clients === null) throw corruptError('is empty');
+    const clientSessions = this.#clientSessions;
+    if (header === null || clientSessions === null) throw corruptError('is empty');
     const { items, itemBytes, ...scalars } = header;
     const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES_PER_ITEM;
     if (this.items !== items || loadedBytes !== itemBytes || this.#splitItemHeaderAndKey !== null) {
@@ -100,7 +100,7 @@ export class SnapshotLoader {
         store: this.#store,
         sessions: this.#sessions,
         flushAuthor: this.#flushAuthor,
-        clientSessions: clients,
+        clientSessions,
         ...scalars,
       },
       index,

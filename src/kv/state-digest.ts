@@ -100,13 +100,13 @@ export class StateDigest {
 
   /** Digests an item, leaving a large value for later steps. Returns the number of value bytes digested. */
   #digestItem(item: StoredItem): number {
-    const { segment, valueOffset: valueAt, valueLength, largeValue } = item;
+    const { segment, valueOffset, valueLength, largeValue } = item;
     digestItemMetadata(this.#digest, item);
     if (largeValue !== null) {
       this.#startValue(largeValue.bytes);
       return 0;
     }
-    this.#digest.addBytes(segment.bytes, valueAt, valueAt + valueLength).endMember();
+    this.#digest.addBytes(segment.bytes, valueOffset, valueOffset + valueLength).endMember();
     return valueLength;
   }
 
@@ -130,10 +130,10 @@ export class StateDigest {
 
 /** Digests an item's key and metadata. The caller must add the value next. */
 function digestItemMetadata(digest: SetDigest, item: StoredItem): void {
-  const { segment, keyOffset: keyAt, valueOffset: valueAt, valueLength, flags, expiresAtMs, tokens, cas } = item;
+  const { segment, keyOffset, valueOffset, valueLength, flags, expiresAtMs, tokens, cas } = item;
   digest
     .beginMember(KIND_ITEM)
-    .addLengthPrefixedBytes(segment.bytes, keyAt, valueAt)
+    .addLengthPrefixedBytes(segment.bytes, keyOffset, valueOffset)
     .addNumber(flags)
     .addNumber(expiresAtMs)
     .addNumber(tokens);
@@ -149,12 +149,12 @@ function digestUnfinishedCommandMetadata(digest: SetDigest, { proposer, totalByt
 
 /** Digests everything except items and unfinished commands. */
 function addMetadata(digest: SetDigest, state: MachineState): void {
-  const { sessions, clientSessions: clients, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
+  const { sessions, clientSessions, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.beginMember(KIND_LEVEL).addNumber(level).endMember();
   // Authors are separate members, so that a state without any has the same digest as in versions that lack them.
   if (flushAuthor !== '') digest.beginMember(KIND_FLUSH_AUTHOR).addText(flushAuthor).endMember();
-  for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+  for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clientSessions.values()) {
     if (owner !== '') digest.beginMember(KIND_SESSION_OWNER).addNumber(id).addText(owner).endMember();
     digest.beginMember(KIND_CLIENT_SESSION).addNumber(id).addNumber(epoch).addNumber(last).addNumber(lastUsedMs);
     // Only the latest cached result is digested. Like `last`, all of them are determined by the log.

@@ -31,12 +31,12 @@ export class Transactions {
   constructor(
     state: MachineState,
     command: CommandReader,
-    classic: ClassicCommands,
+    classicCommands: ClassicCommands,
     notifyObserver: (payload: Buffer, code: ResultCode, bytesBefore: number) => void,
   ) {
     this.#state = state;
     this.#command = command;
-    this.#classicCommands = classic;
+    this.#classicCommands = classicCommands;
     this.#notifyObserver = notifyObserver;
   }
 

@@ -102,16 +102,16 @@ async function closeComponents({ closers }: NodeAssembly): Promise<void> {
 }
 
 async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
-  const { context, secrets, components: parts, closers } = assembly;
+  const { context, secrets, components, closers } = assembly;
   const { admin, feed } = await openOperatorPorts(assembly);
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
-  parts.replica = opened;
+  components.replica = opened;
   assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
   feed.connect(replica.monitor, attachTracers(replica, systemClock));
   const clients = await openClientPorts(assembly, opened);
   const secretsWatcher = secrets.watch((identity) => {
-    parts.identity = identity;
+    components.identity = identity;
     for (const port of [admin, transport, clients]) port?.replaceIdentity(identity);
   });
   closers.push(async () => secretsWatcher.stop());
@@ -136,12 +136,12 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
 
 /** Opens the admin and probe ports. They come first, so that an operator can see why a startup is slow. */
 async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: AdminPort; feed: ClusterFeed }> {
-  const { config, node, context, secrets, directory, version, components: parts, closers } = assembly;
+  const { config, node, context, secrets, directory, version, components, closers } = assembly;
   const readiness = notReadyWhileLeaving(
     () => assembly.readiness,
     () => assembly.isLeaving,
   );
-  const read = createMetricsReader(parts, {
+  const read = createMetricsReader(components, {
     clock: systemClock,
     version,
     build: describeVersion(),
@@ -169,7 +169,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     getDiagnostics: () => assembly.diagnostics,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
-    getReplica: () => (assembly.readiness === STOPPING_READINESS ? null : (parts.replica?.replica ?? null)),
+    getReplica: () => (assembly.readiness === STOPPING_READINESS ? null : (components.replica?.replica ?? null)),
     signal: context.interrupted,
   };
   const admin = await openAdminPort({
@@ -192,7 +192,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
 async function openStorageAndReplica(
   assembly: NodeAssembly,
 ): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
-  const { config, node, directory, components: parts, closers } = assembly;
+  const { config, node, directory, components, closers } = assembly;
   const { join: isJoining, hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
@@ -231,14 +231,14 @@ async function openStorageAndReplica(
     logger,
     createTransport(incarnation, clusterId) {
       transport = createPeerTransport(assembly, incarnation, clusterId);
-      parts.transport = transport;
+      components.transport = transport;
       return transport;
     },
     onFatal,
     onLeaderChanged: (leader, term) => onEvent({ kind: 'leaderChanged', leader, term }),
     onLeaving(isLeaving) {
       assembly.isLeaving = isLeaving;
-      parts.clients?.leave(isLeaving);
+      components.clients?.leave(isLeaving);
     },
     onRemoved() {
       assembly.isRemoved = true;
@@ -250,7 +250,7 @@ async function openStorageAndReplica(
 }
 
 async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: OpenedReplica) {
-  const { config, node, context, secrets, stalls, version, components: parts, closers } = assembly;
+  const { config, node, context, secrets, stalls, version, components, closers } = assembly;
   const slowRequests = new SlowRequests({
     clock: systemClock,
     stalls,
@@ -281,7 +281,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
   });
   // Stopping the replica fails its pending requests, so that their clients get a reply before the connection closes.
   closers.push(() => clients.stop(() => replica.stop(), assembly.isRemoved));
-  parts.clients = clients;
+  components.clients = clients;
   assembly.diagnostics = { stalls, slowRequests, connections: clients.openConnections };
   clients.leave(assembly.isLeaving);
   return clients;

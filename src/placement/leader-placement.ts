@@ -123,9 +123,9 @@ class DiskHealthRule {
   #slowTicks = 0;
   #hasTransferred = false;
 
-  constructor(core: CoreView, transfer: RequestTransfer) {
+  constructor(core: CoreView, requestTransfer: RequestTransfer) {
     this.#core = core;
-    this.#requestTransfer = transfer;
+    this.#requestTransfer = requestTransfer;
   }
 
   /** Forgets the measurements of the previous term, but not `#hasTransferred`. */
@@ -236,10 +236,10 @@ class DominantWriterRule {
   #dominatedWindows = 0;
   #cooldownEndTick = 0;
 
-  constructor(core: CoreView, tickMs: number, transfer: RequestTransfer) {
+  constructor(core: CoreView, tickMs: number, requestTransfer: RequestTransfer) {
     this.#core = core;
     this.#tickMs = tickMs;
-    this.#requestTransfer = transfer;
+    this.#requestTransfer = requestTransfer;
     this.#window = openWindow(core);
   }
 
@@ -276,10 +276,10 @@ class DominantWriterRule {
       this.#requestTransfer({ kind: 'transferLeadership', to, reason: 'writes' });
   }
 
-  #isWindowComplete({ startTick: startedAt, batchCount: batches, busyTicks }: MeasurementWindow): boolean {
-    const ticks = this.#core.now - startedAt;
+  #isWindowComplete({ startTick, batchCount, busyTicks }: MeasurementWindow): boolean {
+    const ticks = this.#core.now - startTick;
     if (ticks * this.#tickMs < MEASUREMENT_WINDOW_MS_MIN) return false;
-    return batches >= WINDOW_BATCHES_MIN || busyTicks < ticks * BUSY_TIME_SHARE_TO_EXTEND_WINDOW;
+    return batchCount >= WINDOW_BATCHES_MIN || busyTicks < ticks * BUSY_TIME_SHARE_TO_EXTEND_WINDOW;
   }
 }
 
@@ -288,9 +288,10 @@ function openWindow({ now, log }: CoreView): MeasurementWindow {
 }
 
 /** The node that proposed nearly all of the window's batches, or `NO_NODE`. */
-function findDominantWriter({ batchCount: batches, batchesByProposer }: MeasurementWindow): NodeId {
-  if (batches < WINDOW_BATCHES_MIN) return NO_NODE;
-  for (const [proposer, count] of batchesByProposer) if (count >= batches * DOMINANT_WRITER_SHARE_MIN) return proposer;
+function findDominantWriter({ batchCount, batchesByProposer }: MeasurementWindow): NodeId {
+  if (batchCount < WINDOW_BATCHES_MIN) return NO_NODE;
+  for (const [proposer, count] of batchesByProposer)
+    if (count >= batchCount * DOMINANT_WRITER_SHARE_MIN) return proposer;
   return NO_NODE;
 }
 

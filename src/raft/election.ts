@@ -211,8 +211,8 @@ export function handleVoteReply(core: Core, message: VoteReply): void {
  * Records votes by node id so that duplicate responses do not count twice. With five voters, the candidate's own vote
  * plus node 2's vote delivered twice would otherwise look like a majority.
  */
-function recordVote(core: Core, { from, granted, withoutRights, directoryId }: PreVoteReply | VoteReply): void {
-  core.votes.set(from, granted && !withoutRights ? directoryId : NO_DIRECTORY);
+function recordVote(core: Core, { from, granted, cannotVote, directoryId }: PreVoteReply | VoteReply): void {
+  core.votes.set(from, granted && !cannotVote ? directoryId : NO_DIRECTORY);
 }
 
 /**

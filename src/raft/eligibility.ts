@@ -20,7 +20,7 @@ import { type Configuration, NO_NODE, type NodeId, type SenderStatus } from './s
  * | lifecycle             | the node, from its disk           | the node, in `isIneligible`              |
  * | directoryId           | generated with the directory      | the receiver of each response            |
  * | isSuperseded          | `updateEligibility`, from the log | the node, in `isIneligible`              |
- * | withoutRights         | the sender of a response          | the candidate or leader that receives it |
+ * | cannotVote        | the sender of a response          | the candidate or leader that receives it |
  * | configuredDirectoryId | the leader, from its log          | `Progress.canVote`                       |
  *
  * Switching to a new directory is safe: once the configuration that lists it is committed, a majority of the voters,
@@ -40,7 +40,7 @@ export function isIneligible({ eligibility }: Core): boolean {
 
 /** The directory id and eligibility that this node includes in every message that can count toward a quorum. */
 export function senderStatusOf(core: Core): SenderStatus {
-  return { directoryId: core.eligibility.directoryId, withoutRights: isIneligible(core) };
+  return { directoryId: core.eligibility.directoryId, cannotVote: isIneligible(core) };
 }
 
 /** The directory id of node `id` in the latest configuration that includes it. */

@@ -38,7 +38,7 @@ export function followLeader(core: Core, leader: NodeId): void {
   core.timerStartedAt = core.now;
   core.fastFailoverCampaignsLeft = 0;
   core.difference = null;
-  if (senderStatusOf(core).withoutRights && core.now >= core.eligibility.nextRecoveryRequestAt) requestRecovery(core);
+  if (senderStatusOf(core).cannotVote && core.now >= core.eligibility.nextRecoveryRequestAt) requestRecovery(core);
 }
 
 /**
@@ -132,7 +132,7 @@ type AppendResult = Pick<AppendReply, 'success' | 'index' | 'hintIndex' | 'hintT
 
 function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTerm }: AppendResult): AppendReply {
   const { id: from, term, diskFull } = core;
-  const { directoryId, withoutRights } = senderStatusOf(core);
+  const { directoryId, cannotVote } = senderStatusOf(core);
   return {
     kind: 'appendReply',
     from,
@@ -144,7 +144,7 @@ function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTe
     hintTerm,
     diskFull,
     directoryId,
-    withoutRights,
+    cannotVote,
   };
 }
 
@@ -160,12 +160,12 @@ export function handleCommit(core: Core, message: Commit): void {
 
 /** Handles a heartbeat, and responds without waiting for log writes. */
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
-  const { directoryId, withoutRights } = senderStatusOf(core);
+  const { directoryId, cannotVote } = senderStatusOf(core);
   // The leader capped the commit index at the match index of one data directory, so it is not valid for any other.
-  const isForThisDirectory = message.directoryId === directoryId && !withoutRights;
+  const isForThisDirectory = message.directoryId === directoryId && !cannotVote;
   if (isForThisDirectory) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));
   core.clusterFull = message.clusterFull;
   const { id: from, term, diskFull } = core;
   const { from: to, round } = message;
-  send(core, { kind: 'heartbeatReply', from, to, term, round, diskFull, directoryId, withoutRights });
+  send(core, { kind: 'heartbeatReply', from, to, term, round, diskFull, directoryId, cannotVote });
 }

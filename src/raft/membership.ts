@@ -344,7 +344,7 @@ export function advanceMembershipChange(core: Core, leading: Leadership): void {
 function electionTimeoutsBeforeLeavingJoint(core: Core, leading: Leadership, hasVote: boolean): number {
   if (!hasVote) return TRANSFER_WAIT_ELECTION_TIMEOUTS;
   const next = leaveJoint(core.configurations.current);
-  const isLeaving = ([id, { isConnected: linked }]: [NodeId, Progress]) => linked && !isMember(next, id);
+  const isLeaving = ([id, { isConnected }]: [NodeId, Progress]) => isConnected && !isMember(next, id);
   return [...leading.progress].some(isLeaving) ? CLIENT_DRAIN_ELECTION_TIMEOUTS : 0;
 }
 

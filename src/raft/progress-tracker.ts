@@ -48,16 +48,16 @@ export function recordFollowerStatus(
   core: Core,
   leading: Leadership,
   from: NodeId,
-  reply: { readonly directoryId: number; readonly withoutRights: boolean; readonly diskFull: boolean },
+  reply: { readonly directoryId: number; readonly cannotVote: boolean; readonly diskFull: boolean },
 ): Progress | undefined {
   let progress = leading.progress.get(from);
   if (progress === undefined) return undefined;
-  if (progress.directoryId !== reply.directoryId || progress.withoutRights !== reply.withoutRights) {
-    const { isConnected: linked } = progress;
+  if (progress.directoryId !== reply.directoryId || progress.cannotVote !== reply.cannotVote) {
+    const { isConnected } = progress;
     progress = newProgress(core, from);
-    progress.isConnected = linked;
+    progress.isConnected = isConnected;
     progress.directoryId = reply.directoryId;
-    progress.withoutRights = reply.withoutRights;
+    progress.cannotVote = reply.cannotVote;
     leading.progress.set(from, progress);
   }
   progress.lastResponseAt = core.now;

@@ -26,14 +26,14 @@ export function startLocalRead(core: Core, id: number): void {
     return;
   }
   const { id: from, leader: to, term } = core;
-  const { directoryId, withoutRights } = senderStatusOf(core);
-  send(core, { kind: 'readIndex', from, to, term, id, directoryId, withoutRights });
+  const { directoryId, cannotVote } = senderStatusOf(core);
+  send(core, { kind: 'readIndex', from, to, term, id, directoryId, cannotVote });
 }
 
 /** Handles a ReadIndex request from a follower in the current term. */
 export function handleReadIndex(core: Core, message: ReadIndex): void {
   const { id, from } = message;
-  const directoryId = message.withoutRights ? NO_DIRECTORY : message.directoryId;
+  const directoryId = message.cannotVote ? NO_DIRECTORY : message.directoryId;
   readAsLeader(core, { id, from, directoryId, round: 0, index: 0 });
 }
 

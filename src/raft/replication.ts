@@ -133,8 +133,8 @@ export function advanceCommit(core: Core): void {
 export function minMatchIndex({ leading }: Core): number {
   let index = Number.POSITIVE_INFINITY;
   if (leading === null) return index;
-  for (const { isConnected: linked, matchIndex } of leading.progress.values())
-    if (linked) index = Math.min(index, matchIndex);
+  for (const { isConnected, matchIndex } of leading.progress.values())
+    if (isConnected) index = Math.min(index, matchIndex);
   return index;
 }
 

@@ -129,7 +129,7 @@ export class ClusterChecks {
 
   private checkEligibility(message: Message, disk: SimulatedDisk): void {
     if (disk.lifecycle === 'normal') return;
-    if ('withoutRights' in message) check(message.withoutRights, message, 'hides that its sender is ineligible');
+    if ('cannotVote' in message) check(message.cannotVote, message, 'hides that its sender is ineligible');
     const isOfVoters = message.kind === 'vote' || message.kind === 'preVote' || message.kind === 'timeoutNow';
     check(!isOfVoters && !('granted' in message && message.granted), message, 'is from an ineligible directory');
   }

@@ -268,10 +268,10 @@ export class CoreCluster {
    */
   advanceRecovery(id: NodeId): boolean {
     const node = this.node(id);
-    const { recoveryWrite: remembering, disk } = node;
-    if (remembering === null) return false;
-    node.recoveryWrite = remembering === 'pending' ? 'durable' : null;
-    if (remembering === 'pending') disk.lifecycle = 'normal';
+    const { recoveryWrite, disk } = node;
+    if (recoveryWrite === null) return false;
+    node.recoveryWrite = recoveryWrite === 'pending' ? 'durable' : null;
+    if (recoveryWrite === 'pending') disk.lifecycle = 'normal';
     else this.step(id, { kind: 'lifecycle', lifecycle: 'normal', directoryId: disk.directoryId });
     return true;
   }
@@ -310,11 +310,12 @@ export class CoreCluster {
   /** Makes the node's in-progress snapshot durable, and optionally notifies its core. */
   finishSnapshot(id: NodeId, notifiesCore = true): boolean {
     const node = this.node(id);
-    const { snapshotBeingWritten: saving } = node;
-    if (saving === null) return false;
+    const { snapshotBeingWritten } = node;
+    if (snapshotBeingWritten === null) return false;
     node.snapshotBeingWritten = null;
-    this.saveSnapshotToDisk(node, saving);
-    if (notifiesCore) this.step(id, { kind: 'snapshotStored', index: saving.index, term: saving.term });
+    this.saveSnapshotToDisk(node, snapshotBeingWritten);
+    if (notifiesCore)
+      this.step(id, { kind: 'snapshotStored', index: snapshotBeingWritten.index, term: snapshotBeingWritten.term });
     return true;
   }
 

@@ -41,10 +41,10 @@ function details(message: Message): string {
   }
 }
 
-function describeSender(message: Extract<Message, { readonly withoutRights: boolean }>): string {
+function describeSender(message: Extract<Message, { readonly cannotVote: boolean }>): string {
   const directoryId = message.directoryId === 0 ? '' : `, directory ${message.directoryId}`;
   const diskFull = 'diskFull' in message && message.diskFull ? ', disk full' : '';
-  return `${directoryId}${message.withoutRights ? ', ineligible' : ''}${diskFull}`;
+  return `${directoryId}${message.cannotVote ? ', ineligible' : ''}${diskFull}`;
 }
 
 /** Formats a configuration: `voters 1 2 3`, or `voters 2 3 and 1 2 3` if joint, then any learners and directory ids. */

@@ -76,7 +76,7 @@ export class PeerConnection {
    * simultaneously.
    */
   readonly #isDialer: boolean;
-  readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, links: 0 };
+  readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, connects: 0 };
   /** Total traffic of the sockets that have already closed. */
   #closedSocketsTraffic: Traffic = NO_TRAFFIC;
   #peerIncarnation = 0;
@@ -200,13 +200,13 @@ export class PeerConnection {
   }
 
   stats(): ConnectionStats {
-    const { links, ...counters } = this.#counters;
+    const { connects, ...counters } = this.#counters;
     const current = this.#establishedSocket;
     return {
       up: current !== null,
       ...addTraffic(this.#closedSocketsTraffic, current?.traffic ?? NO_TRAFFIC),
       ...counters,
-      reconnects: Math.max(0, links - 1),
+      reconnects: Math.max(0, connects - 1),
       bufferedBytes: current?.bufferedBytes ?? 0,
     };
   }
@@ -259,7 +259,7 @@ export class PeerConnection {
     // Do not count dials that failed before the peer was listening. The peer may soon reconnect to join a new cluster,
     // and that should not be delayed by backoff.
     this.#backoffExponent = this.#shortLivedConnections;
-    this.#counters.links += 1;
+    this.#counters.connects += 1;
     const { incarnation } = connection;
     const peer = this.#peerId;
     this.#wasOpenedWithoutClusterId = local.clusterId === '' || connection.peerClusterId === '';

@@ -23,7 +23,7 @@ function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting =
     };
     return worker;
   });
-  return { time, scheduler: scheduler, order, workers };
+  return { time, scheduler, order, workers };
 }
 
 describe('background work', () => {

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { assertLevelSupported, highestLevelForProtocol, highestSupportedLevel } from '../../src/base/versions.ts';
 import { encodeLevelPayload, readClusterLevel, readEntry, sealEntry } from '../../src/raft/state/entry.ts';
-import { playProgram } from '../support/stub-versions.ts';
+import { stubSupportedVersions } from '../support/stub-versions.ts';
 
-beforeEach(() => playProgram({ protocolMin: 5, protocolMax: 12, logLevels: [4, 6, 9] }));
+beforeEach(() => stubSupportedVersions({ protocolMin: 5, protocolMax: 12, logLevels: [4, 6, 9] }));
 
 describe('cluster levels', () => {
   it('are negotiated as the highest that both binaries support, whatever their protocol versions', () => {

@@ -7,7 +7,7 @@ import { type Cluster, createCluster, showLogOfFailure, startCluster, until } fr
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { startKeyedLoad } from '../support/load.ts';
 import { runCommand } from '../support/node-process.ts';
-import { differencesAt } from '../support/stored-data.ts';
+import { findMismatches } from '../support/stored-data.ts';
 
 /**
  * Backs up a cluster under write load, and restores the backup as a five-node cluster:
@@ -114,7 +114,7 @@ describe('a backup', () => {
     expect(original.items).toHaveLength(ITEMS);
     for (const id of FIVE) {
       expect(await itemsAt(five, id)).toEqual(original);
-      expect(await differencesAt(five, id, before)).toEqual([]);
+      expect(await findMismatches(five, id, before)).toEqual([]);
     }
     // The restored node has promoted the others, which started empty, to voters.
     await until('five voters', async () => ((await five.status(1))?.voters.length === FIVE.length ? true : undefined));

@@ -2,7 +2,14 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { differencesAt, diskBytes, filesBelow, fill, itemsHeldBy, logged } from '../support/stored-data.ts';
+import {
+  diskBytes,
+  fill,
+  findLogLines,
+  findMismatches,
+  listFilesRecursively,
+  localItemsOf,
+} from '../support/stored-data.ts';
 
 /**
  * A log many times the size of the store is compacted under load. What remains takes bounded disk space and restores
@@ -42,21 +49,22 @@ describe('a log of many times the size of the store', () => {
     for (let i = 0; i < KEYS; i++) expected.set(`compact.${i}`, `${i} ${values[i % 10]}`);
     await fill(ports, KEYS, (i) => ({ key: `compact.${i}`, value: expected.get(`compact.${i}`) ?? '' }));
     await cluster.caughtUp();
-    const snapshotsOf = (id: number) => logged(cluster, 'took a snapshot').filter(({ node }) => node === id).length;
+    const snapshotsOf = (id: number) =>
+      findLogLines(cluster, 'took a snapshot').filter(({ node }) => node === id).length;
     for (const id of NODES) {
       // The last snapshot may still be in progress.
       await until(`node ${id} to compact its log`, async () => {
-        const segments = filesBelow(join(cluster.directory(id), 'wal')).length;
+        const segments = listFilesRecursively(join(cluster.directory(id), 'wal')).length;
         const firstLogIndex = (await cluster.status(id))?.firstLogIndex ?? 0;
         return (snapshotsOf(id) > 1 && segments <= SEGMENTS_MAX && firstLogIndex > 1) || undefined;
       });
     }
-    const held = await itemsHeldBy(cluster, 1);
+    const held = await localItemsOf(cluster, 1);
     expect(held).toHaveLength(KEYS);
     await restartAll(cluster);
     for (const id of NODES) {
-      expect(await differencesAt(cluster, id, expected)).toEqual([]);
-      expect(await itemsHeldBy(cluster, id)).toEqual(held);
+      expect(await findMismatches(cluster, id, expected)).toEqual([]);
+      expect(await localItemsOf(cluster, id)).toEqual(held);
     }
   });
 
@@ -78,8 +86,10 @@ describe('a log of many times the size of the store', () => {
     await cluster.start(away);
     await cluster.serving(away);
     await cluster.caughtUp();
-    expect(await itemsHeldBy(cluster, away)).toEqual(await itemsHeldBy(cluster, stays[0] ?? 0));
-    expect(logged(cluster, 'fetching a snapshot from the leader', before).map(({ node }) => node)).toContain(away);
+    expect(await localItemsOf(cluster, away)).toEqual(await localItemsOf(cluster, stays[0] ?? 0));
+    expect(findLogLines(cluster, 'fetching a snapshot from the leader', before).map(({ node }) => node)).toContain(
+      away,
+    );
     expect((await cluster.status(away))?.firstLogIndex).toBeGreaterThan(appliedBefore);
   });
 
@@ -95,8 +105,10 @@ describe('a log of many times the size of the store', () => {
       return (status?.lifecycle === 'normal' && status.voters.includes(wiped)) || undefined;
     });
     await cluster.caughtUp();
-    expect(logged(cluster, 'fetching a snapshot from the leader', before).map(({ node }) => node)).toContain(wiped);
-    expect(await itemsHeldBy(cluster, wiped)).toEqual(await itemsHeldBy(cluster, other));
+    expect(findLogLines(cluster, 'fetching a snapshot from the leader', before).map(({ node }) => node)).toContain(
+      wiped,
+    );
+    expect(await localItemsOf(cluster, wiped)).toEqual(await localItemsOf(cluster, other));
   });
 });
 
@@ -130,14 +142,14 @@ describe('a store of many keys that are overwritten repeatedly', () => {
         );
       }
     }
-    console.log(`at most ${peakMib} MiB on disk; ${logged(cluster, 'took a snapshot').length} snapshots`);
+    console.log(`at most ${peakMib} MiB on disk; ${findLogLines(cluster, 'took a snapshot').length} snapshots`);
     expect(peakMib).toBeLessThan(DISK_MIB_MAX);
     await restartAll(cluster);
     const expected = new Map(
       Array.from({ length: KEYS }, (_, i) => itemIn(ROUNDS)(i)).map(({ key, value }) => [key, value]),
     );
     for (const id of NODES) {
-      expect(await differencesAt(cluster, id, expected)).toEqual([]);
+      expect(await findMismatches(cluster, id, expected)).toEqual([]);
       expect((await cluster.status(id))?.items).toBe(KEYS);
     }
   });

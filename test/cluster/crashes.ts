@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, until } from '../support/cluster.ts';
 import { startKeyedLoad, startLoad } from '../support/load.ts';
 import { connect, type MemcachedClient } from '../support/memcached-client.ts';
-import { differencesAt, itemsHeldBy } from '../support/stored-data.ts';
+import { findMismatches, localItemsOf } from '../support/stored-data.ts';
 
 /**
  * Shared tests that kill and pause nodes, and check that no acknowledged write is lost or applied twice and no read is
@@ -69,8 +69,8 @@ export function itGoesOnAfterKills(cluster: () => Cluster): void {
       expect(await repliesTo(keys.map((key) => client.set(`${key}.late`, 'late')))).toEqual(['STORED']);
       await restart(cluster(), follower);
       await cluster().caughtUp();
-      const held = await itemsHeldBy(cluster(), follower);
-      expect(held).toEqual(await itemsHeldBy(cluster(), leader));
+      const held = await localItemsOf(cluster(), follower);
+      expect(held).toEqual(await localItemsOf(cluster(), leader));
       expect(held.filter((line) => line.startsWith('catch'))).toHaveLength(300);
       const reader = await cluster().connect(follower);
       expect(await reader.get('catch0')).toBeNull();
@@ -103,10 +103,10 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
       await load.stop();
       expect(load.errors).toEqual([]);
       expect(stored.size).toBe(load.acknowledged.length);
-      for (const id of NODES) expect(await differencesAt(cluster(), id, stored)).toEqual([]);
+      for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
       await cluster().caughtUp();
-      expect(await itemsHeldBy(cluster(), 2)).toEqual(await itemsHeldBy(cluster(), 1));
-      expect(await itemsHeldBy(cluster(), 3)).toEqual(await itemsHeldBy(cluster(), 1));
+      expect(await localItemsOf(cluster(), 2)).toEqual(await localItemsOf(cluster(), 1));
+      expect(await localItemsOf(cluster(), 3)).toEqual(await localItemsOf(cluster(), 1));
     });
   });
 
@@ -124,7 +124,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
       }
       await load.stop();
       expect(load.errors).toEqual([]);
-      for (const id of NODES) expect(await differencesAt(cluster(), id, stored)).toEqual([]);
+      for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
     });
   });
 
@@ -154,7 +154,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
         await restart(cluster(), ...NODES);
         expect(load.errors).toEqual([]);
         expect(stored.size).toBeGreaterThanOrEqual(500);
-        for (const id of NODES) expect(await differencesAt(cluster(), id, stored)).toEqual([]);
+        for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
       }
     });
   });

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { fill, logged } from '../support/stored-data.ts';
+import { fill, findLogLines } from '../support/stored-data.ts';
 
 /** Runs a node with a low open file limit and more clients than that. The log, snapshots and probes take priority. */
 
@@ -50,9 +50,9 @@ describe.skipIf(process.platform !== 'linux')('a node with a low open file limit
     writer.write('version\r\n');
     await once(writer, 'data');
     for (let i = 0; i < 2 * OPEN_FILES_MAX; i++) await openSocket();
-    const before = logged(cluster, 'took a snapshot').length;
+    const before = findLogLines(cluster, 'took a snapshot').length;
     await fill([cluster.node(1).clientPort], 100, (i) => ({ key: `key${i}`, value: VALUE }));
-    await until('a snapshot', async () => logged(cluster, 'took a snapshot').length > before || undefined);
+    await until('a snapshot', async () => findLogLines(cluster, 'took a snapshot').length > before || undefined);
     for (const probe of ['livez', 'readyz']) {
       expect((await fetch(`http://127.0.0.1:${cluster.node(1).adminPort}/${probe}`)).status).toBe(200);
     }

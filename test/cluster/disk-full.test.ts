@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { startLoad } from '../support/load.ts';
-import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
-import { differencesAt } from '../support/stored-data.ts';
+import { mountMemory, mountSkipReason, unmountAll } from '../support/mounts.ts';
+import { findMismatches } from '../support/stored-data.ts';
 
 /**
  * Tests full disks, giving each node its own small tmpfs. Reads continue, writes are rejected with an explicit error,
@@ -20,7 +20,7 @@ const NODES = [1, 2, 3];
 const VALUE = 'd'.repeat(100_000);
 const REFUSAL = 'SERVER_ERROR disk full: nothing was changed';
 
-const obstacle = whyNoMounts();
+const obstacle = mountSkipReason();
 if (obstacle !== '') console.warn(`skipped: full disks (${obstacle})`);
 
 let cluster: Cluster;
@@ -106,7 +106,7 @@ describe.skipIf(obstacle !== '')('a full disk on one node', () => {
     expect(load.unknown()).toBe(0);
     expect(refused()).toBe(0);
     await cluster.caughtUp();
-    for (const id of NODES) expect(await differencesAt(cluster, id, stored)).toEqual([]);
+    for (const id of NODES) expect(await findMismatches(cluster, id, stored)).toEqual([]);
   });
 });
 
@@ -125,7 +125,7 @@ describe.skipIf(obstacle !== '')('full disks on all nodes', () => {
       expect(await client.request('delete all.0.0\r\n')).toBe(REFUSAL);
       expect(await client.request('ms small 2\r\nno\r\n')).toBe(REFUSAL);
     }
-    for (const id of NODES) expect(await differencesAt(cluster, id, stored)).toEqual([]);
+    for (const id of NODES) expect(await findMismatches(cluster, id, stored)).toEqual([]);
     const refusing = await cluster.command('status');
     expect(refusing.stdout).toContain('leads, but writes are rejected.\n');
     for (const id of NODES) expect(refusing.stdout).toContain(`Health problem: the disk of node ${id} is full`);
@@ -150,7 +150,7 @@ describe.skipIf(obstacle !== '')('full disks on all nodes', () => {
     await Promise.all(NODES.map((id) => cluster.kill(id)));
     await Promise.all(NODES.map((id) => cluster.start(id)));
     await Promise.all(NODES.map((id) => cluster.serving(id)));
-    for (const id of NODES) expect(await differencesAt(cluster, id, stored)).toEqual([]);
+    for (const id of NODES) expect(await findMismatches(cluster, id, stored)).toEqual([]);
     await until(
       'no health problem to be left',
       async () => (await cluster.command('status', '--strict')).code === 0 || undefined,

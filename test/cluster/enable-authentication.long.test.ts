@@ -6,7 +6,7 @@ import { connect } from '../../src/client/main.ts';
 import { buildCommit } from '../support/build-commit.ts';
 import { newClient } from '../support/client-port.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
-import { filesBelow } from '../support/stored-data.ts';
+import { listFilesRecursively } from '../support/stored-data.ts';
 
 /** Follows docs/guides/security.md, "Enable authentication on a running cluster". */
 const LOGIN = { user: 'shop', password: 'never-in-the-log' };
@@ -75,7 +75,7 @@ it.each([
     expect(await stats.reply('END\r\n')).toContain('STAT auth_errors 0\r\n');
   }
   await Promise.all(IDS.map((id) => cluster.kill(id, 'SIGTERM')));
-  const files = IDS.flatMap((id) => filesBelow(cluster.directory(id)));
+  const files = IDS.flatMap((id) => listFilesRecursively(cluster.directory(id)));
   const filesWith = (text: string) => files.filter((file) => readFileSync(file).includes(text));
   expect(filesWith(STORED_VALUE)).not.toEqual([]);
   expect(filesWith(LOGIN.password)).toEqual([]);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import type { MemcachedClient } from '../support/memcached-client.ts';
-import { itemsHeldBy } from '../support/stored-data.ts';
+import { localItemsOf } from '../support/stored-data.ts';
 
 /**
  * Tests that items expire on time on every node and across restarts, and that expiry never removes a newer item with
@@ -65,7 +65,7 @@ describe('expiry', () => {
     expect(await writer.set('later', 'x', { exptime: 2000 })).toBe('STORED');
     await cluster.caughtUp();
     const expiries = async (id: number) =>
-      (await itemsHeldBy(cluster, id)).filter((line) => /^(restarted|later) /.test(line));
+      (await localItemsOf(cluster, id)).filter((line) => /^(restarted|later) /.test(line));
     const before = await expiries(1);
     expect(before).toHaveLength(2);
     // It may expire before, while and after the nodes are down.

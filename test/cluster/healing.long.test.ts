@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { showLogOfFailure, until } from '../support/cluster.ts';
 import { seededRandom } from '../support/random.ts';
-import { differencesAt, logged } from '../support/stored-data.ts';
+import { findLogLines, findMismatches } from '../support/stored-data.ts';
 import { sampleOf } from '../support/sweep.ts';
 import {
   expectFlipsToHeal,
@@ -93,7 +93,7 @@ describe('corruption on a majority', () => {
     const report = await cluster.command('status');
     expect(report.code).toBe(1);
     expect(report.stdout).toContain('nodes 2 and 3 lost data');
-    expect(logged(cluster, healthProblem, before).map(({ code }) => code)).toContain('QUORUM_LOST');
+    expect(findLogLines(cluster, healthProblem, before).map(({ code }) => code)).toContain('QUORUM_LOST');
     expect((await Promise.all(NODES.map((id) => cluster.status(id)))).map((status) => status?.leader)).toEqual([
       0, 0, 0,
     ]);
@@ -103,7 +103,7 @@ describe('corruption on a majority', () => {
     expect(recovered).toMatchObject({ code: 0 });
     await cluster.start(intact);
     await cluster.serving(intact);
-    expect(await differencesAt(cluster, intact, stored)).toEqual([]);
+    expect(await findMismatches(cluster, intact, stored)).toEqual([]);
     for (const id of [2, 3]) {
       rmSync(cluster.directory(id), { recursive: true });
       const [added] = await Promise.all([cluster.command('member', 'add', `${id}`), cluster.start(id, true)]);

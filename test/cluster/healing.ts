@@ -7,7 +7,7 @@ import { checkPartitioned } from '../support/linearizability/checker.ts';
 import { memcachedModel } from '../support/linearizability/memcached-model.ts';
 import { startKeyedLoad } from '../support/load.ts';
 import { seededRandom } from '../support/random.ts';
-import { differencesAt, filesBelow, fill, itemsHeldBy } from '../support/stored-data.ts';
+import { fill, findMismatches, listFilesRecursively, localItemsOf } from '../support/stored-data.ts';
 
 /** A cluster with snapshots and a log, whose files the healing tests delete and corrupt under load. */
 export interface HealingCluster {
@@ -54,9 +54,9 @@ export async function healed(cluster: Cluster, id: number): Promise<void> {
 
 export async function expectNothingLost({ cluster, stored }: HealingCluster): Promise<void> {
   await cluster.caughtUp();
-  for (const id of NODES) expect(await differencesAt(cluster, id, stored), `missing at node ${id}`).toEqual([]);
-  const held = await itemsHeldBy(cluster, 1);
-  for (const id of [2, 3]) expect(await itemsHeldBy(cluster, id)).toEqual(held);
+  for (const id of NODES) expect(await findMismatches(cluster, id, stored), `missing at node ${id}`).toEqual([]);
+  const held = await localItemsOf(cluster, 1);
+  for (const id of [2, 3]) expect(await localItemsOf(cluster, id)).toEqual(held);
 }
 
 /** Starts clients that record a history to check for linearizability, and others whose writes must all survive. */
@@ -99,7 +99,7 @@ function writtenLength(bytes: Buffer): number {
 
 /** The written part of each of a node's log and snapshot files: up to the last nonzero byte. */
 function writtenParts(cluster: Cluster, id: number): { path: string; length: number }[] {
-  const files = ['wal', 'snapshots'].flatMap((folder) => filesBelow(join(cluster.directory(id), folder)));
+  const files = ['wal', 'snapshots'].flatMap((folder) => listFilesRecursively(join(cluster.directory(id), folder)));
   // Files that were unfinished when the node was killed are discarded unread.
   return files
     .filter((path) => /\.(wal|snapshot)$/.test(path))

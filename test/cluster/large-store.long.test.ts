@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { startKeyedLoad } from '../support/load.ts';
-import { differencesAt, fill, logged, residentBytes } from '../support/stored-data.ts';
+import { fill, findLogLines, findMismatches, residentBytes } from '../support/stored-data.ts';
 
 /**
  * A large store: its snapshot, its memory use, a restart, and a new member that joins under write load. The benchmark
@@ -52,7 +52,7 @@ describe(`a store of ${ITEMS} items`, () => {
     // One more write, so that the node cannot reuse an existing snapshot.
     await fill([cluster.node(id).clientPort], 1, itemOf);
     const bytes = await takeSnapshot(id);
-    const own = logged(cluster, 'took a snapshot', from).find(({ node }) => node === id);
+    const own = findLogLines(cluster, 'took a snapshot', from).find(({ node }) => node === id);
     expect(own).toBeDefined();
     expect(bytes).toBeGreaterThan(ITEMS * VALUE.length);
   });
@@ -89,8 +89,8 @@ describe(`a store of ${ITEMS} items`, () => {
     for (const status of statuses) {
       expect(status).toMatchObject({ items: ITEMS + stored.size, voters: [...NODES, NEWCOMER], learners: [] });
     }
-    expect(await differencesAt(cluster, NEWCOMER, stored)).toEqual([]);
+    expect(await findMismatches(cluster, NEWCOMER, stored)).toEqual([]);
     const some = Array.from({ length: 1_000 }, (_, i) => itemOf(Math.floor((i * ITEMS) / 1_000)));
-    expect(await differencesAt(cluster, NEWCOMER, new Map(some.map(({ key, value }) => [key, value])))).toEqual([]);
+    expect(await findMismatches(cluster, NEWCOMER, new Map(some.map(({ key, value }) => [key, value])))).toEqual([]);
   });
 });

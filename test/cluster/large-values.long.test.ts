@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { probe } from '../support/probe.ts';
-import { differencesAt } from '../support/stored-data.ts';
+import { findMismatches } from '../support/stored-data.ts';
 
 /**
  * One client writes large values back to back while another uses a small item. The benchmark `large-values` reports
@@ -34,5 +34,5 @@ it.each(SIZES)('replicates a stream of %i-byte values, and serves small requests
       stored.set(key, value);
     }
   });
-  expect(await differencesAt(cluster, follower, stored)).toEqual([]);
+  expect(await findMismatches(cluster, follower, stored)).toEqual([]);
 });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, startCluster } from '../support/cluster.ts';
 import { startKeyedLoad } from '../support/load.ts';
-import { differencesAt } from '../support/stored-data.ts';
+import { findMismatches } from '../support/stored-data.ts';
 
 /**
  * Three nodes that cannot write log output: node 1 logs to a full disk, node 2 to a full pipe that nothing reads, and
@@ -54,6 +54,6 @@ describe.skipIf(process.platform !== 'linux')('nodes that cannot write their log
     expect({ errors: load.errors, unknown: load.unknown() }).toEqual({ errors: [], unknown: 0 });
     expect(cluster.lines().filter((line) => !line.startsWith('test harness'))).toEqual([]);
     await cluster.caughtUp();
-    for (const { id } of cluster.nodes) expect(await differencesAt(cluster, id, stored)).toEqual([]);
+    for (const { id } of cluster.nodes) expect(await findMismatches(cluster, id, stored)).toEqual([]);
   });
 });

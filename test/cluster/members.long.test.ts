@@ -6,7 +6,7 @@ import { checkPartitioned } from '../support/linearizability/checker.ts';
 import { memcachedModel } from '../support/linearizability/memcached-model.ts';
 import { startKeyedLoad } from '../support/load.ts';
 import { type CommandResult, runCommand } from '../support/node-process.ts';
-import { differencesAt, itemsHeldBy } from '../support/stored-data.ts';
+import { findMismatches, localItemsOf } from '../support/stored-data.ts';
 
 /**
  * Replaces every node of a running cluster, with one command each, and checks that the client history is linearizable.
@@ -111,8 +111,8 @@ describe('a node that was removed', () => {
     expect(load.errors).toEqual([]);
     expect(load.unknown()).toBe(0);
     await cluster.caughtUp();
-    for (const id of [1, 4]) expect(await differencesAt(cluster, id, stored)).toEqual([]);
-    expect(await itemsHeldBy(cluster, 1)).toEqual(await itemsHeldBy(cluster, 4));
+    for (const id of [1, 4]) expect(await findMismatches(cluster, id, stored)).toEqual([]);
+    expect(await localItemsOf(cluster, 1)).toEqual(await localItemsOf(cluster, 4));
   });
 
   it('finishes pending requests, transfers leadership, reports its removal, and exits with code 0', async () => {
@@ -133,7 +133,7 @@ describe('a node that was removed', () => {
     expect(load.errors).toEqual([]);
     expect(load.unknown()).toBeLessThanOrEqual(8);
     expect(await voters()).toHaveLength(3);
-    for (const id of cluster.running()) expect(await differencesAt(cluster, id, stored)).toEqual([]);
+    for (const id of cluster.running()) expect(await findMismatches(cluster, id, stored)).toEqual([]);
   });
 });
 
@@ -198,8 +198,8 @@ describe('with one of three voters down', () => {
     expect(load.errors).toEqual([]);
     expect(load.unknown()).toBe(0);
     await cluster.caughtUp();
-    expect(await differencesAt(cluster, newcomer, stored)).toEqual([]);
-    expect(await itemsHeldBy(cluster, newcomer)).toEqual(await itemsHeldBy(cluster, leader));
+    expect(await findMismatches(cluster, newcomer, stored)).toEqual([]);
+    expect(await localItemsOf(cluster, newcomer)).toEqual(await localItemsOf(cluster, leader));
   });
 });
 async function finishLinearizable(recording: Recording): Promise<void> {

@@ -8,8 +8,8 @@ import { until } from '../support/cluster.ts';
 import { connect } from '../support/memcached-client.ts';
 
 /**
- * Runs a cluster and a host behind a slow network: `slow-network-world.ts SCENARIO FOLDER SIZES`, in private network, mount
- * and pid namespaces. Prints the scenario's measurements as JSON.
+ * Runs a cluster and a host behind a slow network: `slow-network-world.ts SCENARIO FOLDER SIZES`, in private network,
+ * mount and pid namespaces. Prints the scenario's measurements as JSON.
  *
  *   10.78.0.1 nodes 1, 2, 3 and their clients ── slow line, both ways ── 10.78.0.4 a new node, or a command
  */

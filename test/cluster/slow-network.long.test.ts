@@ -2,7 +2,9 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { findUnshareOptions, scenarioRunner } from '../support/namespaces.ts';
 
-/** A backup and a new node on a slow network, which `tc` emulates in private network namespaces (slow-network-world.ts). */
+/**
+ * A backup and a new node on a slow network, which `tc` emulates in private network namespaces (slow-network-world.ts).
+ */
 const SLOW = 'ip link set lo up && tc qdisc add dev lo root tbf rate 1mbit burst 32kb latency 100ms';
 const UNSHARE = findUnshareOptions(['sh', '-c', SLOW]);
 if (UNSHARE === undefined) console.warn('skipped: slow lines (no network namespaces, or no program tc with tbf)');

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
-import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
+import { mountMemory, mountSkipReason, unmountAll } from '../support/mounts.ts';
 import { runCommand } from '../support/node-process.ts';
 
 /** A node with the wrong files, user or limits exits with a specific code and a remedy, and without a stack trace. */
@@ -38,7 +38,7 @@ afterEach(() => {
 
 /** Why file ownership and file systems cannot be tested here; empty if they can. */
 function whyNotAll(): string {
-  const obstacle = whyNoMounts();
+  const obstacle = mountSkipReason();
   if (obstacle !== '') return obstacle;
   try {
     const [program = '', ...args] = [...AS_OTHER_USER, process.execPath, BIN, '--version'];

@@ -13,7 +13,7 @@ import { type Cluster, showLogOfFailure, startCluster, until } from '../support/
 import { connect as connectPlain } from '../support/memcached-client.ts';
 import { runCommand } from '../support/node-process.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
-import { filesBelow } from '../support/stored-data.ts';
+import { listFilesRecursively } from '../support/stored-data.ts';
 
 /**
  * Tests upgrades with real binaries, as described in docs/guides/upgrading.md, between the first release, the previous
@@ -114,7 +114,7 @@ async function logged(id: number, from: number, ...parts: string[]): Promise<voi
 /** Returns every file in the node's directory with its content, except the lock file, which each start recreates. */
 function contentOf(id: number): string[] {
   const directory = cluster.directory(id);
-  return filesBelow(directory)
+  return listFilesRecursively(directory)
     .filter((file) => !file.startsWith(join(directory, 'LOCK')))
     .map((file) => `${file} ${createHash('sha256').update(readFileSync(file)).digest('hex')}`);
 }

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { Op, opTraits } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { playProgram } from '../support/stub-versions.ts';
+import { stubSupportedVersions } from '../support/stub-versions.ts';
 import { batchOf, HEADROOM_BYTES, registrationOf, START_MS } from './harness.ts';
 import { drain, load } from './snapshot-harness.ts';
 
-beforeEach(() => playProgram({ protocolMin: 5, protocolMax: 9, logLevels: [4, 6, 9] }));
+beforeEach(() => stubSupportedVersions({ protocolMin: 5, protocolMax: 9, logLevels: [4, 6, 9] }));
 
 const versionOf = (machine: StateMachine) => drain(machine.beginSnapshot())[0]?.readUInt32LE(4);
 
@@ -33,7 +33,7 @@ describe('the cluster level', () => {
     expect(versionOf(machine)).toBe(9);
     const chunks = drain(machine.beginSnapshot());
     expect(load(chunks).level).toBe(9);
-    playProgram({ protocolMin: 5, protocolMax: 8, logLevels: [4, 6] });
+    stubSupportedVersions({ protocolMin: 5, protocolMax: 8, logLevels: [4, 6] });
     expect(() => load(chunks)).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));
   });
 

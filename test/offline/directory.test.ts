@@ -14,7 +14,7 @@ import {
 import { type Disk, fileDisk, replaceFile } from '../../src/storage/disk/disk.ts';
 import { lockDataDir } from '../../src/storage/lock/lock.ts';
 import { systemInfo } from '../../src/storage/lock/system.ts';
-import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
+import { mountMemory, mountSkipReason, unmountAll } from '../support/mounts.ts';
 
 const PARTS = ['meta', 'snapshots/1.snapshot', 'wal/1.wal'];
 
@@ -99,7 +99,7 @@ describe('replacing the data of a directory', () => {
     expect(contentOf(directory)).toBe('old old old');
   });
 
-  it.skipIf(whyNoMounts() !== '')('changes nothing if a subdirectory is a mount point', async () => {
+  it.skipIf(mountSkipReason() !== '')('changes nothing if a subdirectory is a mount point', async () => {
     mountMemory(join(directory, 'wal'), 'size=4096');
     await expect(replaceData(fileDisk, directory, buildWith(fileDisk))).rejects.toMatchObject({
       code: 'FILE_SYSTEM_FAILED',

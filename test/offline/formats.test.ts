@@ -16,7 +16,7 @@ import { FORMATS } from '../fixtures/bytes/formats.ts';
 import { open } from '../storage/wal/harness.ts';
 import { type Cluster, createCluster } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
-import { filesBelow } from '../support/stored-data.ts';
+import { listFilesRecursively } from '../support/stored-data.ts';
 import { converse } from '../support/text-client.ts';
 
 /** Tests how a binary treats data written by a newer version, as happens after a downgrade. */
@@ -26,7 +26,7 @@ const backup = join(scratch, 'backup');
 let cluster: Cluster;
 /** A data directory with a snapshot, and the paths of its files. */
 let whole: string;
-const pathOf = (folder: string) => filesBelow(join(cluster.directory(1), folder)).at(-1) ?? '';
+const pathOf = (folder: string) => listFilesRecursively(join(cluster.directory(1), folder)).at(-1) ?? '';
 
 beforeAll(async () => {
   cluster = await createCluster({ nodes: 1, inProcess: true });
@@ -98,7 +98,7 @@ async function appendUnknownEntry(): Promise<void> {
   await wal.close();
 }
 
-const contentOf = (folder: string) => filesBelow(folder).map((path) => [path, readFileSync(path, 'latin1')]);
+const contentOf = (folder: string) => listFilesRecursively(folder).map((path) => [path, readFileSync(path, 'latin1')]);
 
 function putBack(): void {
   rmSync(cluster.directory(1), { recursive: true, force: true });
@@ -165,6 +165,6 @@ describe('a backup from a newer version', () => {
     const { code, stderr } = await cluster.command('snapshot', 'restore', backup);
     expect([code, stderr]).toEqual([1, expect.stringContaining('FORMAT_UNSUPPORTED')]);
     expect(stderr).toContain(`Start raftkv ${describeVersion()}, or a newer one.`);
-    expect(filesBelow(cluster.directory(1))).toEqual([]);
+    expect(listFilesRecursively(cluster.directory(1))).toEqual([]);
   });
 });

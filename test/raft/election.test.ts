@@ -50,7 +50,7 @@ describe('election', () => {
       term: 1,
       granted: false,
       directoryId: 0,
-      withoutRights: false,
+      cannotVote: false,
     } as const;
     cluster.step(2, { kind: 'receive', message: refusal });
     stabilize(cluster);

@@ -250,7 +250,7 @@ export class FaultyWorld {
    * A voter loses its disk, recovers with a new one, and helps commit entries that most nodes lack. Then its old disk
    * comes back. Whether or not the leader changes, the old disk must not count toward a quorum.
    */
-  private swapBack(): void {
+  private restoreOldDisk(): void {
     const { cluster, random } = this;
     const leader = this.someLeader();
     const voters = leader === undefined ? [] : (cluster.node(leader).core?.configurations.current.voters ?? []);
@@ -421,7 +421,7 @@ export class FaultyWorld {
       [this.changesMembers ? sometimes(0.6, 1) : 0, () => this.loseDisk(this.randomNode())],
       [this.changesMembers ? sometimes(0.5, 1) : 0, () => this.forget()],
       [this.changesMembers ? sometimes(0.5, 1) : 0, () => this.swapDisks(this.randomNode())],
-      [this.changesMembers ? sometimes(0.5, 4) : 0, () => this.swapBack()],
+      [this.changesMembers ? sometimes(0.5, 4) : 0, () => this.restoreOldDisk()],
       [this.changesMembers ? 1 : 0, () => this.findCluster(this.randomNode())],
       [2, () => this.advanceSomeRecovery()],
       [sometimes(0.2, 0.5), () => this.fillDisk(this.randomNode())],

@@ -48,7 +48,7 @@ describe('reads', () => {
     const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 1);
     const read = cluster.read(2);
-    for (const request of cluster.wire) Object.assign(request, { withoutRights: true });
+    for (const request of cluster.wire) Object.assign(request, { cannotVote: true });
     deliverOnce(cluster);
     expect(sentOf(cluster, 'readIndexReply')).toBe(0);
     stabilize(cluster);

@@ -453,7 +453,7 @@ describe('a follower that needs compacted entries', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     coreOf(cluster, 1).snapshot = null;
-    const refusal = { index: 6, hintIndex: 1, hintTerm: 1, directoryId: 0, withoutRights: false, diskFull: false };
+    const refusal = { index: 6, hintIndex: 1, hintTerm: 1, directoryId: 0, cannotVote: false, diskFull: false };
     const message: Message = { kind: 'appendReply', from: 3, to: 1, term: 1, success: false, ...refusal };
     const raft = cluster.node(1).raft;
     raft?.step({ kind: 'linkUp', peer: 3 });

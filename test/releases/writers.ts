@@ -1,7 +1,7 @@
 import { type Client, connect as connectLibrary } from '../../src/client/main.ts';
 import { type Cluster, until } from '../support/cluster.ts';
-import { type MemcachedClient, NodeStops, OutcomeUnknown } from '../support/memcached-client.ts';
-import { differencesAt } from '../support/stored-data.ts';
+import { type MemcachedClient, NodeStoppingError, OutcomeUnknown } from '../support/memcached-client.ts';
+import { findMismatches } from '../support/stored-data.ts';
 
 /**
  * Applications that write to a cluster while its nodes restart. They use `incr`, `add` and `cas`, which are not safe to
@@ -129,7 +129,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
         if (!isRight) wrong.push(`${name} is ${value} after ${acknowledged} writes and ${unknown.length} unknown ones`);
       }
       reader.destroy();
-      return [...wrong, ...(await differencesAt(cluster, id, added))];
+      return [...wrong, ...(await findMismatches(cluster, id, added))];
     },
   };
 }
@@ -165,7 +165,7 @@ function openPlainStore(cluster: Cluster, firstNode: number): Store & { close():
         if (reply.endsWith('outcome unknown')) throw new OutcomeUnknown(reply);
         return reply;
       } catch (error) {
-        if (!(error instanceof NodeStops)) throw error;
+        if (!(error instanceof NodeStoppingError)) throw error;
         node.destroy();
         connection = null;
       }

@@ -43,8 +43,8 @@ import type { World } from './world.ts';
  * - State machine safety: all nodes have the same state after the same entry.
  *
  * Other checks cover membership (member-checks.ts), write batches (batch-checks.ts), cluster levels (level-checks.ts),
- * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors (mirror-checks.ts),
- * and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
+ * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors
+ * (mirror-checks.ts), and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
  */
 
 /**
@@ -128,8 +128,8 @@ export class ClusterChecks {
   }
 
   /**
-   * Called when a replica has opened, before its first step. `isStateChecked` is whether its state must match that of the
-   * other nodes.
+   * Called when a replica has opened, before its first step. `isStateChecked` is whether its state must match that of
+   * the other nodes.
    */
   opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isStateChecked: boolean): void {
     this.#guard('Raft core invariants', () => checkCore(core));

@@ -15,8 +15,8 @@ export interface SimClientPort {
   /** See `ClientPort`. */
   setLeaving(isLeaving: boolean): void;
   /**
-   * Replies to the requests already received, then closes all connections. If that takes too long, it calls `failPending`,
-   * which must fail all of the replica's pending requests.
+   * Replies to the requests already received, then closes all connections. If that takes too long, it calls
+   * `failPending`, which must fail all of the replica's pending requests.
    */
   stop(failPending: () => void): Promise<void>;
 }

@@ -239,10 +239,10 @@ function claimsEligibility(message: Message): boolean {
     case 'voteReply':
       return message.granted;
     case 'appendReply':
-      return message.success && !message.withoutRights;
+      return message.success && !message.cannotVote;
     case 'heartbeatReply':
     case 'readIndex':
-      return !message.withoutRights;
+      return !message.cannotVote;
     default:
       return false;
   }

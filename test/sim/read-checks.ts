@@ -28,11 +28,11 @@ export class ReadChecks {
     const { leading } = core;
     if (leading === null || input.kind !== 'receive' || input.message.term !== core.term) return;
     const { message } = input;
-    if (message.kind === 'heartbeatReply' && !message.withoutRights) {
+    if (message.kind === 'heartbeatReply' && !message.cannotVote) {
       const { rounds } = this.#acknowledgmentsOf(leading);
       const directoryId = keyOf(message.from, message.directoryId);
       rounds.set(directoryId, Math.max(rounds.get(directoryId) ?? 0, message.round));
-    } else if (message.kind === 'readIndex' && !message.withoutRights) {
+    } else if (message.kind === 'readIndex' && !message.cannotVote) {
       const { readers } = this.#acknowledgmentsOf(leading);
       const name = nameOf(message.from, message.id);
       const directories = readers.get(name) ?? new Set();

@@ -21,8 +21,8 @@ export interface Workload {
 }
 
 /**
- * Generates a random request. `name` is unique to the request, and `uniqueOf` returns the last CAS value that this client saw
- * for the key.
+ * Generates a random request. `name` is unique to the request, and `uniqueOf` returns the last CAS value that this
+ * client saw for the key.
  */
 export function generateRequest(
   random: Random,

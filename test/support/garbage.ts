@@ -27,7 +27,7 @@ export async function bufferBytesAtMost(bytesMax: number): Promise<number> {
  * Returns the total size of buffers before a test allocates its own. Any remaining garbage only loosens the test's
  * limit.
  */
-export async function bufferBytesBefore(): Promise<number> {
+export async function baselineBufferBytes(): Promise<number> {
   for (let collections = 0; collections < COLLECTIONS_BEFORE; collections++) {
     collectGarbage();
     await nextTurn();

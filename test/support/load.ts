@@ -1,4 +1,4 @@
-import { connect, type MemcachedClient, NodeStops, OutcomeUnknown } from './memcached-client.ts';
+import { connect, type MemcachedClient, NodeStoppingError, OutcomeUnknown } from './memcached-client.ts';
 
 /**
  * Closed-loop load from many concurrent clients that continues while nodes are killed. A client whose connection breaks
@@ -92,7 +92,7 @@ export function startLoad(cluster: Servers, options: LoadOptions): Load {
       acknowledged.push({ client: clientNumber, node, sentMs, doneMs: performance.now() });
       return true;
     } catch (error) {
-      if (error instanceof NodeStops) return false;
+      if (error instanceof NodeStoppingError) return false;
       if (error instanceof OutcomeUnknown) unknown++;
       else if (errors.length < ERRORS_MAX) errors.push(`client ${clientNumber} at node ${node}: ${error}`);
       return !(error instanceof OutcomeUnknown);

@@ -18,7 +18,7 @@ export class OutcomeUnknown extends Error {
 }
 
 /** The node rejected the request because it is shutting down. */
-export class NodeStops extends Error {
+export class NodeStoppingError extends Error {
   override readonly name = 'NodeStops';
 }
 
@@ -114,7 +114,7 @@ function clientOn(socket: Socket, port: number, requestMsMax: number): Memcached
       readers.shift();
       clearTimeout(reader.timer);
       const text = input.toString('latin1', 0, end).replace(/\r?\n$/, '');
-      if (text === 'SERVER_ERROR node is stopping') reader.reject(new NodeStops());
+      if (text === 'SERVER_ERROR node is stopping') reader.reject(new NodeStoppingError());
       else reader.resolve(text);
       input = input.subarray(end);
     }

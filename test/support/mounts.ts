@@ -27,7 +27,7 @@ export function unmountAll(): void {
 }
 
 /** Why this process cannot mount; empty if it can. */
-export function whyNoMounts(): string {
+export function mountSkipReason(): string {
   if (process.platform !== 'linux') return 'needs tmpfs';
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-mount-'));
   try {

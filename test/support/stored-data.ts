@@ -147,7 +147,7 @@ export function percentile(values: readonly number[], share: number): number {
 }
 
 /** Returns the differences between the expected values and the node's linearizable reads. */
-export async function differencesAt(cluster: Cluster, id: number, wanted: ReadonlyMap<string, string>) {
+export async function findMismatches(cluster: Cluster, id: number, wanted: ReadonlyMap<string, string>) {
   const client = await cluster.connect(id);
   const keys = [...wanted.keys()];
   const different: string[] = [];
@@ -165,7 +165,7 @@ export async function differencesAt(cluster: Cluster, id: number, wanted: Readon
 /**
  * Returns the key, expiration time and CAS value of each item in the node's local state, without consulting its peers.
  */
-export async function itemsHeldBy(cluster: Cluster, id: number): Promise<string[]> {
+export async function localItemsOf(cluster: Cluster, id: number): Promise<string[]> {
   const client = await cluster.connect(id);
   const listing = await client.request('lru_crawler metadump all\r\n', 'block');
   client.destroy();
@@ -177,7 +177,7 @@ export async function itemsHeldBy(cluster: Cluster, id: number): Promise<string[
 /** Returns the disk usage of all files under the directory. */
 export function diskBytes(folder: string): number {
   let bytes = 0;
-  for (const path of filesBelow(folder)) {
+  for (const path of listFilesRecursively(folder)) {
     try {
       bytes += statSync(path).blocks * BLOCK_BYTES;
     } catch {
@@ -187,7 +187,7 @@ export function diskBytes(folder: string): number {
   return bytes;
 }
 
-export function filesBelow(folder: string): string[] {
+export function listFilesRecursively(folder: string): string[] {
   try {
     return readdirSync(folder, { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
@@ -212,7 +212,7 @@ export function cpuMs(pid: number): number {
 }
 
 /** The nodes' log lines with this message, parsed. */
-export function logged(cluster: Cluster, message: string, from = 0): Record<string, unknown>[] {
+export function findLogLines(cluster: Cluster, message: string, from = 0): Record<string, unknown>[] {
   return cluster
     .lines()
     .slice(from)

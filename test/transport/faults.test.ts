@@ -10,7 +10,7 @@ import { decodeRefusal, encodeHello, type RefusalCode } from '../../src/transpor
 import { PeerSocket } from '../../src/transport/peer-socket.ts';
 import { plainSockets } from '../../src/transport/sockets.ts';
 import { DEFAULT_LIMITS } from '../../src/transport/types.ts';
-import { bufferBytesAtMost, bufferBytesBefore } from '../support/garbage.ts';
+import { baselineBufferBytes, bufferBytesAtMost } from '../support/garbage.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import {
   cleanUp,
@@ -457,7 +457,7 @@ describe('unknown peers', () => {
   it('that know the cluster name and announce a maximum-size frame without sending it use no more memory than that', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const header = frameOf('data', Buffer.alloc(FRAME_BYTES_MAX)).subarray(0, 12);
-    const bytesMax = (await bufferBytesBefore()) + 1.5 * FRAME_BYTES_MAX;
+    const bytesMax = (await baselineBufferBytes()) + 1.5 * FRAME_BYTES_MAX;
     for (let i = 0; i < 20; i++) {
       const peer = await dialAs(2, 1, one.transport.port);
       peer.write(header);

@@ -218,13 +218,13 @@ const RETRY_DELAY_MS = 250;
 export type MembersClient = ReturnType<typeof createMembersClient>;
 
 /**
- * The result of one request. `down`: no node of this cluster listens at the address. `away`: the node is temporarily
- * unavailable, so a retry may succeed. `notLeader`: the node did nothing and redirected to the leader.
+ * The result of one request. `down`: no node of this cluster listens at the address. `unavailable`: the node is
+ * temporarily unavailable, so a retry may succeed. `notLeader`: the node did nothing and redirected to the leader.
  */
 type RequestAttemptResult =
   | { readonly kind: 'answered'; readonly body: unknown }
   | { readonly kind: 'refused'; readonly error: RaftkvError }
-  | { readonly kind: 'down' | 'away'; readonly reason: string }
+  | { readonly kind: 'down' | 'unavailable'; readonly reason: string }
   | { readonly kind: 'notLeader'; readonly reason: string; readonly leader: KnownLeader };
 
 interface JsonRequest extends Omit<AdminRequest, 'signal'> {
@@ -271,18 +271,18 @@ export function createMembersClient(
         return attempt;
       }
       failures.push(formatNodeFailure(node, attempt.reason));
-      if (attempt.kind === 'away') isOutcomeUnknown = true;
+      if (attempt.kind === 'unavailable') isOutcomeUnknown = true;
       if (attempt.kind !== 'down') isRetryable = true;
       if (attempt.kind === 'notLeader') queue.unshift(...addressesOf(attempt.leader));
     }
-    return { kind: isRetryable ? 'away' : 'down', reason: failures.join('\n') };
+    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n') };
   };
 
   const tryWithRetries = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
     const untilMs = performance.now() + retryWindowMs;
     for (;;) {
       const attempt = await tryAllNodes(adminRequest);
-      if (attempt.kind !== 'away' || performance.now() >= untilMs) return attempt;
+      if (attempt.kind !== 'unavailable' || performance.now() >= untilMs) return attempt;
       await pause(RETRY_DELAY_MS);
     }
   };
@@ -361,7 +361,7 @@ async function tryNode(
     response = await requestAdminJson(access, node, adminRequest);
   } catch (error) {
     const isDown = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
-    return { kind: isDown ? 'down' : 'away', reason: explainFailure(error, msMax) };
+    return { kind: isDown ? 'down' : 'unavailable', reason: explainFailure(error, msMax) };
   }
   const { status, body } = response;
   const mismatch = clusterMismatch(body, access.cluster);
@@ -371,7 +371,7 @@ async function tryNode(
     return { kind: 'notLeader', reason: body.error, leader: body.leader };
   if (!isFailureBody(body))
     return { kind: 'down', reason: `unexpected HTTP status ${status}: the server is not a raftkv node` };
-  if (status === 503) return { kind: 'away', reason: body.error };
+  if (status === 503) return { kind: 'unavailable', reason: body.error };
   const code = isDenial(status) ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   if (status === 404) {
     const what = `node ${node.id} runs an older version that does not support ${adminRequest.path}`;
@@ -400,7 +400,7 @@ function bodyOrThrow(attempt: RequestAttemptResult): unknown {
       return attempt.body;
     case 'refused':
       throw attempt.error;
-    case 'away':
+    case 'unavailable':
     case 'notLeader':
       throw new RaftkvError(
         'QUORUM_LOST',

@@ -137,14 +137,9 @@ function fractionAtOrBelow(latencies: Histogram, value: number): number {
   return low / 100;
 }
 
-export function describeProgress({
-  stage,
-  completedFraction: share,
-  replyCount: replies,
-  elapsedMs,
-}: Progress): string {
-  const filled = Math.round(Math.min(1, share) * BAR_WIDTH);
+export function describeProgress({ stage, completedFraction, replyCount, elapsedMs }: Progress): string {
+  const filled = Math.round(Math.min(1, completedFraction) * BAR_WIDTH);
   const bar = `${'█'.repeat(filled)}${'░'.repeat(BAR_WIDTH - filled)}`;
-  const rate = elapsedMs === 0 ? 0 : (replies * 1000) / elapsedMs;
+  const rate = elapsedMs === 0 ? 0 : (replyCount * 1000) / elapsedMs;
   return `${stage.padEnd(18)} ${bar} ${countText(rate)} ops/s`;
 }

@@ -155,11 +155,11 @@ async function runTimedPhase(
   const stop = () => {
     const nowMs = performance.now();
     const { user, system } = process.cpuUsage(cpuBefore);
-    const { utilization: busyShare } = performance.eventLoopUtilization(busyBefore);
+    const { utilization } = performance.eventLoopUtilization(busyBefore);
     result = {
       seconds: (nowMs - startMs) / 1000,
       unsent: schedule?.backlog(nowMs) ?? 0,
-      generator: { busyShare, cpuSeconds: (user + system) / 1e6 },
+      generator: { busyShare: utilization, cpuSeconds: (user + system) / 1e6 },
     };
     generator.stop();
   };

@@ -228,9 +228,9 @@ async function sortByAppliedIndex(
 ): Promise<readonly NodeConfig[]> {
   const reports = await fetchAllStatuses(access, nodes);
   const appliedAt = new Map(
-    filterByClusterId(reports, mainClusterId(reports)).map(({ node, response: answer }) => [
+    filterByClusterId(reports, mainClusterId(reports)).map(({ node, response }) => [
       node.id,
-      answer?.replica?.appliedIndex ?? 0,
+      response?.replica?.appliedIndex ?? 0,
     ]),
   );
   const found = nodes.filter(({ id }) => appliedAt.has(id));

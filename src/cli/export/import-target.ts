@@ -28,10 +28,10 @@ export class ImportTarget {
   #expiryFlag: 'e' | 't' = 'e';
   #canCheckPermissions: boolean;
 
-  /** @param mayHavePermissions whether the cluster might deny a write */
-  constructor(sender: Sender, mayHavePermissions: boolean) {
+  /** @param canCheckPermissions whether the cluster might deny a write */
+  constructor(sender: Sender, canCheckPermissions: boolean) {
     this.#sender = sender;
-    this.#canCheckPermissions = mayHavePermissions;
+    this.#canCheckPermissions = canCheckPermissions;
   }
 
   /**

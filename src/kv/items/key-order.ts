@@ -52,9 +52,9 @@ export class KeyOrder {
   #blocks: KeyRangeBlock[] = [new KeyRangeBlock('')];
   #buildCursors: SegmentCursor[];
 
-  constructor(memory: RecordAllocator) {
-    this.#allocator = memory;
-    this.#buildCursors = memory.createCursors();
+  constructor(allocator: RecordAllocator) {
+    this.#allocator = allocator;
+    this.#buildCursors = allocator.createCursors();
   }
 
   get isComplete(): boolean {

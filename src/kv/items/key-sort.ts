@@ -22,7 +22,7 @@ const unsortedLocations = new Uint32Array(SORT_RECORDS_MAX);
  * number, and the numbers are sorted natively. Runs of equal digits are sorted recursively by the next bytes.
  */
 export function sortByKey(
-  memory: RecordAllocator,
+  allocator: RecordAllocator,
   locations: Uint32Array,
   start: number,
   end: number,
@@ -31,7 +31,7 @@ export function sortByKey(
   for (let slot = start; slot < end; slot++) {
     const location = locations[slot] as RecordLocation;
     unsortedLocations[slot] = location;
-    sortKeys[slot] = packRadixDigit(memory, location, depth) * SORT_RECORDS_MAX + slot;
+    sortKeys[slot] = packRadixDigit(allocator, location, depth) * SORT_RECORDS_MAX + slot;
   }
   sortKeys.subarray(start, end).sort();
   for (let slot = start; slot < end; slot++) {
@@ -43,7 +43,7 @@ export function sortByKey(
     const digit = radixDigitAt(first);
     let next = first + 1;
     while (next < end && radixDigitAt(next) === digit) next++;
-    if (next - first > 1) sortByKey(memory, locations, first, next, depth + RADIX_DIGIT_BYTES);
+    if (next - first > 1) sortByKey(allocator, locations, first, next, depth + RADIX_DIGIT_BYTES);
     first = next;
   }
 }
@@ -54,8 +54,8 @@ function radixDigitAt(slot: number): number {
 }
 
 /** Packs the key bytes at `depth` with their count, so that a key sorts before the same key followed by zeros. */
-function packRadixDigit(memory: RecordAllocator, location: RecordLocation, depth: number): number {
-  const segment = memory.segmentOf(location);
+function packRadixDigit(allocator: RecordAllocator, location: RecordLocation, depth: number): number {
+  const segment = allocator.segmentOf(location);
   const at = offsetOf(location);
   const length = (segment.word(at, WordField.lengths) & KEY_LENGTH_MASK) - depth;
   const { bytes } = segment;

@@ -156,10 +156,10 @@ export function writeSelectedItems(
   }
   let next: Buffer | null = null;
   store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, (item) => {
-    const { segment, keyOffset: keyAt, valueOffset: valueAt } = item;
-    if (!isSelected(selection, segment.bytes, keyAt, valueAt)) return false;
+    const { segment, keyOffset, valueOffset } = item;
+    if (!isSelected(selection, segment.bytes, keyOffset, valueOffset)) return false;
     if (writer.isFull) {
-      next = Buffer.from(segment.bytes.subarray(keyAt, valueAt));
+      next = Buffer.from(segment.bytes.subarray(keyOffset, valueOffset));
       return false;
     }
     if (item.expiresAtMs > timeMs) writer.item(item);
@@ -184,11 +184,11 @@ export function findResumeKey(
   selection: KeySelection,
   from: Buffer,
   timeMs: number,
-  { nextKey: next, changeOffset: at }: ScanProgress,
+  { nextKey: next, changeOffset }: ScanProgress,
 ): Buffer {
-  if (!store.changes.hasChangesFrom(at)) return from;
+  if (!store.changes.hasChangesFrom(changeOffset)) return from;
   let first = next;
-  store.changes.read(at, (block, start, end) => {
+  store.changes.read(changeOffset, (block, start, end) => {
     const wasScanned = first.compare(block, start, end) > 0 && from.compare(block, start, end) <= 0;
     if (!wasScanned || !isSelected(selection, block, start, end)) return true;
     const item = store.find(block, start, end);

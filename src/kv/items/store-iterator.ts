@@ -47,8 +47,8 @@ export class StoreIterator {
   }
 
   /** Saves a copy of an item that is about to change, so that the snapshot still sees its original state. */
-  copyBeforeChange({ segment, recordOffset: at }: StoredItem): void {
-    const size = segment.word(at, WordField.size);
+  copyBeforeChange({ segment, recordOffset }: StoredItem): void {
+    const size = segment.word(recordOffset, WordField.size);
     let last = this.#preservedSegments.at(-1);
     if (last === undefined || last.end + size > last.bytes.length) {
       last = this.#spareSegment ?? new Segment(0, PRESERVED_SEGMENT_BYTES);
@@ -57,8 +57,8 @@ export class StoreIterator {
       last.largeValues.length = 0;
       this.#preservedSegments.push(last);
     }
-    segment.largeValue(at)?.pin();
-    last.appendRecordCopy(segment, at, size);
+    segment.largeValue(recordOffset)?.pin();
+    last.appendRecordCopy(segment, recordOffset, size);
     last.end += size;
   }
 

@@ -187,17 +187,17 @@ export class Store {
   /** Removes the item from the store. `item` remains readable and shows its last state. */
   remove(item: ItemView): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
-    const { segment, recordOffset: at } = item;
+    const { segment, recordOffset } = item;
     // Freeing the record drops its large value, so keep a reference in the view.
     item.largeValueAtRemoval = item.largeValue;
-    this.changes.add(segment, at);
-    this.#keyOrder?.remove(segment, at);
-    this.#expiryQueue.remove(segment, at);
-    this.#keyTable.remove(segment.word(at, WordField.hash), item.location);
+    this.changes.add(segment, recordOffset);
+    this.#keyOrder?.remove(segment, recordOffset);
+    this.#expiryQueue.remove(segment, recordOffset);
+    this.#keyTable.remove(segment.word(recordOffset, WordField.hash), item.location);
     this.#itemCount--;
     this.#accountedBytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES_PER_ITEM;
-    this.#allocator.free(segment, at);
-    this.#allocator.addCompactionDebt(segment.word(at, WordField.size));
+    this.#allocator.free(segment, recordOffset);
+    this.#allocator.addCompactionDebt(segment.word(recordOffset, WordField.size));
   }
 
   /**
@@ -325,32 +325,32 @@ export class Store {
 
   /** Moves the item to a new record of `size` bytes, truncating an inline value that does not fit. */
   #moveToNewRecord(item: ItemView, size: number): void {
-    const { segment, recordOffset: at, location } = item;
+    const { segment, recordOffset, location } = item;
     const target = this.#allocator.reserve(size);
-    target.appendRecordCopy(segment, at, size);
+    target.appendRecordCopy(segment, recordOffset, size);
     item.segment = target;
     item.recordOffset = target.end;
     this.#allocator.commit(target, size);
-    this.#keyTable.onRecordMoved(segment.word(at, WordField.hash), location, item.location);
+    this.#keyTable.onRecordMoved(segment.word(recordOffset, WordField.hash), location, item.location);
     this.#expiryQueue.onRecordMoved(target, item.recordOffset, item.location);
     this.#keyOrder?.onRecordMoved(target, item.recordOffset, location);
-    this.#allocator.free(segment, at);
+    this.#allocator.free(segment, recordOffset);
   }
 
   #write(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
-    const { segment, recordOffset: at } = item;
+    const { segment, recordOffset } = item;
     const { keyLength } = item;
     const { bytes, start, end, isLarge } = value;
-    if (isLarge) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.largeValue));
-    else segment.dropLargeValue(at);
-    segment.setWord(at, WordField.valueLength, value.length);
+    if (isLarge) segment.setLargeValue(recordOffset, value.largeValue ?? this.#copyLargeValue(value, item.largeValue));
+    else segment.dropLargeValue(recordOffset);
+    segment.setWord(recordOffset, WordField.valueLength, value.length);
     // This also clears the STALE and WON bits, which share the word.
-    segment.setWord(at, WordField.lengths, isLarge ? keyLength | LARGE_VALUE_FLAG : keyLength);
+    segment.setWord(recordOffset, WordField.lengths, isLarge ? keyLength | LARGE_VALUE_FLAG : keyLength);
     if (!isLarge) copyBytes(bytes, start, end, segment.bytes, item.valueOffset);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);
-    this.#expiryQueue.schedule(segment, at, item.location, expiresAtMs);
+    this.#expiryQueue.schedule(segment, recordOffset, item.location, expiresAtMs);
   }
 
   #copyLargeValue({ bytes, start, end }: NewValue, previous: LargeValue | null): LargeValue {

@@ -21,8 +21,8 @@ export class ExpiryQueue {
   /** The expiration times, parallel to `#locations`. Comparing them here is faster than reading each record. */
   readonly #expiryTimesMs = new PagedArray();
 
-  constructor(memory: RecordAllocator) {
-    this.#allocator = memory;
+  constructor(allocator: RecordAllocator) {
+    this.#allocator = allocator;
   }
 
   get size(): number {

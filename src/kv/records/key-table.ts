@@ -19,17 +19,17 @@ export class KeyTable {
   readonly #allocator: RecordAllocator;
   #shards: readonly Shard[] = emptyShards();
 
-  constructor(memory: RecordAllocator) {
-    this.#allocator = memory;
+  constructor(allocator: RecordAllocator) {
+    this.#allocator = allocator;
   }
 
   /** Returns the location of the record whose key is `bytes` from `start` to `end`, or `NO_LOCATION`. */
   find(hash: number, bytes: Uint8Array, start: number, end: number): RecordLocation {
-    const { hashSlots: entries, slotMask: mask } = this.#shardOf(hash);
-    for (let at = hash & mask; ; at = (at + 1) & mask) {
-      const location = entries[2 * at + 1] ?? NO_LOCATION;
+    const { hashSlots, slotMask } = this.#shardOf(hash);
+    for (let at = hash & slotMask; ; at = (at + 1) & slotMask) {
+      const location = hashSlots[2 * at + 1] ?? NO_LOCATION;
       if (location === NO_LOCATION) return NO_LOCATION;
-      if (entries[2 * at] === hash && this.#hasKey(location, bytes, start, end)) return location;
+      if (hashSlots[2 * at] === hash && this.#hasKey(location, bytes, start, end)) return location;
     }
   }
 

@@ -68,9 +68,9 @@ export class LargeValue {
   /** Returns the allocation of `value` if it has no readers and suits a value of `length` bytes, otherwise null. */
   static #reusableAllocation(length: number, value: LargeValue | null): Allocation | null {
     if (value === null) return null;
-    const { bytes, readerCount: readers } = value.#allocation;
+    const { bytes, readerCount } = value.#allocation;
     const fits = length <= bytes.length && length >= (1 - REUSE_WASTE_FRACTION_MAX) * bytes.length;
-    return fits && readers === 0 ? value.#allocation : null;
+    return fits && readerCount === 0 ? value.#allocation : null;
   }
 
   /** Allocates a copy of `value` with `source` from `start` to `end` appended or, if `isPrepend`, prepended. */

@@ -101,7 +101,7 @@ export function buildBoardState(transcript: Transcript): BoardState {
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
     const term = cluster.checks.committed[from + i - 1] ?? -1;
     const conflicts = (box?: EntryBox) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
-    return { term, isLost: rows.some(({ entryBoxes: boxes }) => conflicts(boxes[i])) };
+    return { term, isLost: rows.some(({ entryBoxes }) => conflicts(entryBoxes[i])) };
   });
   return { from, to, committed, nodes: rows };
 }

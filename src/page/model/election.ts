@@ -98,13 +98,14 @@ export function findLastElection({ nodes }: ClusterView): Election | null {
     (sample?.electionSteps ?? []).map((traced): NodeTrace => ({ id, reportedElection: traced })),
   );
   const won = traces
-    .filter(({ id, reportedElection: traced }) => traced.leader === id)
+    .filter(({ id, reportedElection }) => reportedElection.leader === id)
     .sort((a, b) => b.reportedElection.term - a.reportedElection.term);
   const [winner] = won;
   if (winner === undefined) return null;
   const { term } = winner.reportedElection;
   const others = traces.filter(
-    ({ id, reportedElection: traced }) => id !== winner.id && traced.term === term && traced.leader === winner.id,
+    ({ id, reportedElection }) =>
+      id !== winner.id && reportedElection.term === term && reportedElection.leader === winner.id,
   );
   const events = [
     ...toTimedSteps(winner, 0),
@@ -113,8 +114,8 @@ export function findLastElection({ nodes }: ClusterView): Election | null {
   return buildElection(events, winner);
 }
 
-function toTimedSteps({ id, reportedElection: traced }: NodeTrace, clockOffsetMs: number): TimedStep[] {
-  return traced.steps.map(({ what, node, term, afterMs }) => ({
+function toTimedSteps({ id, reportedElection }: NodeTrace, clockOffsetMs: number): TimedStep[] {
+  return reportedElection.steps.map(({ what, node, term, afterMs }) => ({
     reporterId: id,
     what,
     node,
@@ -130,8 +131,9 @@ function toTimedSteps({ id, reportedElection: traced }: NodeTrace, clockOffsetMs
  */
 function clockOffsetMs(winner: NodeTrace, other: NodeTrace): number {
   const { term } = winner.reportedElection;
-  const timeOf = ({ reportedElection: traced }: NodeTrace, node: number, ...what: StepKind[]) =>
-    traced.steps.find((step) => step.term === term && step.node === node && what.includes(step.what))?.afterMs;
+  const timeOf = ({ reportedElection }: NodeTrace, node: number, ...what: StepKind[]) =>
+    reportedElection.steps.find((step) => step.term === term && step.node === node && what.includes(step.what))
+      ?.afterMs;
   const sent = timeOf(winner, winner.id, 'requested');
   const arrived = timeOf(other, winner.id, 'chosen', 'rejected');
   if (sent === undefined || arrived === undefined) return winner.reportedElection.atMs - other.reportedElection.atMs;
@@ -141,10 +143,12 @@ function clockOffsetMs(winner: NodeTrace, other: NodeTrace): number {
   return left === undefined || back === undefined ? offsetMax : (offsetMax + left - back) / 2;
 }
 
-function buildElection(all: readonly TimedStep[], { id, reportedElection: traced }: NodeTrace): Election | null {
-  const { term } = traced;
-  const led = all.find(({ reporterId: by, what, term: at }) => by === id && what === 'led' && at === term);
-  const committed = all.find(({ reporterId: by, what, term: at }) => by === id && what === 'committed' && at === term);
+function buildElection(all: readonly TimedStep[], { id, reportedElection }: NodeTrace): Election | null {
+  const { term } = reportedElection;
+  const led = all.find(({ reporterId, what, term: at }) => reporterId === id && what === 'led' && at === term);
+  const committed = all.find(
+    ({ reporterId, what, term: at }) => reporterId === id && what === 'committed' && at === term,
+  );
   if (led === undefined || committed === undefined) return null;
   const before = all.filter(({ timeOnWinnerClockMs: ms }) => ms <= led.timeOnWinnerClockMs);
   const startMs = Math.min(
@@ -161,10 +165,17 @@ function buildElection(all: readonly TimedStep[], { id, reportedElection: traced
   const others = campaigns.filter((campaign) => campaign !== winner);
   const first = events.filter((event) => event.reporterId === id && event.term === term && event.ms >= electedMs);
   return {
-    ...{ key: `${id} ${term} ${traced.atMs}`, atMs: traced.atMs + startMs, leader: id, term, electedMs, winner },
-    voters: traced.voters,
-    causes: events.flatMap(({ reporterId: by, what, node, ms }) =>
-      isLeaderLossStep(what) && ms <= electedMs ? [{ node: by, what, leader: node, atMs: ms }] : [],
+    ...{
+      key: `${id} ${term} ${reportedElection.atMs}`,
+      atMs: reportedElection.atMs + startMs,
+      leader: id,
+      term,
+      electedMs,
+      winner,
+    },
+    voters: reportedElection.voters,
+    causes: events.flatMap(({ reporterId, what, node, ms }) =>
+      isLeaderLossStep(what) && ms <= electedMs ? [{ node: reporterId, what, leader: node, atMs: ms }] : [],
     ),
     otherCampaigns: others.slice(-OTHER_CAMPAIGNS_MAX),
     omittedCampaigns: Math.max(0, others.length - OTHER_CAMPAIGNS_MAX),
@@ -200,9 +211,9 @@ function appendRoundTrip(node: number, sentMs: number, responseMs: number): Roun
  * pre-vote, and lasts until that node's next campaign.
  */
 function findCampaigns(events: readonly TimedStep[]): Campaign[] {
-  const nodes = [...new Set(events.map(({ reporterId: by }) => by))];
+  const nodes = [...new Set(events.map(({ reporterId }) => reporterId))];
   const campaigns = nodes.flatMap((node) => {
-    const own = events.filter(({ reporterId: by }) => by === node);
+    const own = events.filter(({ reporterId }) => reporterId === node);
     const starts = own.filter(
       ({ what }, i) =>
         what === 'asked' || (what === 'stood' && !own.slice(0, i).some((step) => isPreVoteFor(step, own[i]))),
@@ -267,15 +278,15 @@ function findRoundTrips(
 ): RoundTrip[] {
   if (sentMs === null) return [];
   const responses = events.filter(
-    ({ reporterId: by, what }) => by === from && (what === names.grantReceived || what === names.denialReceived),
+    ({ reporterId, what }) => reporterId === from && (what === names.grantReceived || what === names.denialReceived),
   );
   const received = events.filter(
-    ({ reporterId: by, node, what }) => by !== from && node === from && isReceiverStep(what, names),
+    ({ reporterId, node, what }) => reporterId !== from && node === from && isReceiverStep(what, names),
   );
-  const nodes = new Set([...responses.map(({ node }) => node), ...received.map(({ reporterId: by }) => by)]);
+  const nodes = new Set([...responses.map(({ node }) => node), ...received.map(({ reporterId }) => reporterId)]);
   return [...nodes].map((node): RoundTrip => {
     const response = responses.find((event) => event.node === node);
-    const receiverSteps = received.filter(({ reporterId: by }) => by === node);
+    const receiverSteps = received.filter(({ reporterId }) => reporterId === node);
     const responseMs = response?.timeOnWinnerClockMs ?? null;
     const middleMs = (sentMs + (responseMs ?? sentMs)) / 2;
     const clamp = (ms: number) => Math.min(Math.max(ms, sentMs), responseMs ?? Number.POSITIVE_INFINITY);
@@ -292,7 +303,5 @@ function findRoundTrips(
   });
 }
 
-const isReceiverStep = (
-  what: StepKind,
-  { requestGranted: arrived, grantSent: left, requestDenied: denied }: ExchangeSteps,
-): boolean => what === arrived || what === left || what === denied;
+const isReceiverStep = (what: StepKind, { requestGranted, grantSent, requestDenied }: ExchangeSteps): boolean =>
+  what === requestGranted || what === grantSent || what === requestDenied;

@@ -56,9 +56,9 @@ function renderIndexRow({ from, committed }: BoardState): HTMLElement {
 }
 
 function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const { id, role, details, state, entryBoxes: boxes, inbox, reads, pendingWrites, isStalled } = node;
+  const { id, role, details, state, entryBoxes, inbox, reads, pendingWrites, isStalled } = node;
   const name = createElement('h2', {}, `Node ${id} `, ...details.map((text) => createElement('small', {}, text)));
-  const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...boxes.map(renderEntry));
+  const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...entryBoxes.map(renderEntry));
   const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
   const pending = createElement(
     'div',

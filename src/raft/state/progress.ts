@@ -33,7 +33,7 @@ export class Progress {
   /** The follower's directory id according to the leader's configuration. */
   configuredDirectoryId: number;
   /** Whether the follower reports that it is ineligible to vote. */
-  withoutRights = false;
+  cannotVote = false;
   /** Whether the follower reports that its disk is full. */
   diskFull = false;
   readonly #catchUp = new CatchUpTracker();
@@ -54,7 +54,7 @@ export class Progress {
    * Whether the follower is eligible, so that its responses count toward a quorum if it is a voter (`eligibility.ts`).
    */
   get canVote(): boolean {
-    return !this.withoutRights && this.directoryId === this.configuredDirectoryId;
+    return !this.cannotVote && this.directoryId === this.configuredDirectoryId;
   }
 
   /** Whether the follower has responded within the last `ticks` ticks. */

@@ -152,7 +152,7 @@ interface Envelope {
 export interface SenderStatus {
   readonly directoryId: number;
   /** Whether the sender knows that it is ineligible to vote: it is uninitialized, recovering or superseded. */
-  readonly withoutRights: boolean;
+  readonly cannotVote: boolean;
 }
 
 /**

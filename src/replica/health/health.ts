@@ -62,10 +62,10 @@ export class HealthReporter extends Component {
 
   /** Why the cluster cannot serve requests or accept writes, or an empty string if it is healthy. */
   get problem(): string {
-    const { nodeListConflict, waitingReason: waitingFor } = this.#bootstrap;
+    const { nodeListConflict, waitingReason } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
     const isolationReason =
-      nodeListConflict === '' ? foreign?.text || waitingFor : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
+      nodeListConflict === '' ? foreign?.text || waitingReason : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
     const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
     return problem || (this.core.leader === NO_NODE && this.#addressMismatch) || this.#logDifference;
   }

@@ -240,9 +240,9 @@ class UnknownPeers {
   /** Removes the nodes that have stopped trying to connect, or all nodes. Returns whether any were removed. */
   expire(nowMs: number, shouldExpireAll: boolean): boolean {
     const before = this.#attempts.size;
-    for (const [id, { count, lastAttemptAtMs: lastMs }] of this.#attempts) {
+    for (const [id, { count, lastAttemptAtMs }] of this.#attempts) {
       const ttlMs = count < PERSISTENT_PEER_ATTEMPTS_MIN ? UNKNOWN_PEER_TTL_MS : this.#persistentTtlMs;
-      if (shouldExpireAll || nowMs - lastMs > ttlMs) this.#attempts.delete(id);
+      if (shouldExpireAll || nowMs - lastAttemptAtMs > ttlMs) this.#attempts.delete(id);
     }
     return this.#attempts.size < before;
   }

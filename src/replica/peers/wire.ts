@@ -108,8 +108,8 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   appendReply: {
     code: 6,
-    encode: ({ term, success, withoutRights, diskFull, index, hintIndex, hintTerm, directoryId }) => [
-      encodeHeader(encodeFlags({ yes: success, withoutRights, full: diskFull }), term, [
+    encode: ({ term, success, cannotVote, diskFull, index, hintIndex, hintTerm, directoryId }) => [
+      encodeHeader(encodeFlags({ yes: success, cannotVote, full: diskFull }), term, [
         index,
         hintIndex,
         hintTerm,
@@ -117,7 +117,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       ]),
     ],
     decode: (frame) => {
-      const { from, to, term, booleanFlag: success, withoutRights, diskFullFlag: diskFull } = frame;
+      const { from, to, term, booleanFlag: success, cannotVote, diskFullFlag: diskFull } = frame;
       return {
         kind: 'appendReply',
         from,
@@ -128,7 +128,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
         hintIndex: frame.numericField(1),
         hintTerm: frame.numericField(2),
         directoryId: frame.numericField(3),
-        withoutRights,
+        cannotVote,
         diskFull,
       };
     },
@@ -146,15 +146,11 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   heartbeatReply: {
     code: 8,
-    encode: ({ term, wantsCommits, withoutRights, diskFull, round, directoryId, wallMs }) => [
-      encodeHeader(encodeFlags({ yes: wantsCommits, withoutRights, full: diskFull }), term, [
-        round,
-        directoryId,
-        wallMs,
-      ]),
+    encode: ({ term, wantsCommits, cannotVote, diskFull, round, directoryId, wallMs }) => [
+      encodeHeader(encodeFlags({ yes: wantsCommits, cannotVote, full: diskFull }), term, [round, directoryId, wallMs]),
     ],
     decode: (frame) => {
-      const { from, to, term, booleanFlag: wantsCommits, withoutRights, diskFullFlag: diskFull } = frame;
+      const { from, to, term, booleanFlag: wantsCommits, cannotVote, diskFullFlag: diskFull } = frame;
       const [round, directoryId, wallMs] = [frame.numericField(0), frame.numericField(1), frame.numericField(2)];
       return {
         kind: 'heartbeatReply',
@@ -163,7 +159,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
         term,
         round,
         directoryId,
-        withoutRights,
+        cannotVote,
         diskFull,
         wallMs,
         wantsCommits,
@@ -186,11 +182,11 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   readIndex: {
     code: 11,
-    encode: ({ term, withoutRights, id, directoryId }) => [
-      encodeHeader(encodeFlags({ withoutRights }), term, [id, directoryId]),
+    encode: ({ term, cannotVote, id, directoryId }) => [
+      encodeHeader(encodeFlags({ cannotVote }), term, [id, directoryId]),
     ],
     decode: (frame) => {
-      const { from, to, term, withoutRights } = frame;
+      const { from, to, term, cannotVote } = frame;
       return {
         kind: 'readIndex',
         from,
@@ -198,7 +194,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
         term,
         id: frame.numericField(0),
         directoryId: frame.numericField(1),
-        withoutRights,
+        cannotVote,
       };
     },
   },
@@ -295,12 +291,12 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
 function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: number) {
   return {
     code,
-    encode({ term, granted, withoutRights, directoryId }: PreVoteReply | VoteReply) {
-      return [encodeHeader(encodeFlags({ yes: granted, withoutRights }), term, [directoryId])];
+    encode({ term, granted, cannotVote, directoryId }: PreVoteReply | VoteReply) {
+      return [encodeHeader(encodeFlags({ yes: granted, cannotVote }), term, [directoryId])];
     },
     decode(frame: MessageReader) {
-      const { from, to, term, booleanFlag: granted, withoutRights } = frame;
-      return { kind, from, to, term, granted, directoryId: frame.numericField(0), withoutRights };
+      const { from, to, term, booleanFlag: granted, cannotVote } = frame;
+      return { kind, from, to, term, granted, directoryId: frame.numericField(0), cannotVote };
     },
   };
 }
@@ -338,8 +334,8 @@ export function decodeMessage(bytes: Buffer, from: NodeId, to: NodeId): PeerMess
   return codec.decode(frame);
 }
 
-function encodeFlags({ yes = false, withoutRights = false, full = false }): number {
-  return (yes ? FLAG_BOOLEAN : 0) | (withoutRights ? FLAG_CANNOT_VOTE : 0) | (full ? FLAG_DISK_FULL : 0);
+function encodeFlags({ yes = false, cannotVote = false, full = false }): number {
+  return (yes ? FLAG_BOOLEAN : 0) | (cannotVote ? FLAG_CANNOT_VOTE : 0) | (full ? FLAG_DISK_FULL : 0);
 }
 
 /** Encodes a message header, leaving the code byte for `encodeMessage` to fill in. */
@@ -374,7 +370,7 @@ class MessageReader {
   readonly to: NodeId;
   readonly term: number;
   readonly booleanFlag: boolean;
-  readonly withoutRights: boolean;
+  readonly cannotVote: boolean;
   readonly diskFullFlag: boolean;
 
   constructor(bytes: Buffer, from: NodeId, to: NodeId) {
@@ -385,7 +381,7 @@ class MessageReader {
     this.to = to;
     this.term = readUint64(bytes, 4);
     this.booleanFlag = (flags & FLAG_BOOLEAN) !== 0;
-    this.withoutRights = (flags & FLAG_CANNOT_VOTE) !== 0;
+    this.cannotVote = (flags & FLAG_CANNOT_VOTE) !== 0;
     this.diskFullFlag = (flags & FLAG_DISK_FULL) !== 0;
     if (this.term > COUNTER_VALUE_MAX) throw invalidMessageError(from, 'has a term out of range');
   }

@@ -57,7 +57,7 @@ export function limitConnections(server: Server): TryStartRequest {
   return (socket, response) => {
     const connection = connections.get(connectionKeyOf(socket));
     let totalActive = 0;
-    for (const { activeRequests: requests } of connections.values()) totalActive += requests;
+    for (const { activeRequests } of connections.values()) totalActive += activeRequests;
     // An unknown connection has already been closed, so no response could be delivered.
     if (connection === undefined || totalActive >= CONCURRENT_REQUESTS_MAX) return false;
     connection.activeRequests++;

@@ -243,13 +243,8 @@ export class ElectionTracer {
   }
 }
 
-const isGranted = ({
-  granted,
-  withoutRights,
-}: {
-  readonly granted: boolean;
-  readonly withoutRights: boolean;
-}): boolean => granted && !withoutRights;
+const isGranted = ({ granted, cannotVote }: { readonly granted: boolean; readonly cannotVote: boolean }): boolean =>
+  granted && !cannotVote;
 
 const termOfLastStep = ({ steps }: ElectionTrace, what: ElectionEvent): number | undefined =>
   steps.findLast((step) => step.what === what)?.term;

@@ -48,14 +48,11 @@ export class HeldLock {
   #pendingRenewal: Promise<void> | null = null;
   #cancelTimer: () => void = () => {};
 
-  constructor(
-    options: HeldLockOptions,
-    { generation: number, renewedAtMs: renewedMs, renewedAtWallMs: renewedWallMs, beat }: Acquisition,
-  ) {
+  constructor(options: HeldLockOptions, { generation, renewedAtMs, renewedAtWallMs, beat }: Acquisition) {
     this.#options = options;
-    this.#generation = number;
+    this.#generation = generation;
     this.#heartbeatCount = beat;
-    this.#extendLease(renewedMs, renewedWallMs);
+    this.#extendLease(renewedAtMs, renewedAtWallMs);
     this.#scheduleHeartbeat();
   }
 

@@ -170,11 +170,11 @@ function* claim(contender: Contender, generation: number, observedText: string |
     }
   }
   beat += 1;
-  const renewedMs = clock.monotonicMs();
-  const renewedWallMs = clock.wallMs();
+  const renewedAtMs = clock.monotonicMs();
+  const renewedAtWallMs = clock.wallMs();
   if (!(yield* renew(generation, { state: 'held', beat, holder: identity }))) return yield* abandonClaim(generation);
   yield* removeOlderGenerations(generation);
-  return { generation, renewedAtMs: renewedMs, renewedAtWallMs: renewedWallMs, beat };
+  return { generation, renewedAtMs, renewedAtWallMs, beat };
 }
 
 /**

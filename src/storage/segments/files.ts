@@ -333,8 +333,8 @@ export class SegmentReader {
    */
   async load(position: number, length: number): Promise<void> {
     if (length > this.window.length) this.window = Buffer.allocUnsafeSlow(length);
-    const { path, bufferedFile, preallocatedEnd: filledTo } = this.#segment;
-    const wanted = Math.min(this.window.length, filledTo - position);
+    const { path, bufferedFile, preallocatedEnd } = this.#segment;
+    const wanted = Math.min(this.window.length, preallocatedEnd - position);
     this.#windowLength = 0;
     const bytes = await readOrReportCorruption(path, bufferedFile, this.window, wanted, position);
     if (bytes < length) throw new Error(`the file ended at byte ${position + bytes} while it was read`);

@@ -67,8 +67,8 @@ export class SegmentPreallocator {
 
   /** The total file size of the active segment and the spares. */
   get byteLength(): number {
-    const bytesOf = ({ isReused, segmentBytes, preallocatedEnd: filledTo }: Segment) =>
-      isReused ? segmentBytes : filledTo;
+    const bytesOf = ({ isReused, segmentBytes, preallocatedEnd }: Segment) =>
+      isReused ? segmentBytes : preallocatedEnd;
     return this.spares.reduce((sum, spare) => sum + bytesOf(spare), bytesOf(this.active));
   }
 

@@ -230,11 +230,11 @@ async function readChunks(
 }
 
 function checkChunks(
-  { chunkCount: chunks, lastChunkCrc: chain, endPosition: end }: ChunkSummary,
+  { chunkCount, lastChunkCrc, endPosition: end }: ChunkSummary,
   trailer: SnapshotTrailer,
   path: string,
 ): void {
-  if (chunks === trailer.chunks && chain === trailer.chain) return;
+  if (chunkCount === trailer.chunks && lastChunkCrc === trailer.chain) return;
   throw snapshotCorruptError(path, end, `the trailer does not match the chunks: it counts ${trailer.chunks}`);
 }
 

@@ -149,9 +149,9 @@ export class SnapshotEncoder {
   #chunkCount = 0;
   readonly #chunkHeader = Buffer.alloc(CHUNK_HEADER_BYTES);
 
-  private constructor(file: PendingFile, chain: number) {
+  private constructor(file: PendingFile, previousCrc: number) {
     this.#file = file;
-    this.#previousCrc = chain;
+    this.#previousCrc = previousCrc;
   }
 
   static async start(file: PendingFile, head: SnapshotHead, clusterName: string): Promise<SnapshotEncoder> {

@@ -103,20 +103,20 @@ export class LogScan {
   #intactPrefixLastSegment: number;
   #intactBytesInLastSegment = 0;
 
-  /** @param numbers the numbers of the existing segments, ascending; at least one */
+  /** @param segmentNumbers the numbers of the existing segments, ascending; at least one */
   constructor(
     disk: Disk,
     directory: string,
     clusterName: string,
-    numbers: readonly number[],
+    segmentNumbers: readonly number[],
     sink: ErrorDeferringSink,
   ) {
     this.#disk = disk;
     this.#directory = directory;
     this.#clusterName = clusterName;
-    this.#segmentNumbers = numbers;
+    this.#segmentNumbers = segmentNumbers;
     this.#sink = sink;
-    this.#intactPrefixLastSegment = numbers[0] ?? 1;
+    this.#intactPrefixLastSegment = segmentNumbers[0] ?? 1;
     const isUncompacted = this.#intactPrefixLastSegment === 1;
     this.#baseIndex = isUncompacted ? 0 : -1;
     this.#expectedSequence = isUncompacted ? 1 : 0;
@@ -353,9 +353,9 @@ export class LogScan {
       // Skip the sector at `position`: a header there belongs to the invalid block itself.
       const headersFrom = each === segment ? position + SECTOR_BYTES : SECTOR_BYTES;
       const reader = new SegmentReader(each, this.#readBuffer);
-      const { blockPosition: blockAt, writtenEnd } = await scanTail(each, reader, from, headersFrom);
-      if (blockAt >= 0) {
-        const proof = `a valid block follows at byte ${blockAt} of ${each.path}`;
+      const { blockPosition, writtenEnd } = await scanTail(each, reader, from, headersFrom);
+      if (blockPosition >= 0) {
+        const proof = `a valid block follows at byte ${blockPosition} of ${each.path}`;
         throw walCorruptError(segment.path, position, `${reason}, but ${proof}, so the corrupt data had been durable`);
       }
       if (writtenEnd > 0) tornRanges.push({ segment: each, from, to: writtenEnd });

@@ -333,10 +333,10 @@ export class SegmentedWal implements Wal {
   }
 
   #putEntry(index: number, body: Buffer): void {
-    const { end, lastRecordCrc: chain } = this.#builder;
+    const { end, lastRecordCrc } = this.#builder;
     const { number, sectors } = this.#activeSegment;
     const contentOffset = sectors.contentCapacityOf(this.#nextBlockPosition) + end;
-    this.#locations.put(index, number, contentOffset, RECORD_HEADER_BYTES + body.length, chain);
+    this.#locations.put(index, number, contentOffset, RECORD_HEADER_BYTES + body.length, lastRecordCrc);
     if (index <= this.#durableIndex) this.#durableIndex = index - 1;
     this.#builder.appendRecord(RECORD_ENTRY, index, body);
   }

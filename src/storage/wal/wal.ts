@@ -86,9 +86,9 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   const wal = new SegmentedWal(settings, log);
   // An empty log that follows a snapshot must record where it starts. This reset is the first write, so it becomes
   // durable before any other.
-  const { snapshotBase: begin } = sink;
-  if (begin.index > 0 && report.entries === 0 && log.lastResetSegmentNumber === 0) {
-    wal.append({ reset: begin, hardState: null, firstIndex: 0, entries: [], done() {} });
+  const { snapshotBase } = sink;
+  if (snapshotBase.index > 0 && report.entries === 0 && log.lastResetSegmentNumber === 0) {
+    wal.append({ reset: snapshotBase, hardState: null, firstIndex: 0, entries: [], done() {} });
   }
   return { wal, report, sink };
 }

@@ -58,7 +58,7 @@ import {
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { openWal } from '../../../src/storage/wal/wal.ts';
 import { closedPort } from '../../support/closed-port.ts';
-import { mountMemory, unmountAll, whyNoMounts } from '../../support/mounts.ts';
+import { mountMemory, mountSkipReason, unmountAll } from '../../support/mounts.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { createFakeAdmin, createFakeNode, type FakeAdmin } from './fake-admin.ts';
 
@@ -486,22 +486,25 @@ describe('raftkv snapshot', () => {
     await expect(snapshotRestoreCommand(backupFile(), { config, id: 9 })).rejects.toThrow(UsageError);
   });
 
-  it.skipIf(whyNoMounts() !== '')('restore and recover work in a data directory that is a mount point', async () => {
-    await makeBackup();
-    mountMemory(nodeFolder(1), `size=${6 * SEGMENT_BYTES}`);
-    mkdirSync(join(nodeFolder(1), 'lost+found'));
-    const names = ['LOCK', 'lost+found', 'meta', 'snapshots', 'wal'];
-    await snapshotRestoreCommand(backupFile(), { config });
-    expect(readdirSync(nodeFolder(1))).toEqual(names);
-    await recoverCommand({ config, id: 1, forceNewCluster: true, yes: true });
-    expect(readdirSync(nodeFolder(1))).toEqual([
-      names[0],
-      expect.stringMatching(/^before-recovery-/),
-      ...names.slice(1),
-    ]);
-    expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
-    expect(await logVerifyCommand(nodeFolder(1), { json: false })).toBe(0);
-  });
+  it.skipIf(mountSkipReason() !== '')(
+    'restore and recover work in a data directory that is a mount point',
+    async () => {
+      await makeBackup();
+      mountMemory(nodeFolder(1), `size=${6 * SEGMENT_BYTES}`);
+      mkdirSync(join(nodeFolder(1), 'lost+found'));
+      const names = ['LOCK', 'lost+found', 'meta', 'snapshots', 'wal'];
+      await snapshotRestoreCommand(backupFile(), { config });
+      expect(readdirSync(nodeFolder(1))).toEqual(names);
+      await recoverCommand({ config, id: 1, forceNewCluster: true, yes: true });
+      expect(readdirSync(nodeFolder(1))).toEqual([
+        names[0],
+        expect.stringMatching(/^before-recovery-/),
+        ...names.slice(1),
+      ]);
+      expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
+      expect(await logVerifyCommand(nodeFolder(1), { json: false })).toBe(0);
+    },
+  );
 
   it.skipIf(process.getuid?.() !== 0)(
     'tools that root runs leave no file that the user of the node cannot read',

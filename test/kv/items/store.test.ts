@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { StoreIterator } from '../../../src/kv/items/store-iterator.ts';
-import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
+import { baselineBufferBytes, bufferBytesAtMost } from '../../support/garbage.ts';
 import { Random } from '../../support/random.ts';
 import { StoreWriter } from './store-writer.ts';
 
@@ -86,7 +86,7 @@ describe('the store', () => {
 
   it('has little memory overhead, even after many overwrites with other lengths', async () => {
     const [ITEMS, BYTES] = [5_000, 2_000];
-    const before = await bufferBytesBefore();
+    const before = await baselineBufferBytes();
     const writer = new StoreWriter();
     const random = new Random(1);
     for (let i = 0; i < 8 * ITEMS; i++) {

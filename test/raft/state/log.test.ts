@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { digestOf, NO_DIGEST, sealEntry } from '../../../src/raft/state/entry.ts';
 import { entryMemoryBytes, RaftLog } from '../../../src/raft/state/log.ts';
 import { createProposal } from '../../../src/scenario/cluster-node.ts';
-import { bufferBytesBefore, collectGarbage } from '../../support/garbage.ts';
+import { baselineBufferBytes, collectGarbage } from '../../support/garbage.ts';
 import { sampleOf } from '../../support/sweep.ts';
 
 const entryOf = (term: number, index: number, payload = `${index}@${term}`) =>
@@ -256,7 +256,7 @@ describe('RaftLog', () => {
   it('lets minor garbage collections free evicted entries', async () => {
     const MIB = 1024 * 1024;
     const log = logOf([], MIB / 2);
-    const bytesBefore = await bufferBytesBefore();
+    const bytesBefore = await baselineBufferBytes();
     let mostBytes = 0;
     for (let index = 1; index <= 12_000; index++) {
       // Avoids `sealEntry`: after other tests retain its objects, V8 allocates them directly in the old generation.

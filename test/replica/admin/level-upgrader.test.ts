@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
-import { playProgram } from '../../support/stub-versions.ts';
+import { stubSupportedVersions } from '../../support/stub-versions.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
 // Simulate a release whose newest version introduced a new rule for applying the log.
-beforeEach(() => playProgram({ protocolMin: 5, protocolMax: 6, logLevels: [4, 6] }));
+beforeEach(() => stubSupportedVersions({ protocolMin: 5, protocolMax: 6, logLevels: [4, 6] }));
 
 const DELAY_MS = 20_000;
 
@@ -113,7 +113,7 @@ describe('the cluster level', () => {
   });
 
   it('cannot be raised by a leader that runs an older version than the others', async () => {
-    playProgram({ protocolMin: 5, protocolMax: 5, logLevels: [4] });
+    stubSupportedVersions({ protocolMin: 5, protocolMax: 5, logLevels: [4] });
     const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
     for (const id of cluster.ids) await cluster.startEmpty(id);
     await cluster.run(3 * ELECTION_MS);

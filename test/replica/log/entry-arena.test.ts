@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { EntryArena } from '../../../src/replica/log/entry-arena.ts';
-import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
+import { baselineBufferBytes, bufferBytesAtMost } from '../../support/garbage.ts';
 
 const PIECE_BYTES = 1_000_000;
 const ENTRY_BYTES = 100_000;
@@ -44,7 +44,7 @@ describe('the entry arena', () => {
     const memory = new EntryArena(PIECE_BYTES);
     for (let index = 1; index <= 100; index++) memory.copy(entry(index), index, 1);
     const long = entry(101, 5 * PIECE_BYTES);
-    const bytesMax = (await bufferBytesBefore()) + PIECE_BYTES;
+    const bytesMax = (await baselineBufferBytes()) + PIECE_BYTES;
     for (let index = 101; index <= 120; index++) memory.copy(long, index, index);
     expect(await bufferBytesAtMost(bytesMax)).toBeLessThanOrEqual(bytesMax);
     expect(memory.copy(entry(121), 121, 121).equals(entry(121))).toBe(true);

@@ -20,7 +20,7 @@ const FIRST_VOTERS = [1, 2, 3];
  * A follower with a real WAL, plus a model of what it should recover. At random it appends entries, advances the commit
  * index, overwrites entries from deposed leaders, takes and receives snapshots, and deletes old segments.
  */
-export class Past {
+export class FollowerModel {
   /** All entries from index 1, as if nothing had been compacted. */
   readonly entries: Entry[] = [];
   commitIndex = 0;
@@ -37,7 +37,7 @@ export class Past {
   }
 
   /** Simulates one run of the process: replays the WAL and then performs `steps` writes. Returns the recovery. */
-  async live(steps: number, cacheBytesMax: number): Promise<LogRecovery> {
+  async runIncarnation(steps: number, cacheBytesMax: number): Promise<LogRecovery> {
     const { index } = this.base;
     const stateMachine = this.stateAt(index);
     const configuration = createVoterConfiguration(this.votersAt(index));

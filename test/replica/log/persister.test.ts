@@ -14,7 +14,7 @@ function entry(index: number, term = 3) {
 }
 
 function ack(index: number): AppendReply {
-  const rest = { hintIndex: 0, hintTerm: 0, directoryId: 0, withoutRights: false, diskFull: false };
+  const rest = { hintIndex: 0, hintTerm: 0, directoryId: 0, cannotVote: false, diskFull: false };
   return { kind: 'appendReply', from: 1, to: 2, term: 3, success: true, index, ...rest };
 }
 
@@ -68,7 +68,7 @@ describe('the persister', () => {
         term: 3,
         round,
         directoryId: 0,
-        withoutRights: false,
+        cannotVote: false,
         diskFull: false,
       };
     };

@@ -8,12 +8,12 @@ import { encodeHardState } from '../../../src/replica/log/hard-state.ts';
 import { LogRecovery } from '../../../src/replica/log/recovery.ts';
 import type { LogBase } from '../../../src/storage/wal/types.ts';
 import { openWal } from '../../../src/storage/wal/wal.ts';
-import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
+import { baselineBufferBytes, bufferBytesAtMost } from '../../support/garbage.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { batchOf, beginSession, LIMITS, ManualClock } from '../support.ts';
-import { Past, votersOf } from './follower-model.ts';
+import { FollowerModel, votersOf } from './follower-model.ts';
 
 function dataEntry(index: number, term: number, value = `${index}@${term}`): Entry {
   const batch = batchOf(`k${index}`, value, { sessionId: 1, sequence: index });
@@ -116,7 +116,7 @@ describe('recovery', () => {
 
   it('releases the memory of evicted entries after replay', async () => {
     const recovery = recoveryFrom(BLANK);
-    const bytesMax = (await bufferBytesBefore()) + 4 * MiB;
+    const bytesMax = (await baselineBufferBytes()) + 4 * MiB;
     // Use commands that leave no value in the store.
     for (let index = 1; index <= 100; index++) {
       feed(recovery, sealEntry(Buffer.alloc(MiB / 10), 'noop', 1, index));
@@ -141,11 +141,11 @@ describe('recovery', () => {
 
   it('rebuilds the state from a real WAL after any truncations, compactions and resets', async () => {
     for (let seed = 1; seed <= sampleOf(25); seed++) {
-      const past = new Past(seed);
+      const model = new FollowerModel(seed);
       for (let life = 0; life < 6; life++) {
-        await past.live(60, 128 * 1024);
-        const recovery = await past.live(0, seed % 2 === 0 ? 16 * 1024 : MiB);
-        const { entries, commitIndex, term, base } = past;
+        await model.runIncarnation(60, 128 * 1024);
+        const recovery = await model.runIncarnation(0, seed % 2 === 0 ? 16 * 1024 : MiB);
+        const { entries, commitIndex, term, base } = model;
         const { log, configurations, stateMachine, logReset, hardState: read } = recovery.finish();
         expect([logReset, read]).toEqual([null, { term, vote: 0, commitIndex }]);
         expect([log.lastIndex, log.commitIndex]).toEqual([entries.length, commitIndex]);
@@ -153,10 +153,10 @@ describe('recovery', () => {
         expect(held.map(({ index }) => log.termAt(index))).toEqual(held.map((entry) => entry.term));
         const behind = entries.filter(({ kind, index }) => kind === 'configuration' && index > base.index);
         expect(configurations.map(({ index, configuration }) => [index, configuration.voters])).toEqual([
-          [base.index, past.votersAt(base.index)],
+          [base.index, model.votersAt(base.index)],
           ...behind.map((entry) => [entry.index, votersOf(entry)]),
         ]);
-        expect(stateMachine.hash()).toBe(past.stateAt(Math.max(base.index, log.appliedIndex)).hash());
+        expect(stateMachine.hash()).toBe(model.stateAt(Math.max(base.index, log.appliedIndex)).hash());
       }
     }
   });

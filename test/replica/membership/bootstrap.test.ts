@@ -6,7 +6,7 @@ import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
 /** How long an uninitialized node listens before bootstrapping a cluster. */
 const LISTEN_MS = TIMING.electionTimeoutMs;
 
-const withoutRights = (cluster: Cluster) =>
+const ineligibleNodes = (cluster: Cluster) =>
   cluster.ids.filter((id) => cluster.node(id).alive && cluster.replica(id).status().lifecycle !== 'normal');
 
 async function succeeds(cluster: Cluster, id: number, key: string): Promise<void> {
@@ -31,7 +31,7 @@ describe('a new cluster', () => {
     await cluster.startEmpty(3);
     await cluster.run(ELECTION_MS);
     expect(cluster.leader()).toBeGreaterThan(0);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     expect(cluster.replica(1).status()).toMatchObject({ healthProblem: '', peersConnected: [2, 3], peersMissing: [] });
     cluster.partition(1, 3);
     await cluster.run(ELECTION_MS);
@@ -44,7 +44,7 @@ describe('a new cluster', () => {
       const cluster = Cluster.empty({ hasFreshAddresses });
       for (const id of cluster.ids) await cluster.startEmpty(id);
       await cluster.run(LISTEN_MS / 2);
-      expect(withoutRights(cluster)).toEqual(hasFreshAddresses ? [] : cluster.ids);
+      expect(ineligibleNodes(cluster)).toEqual(hasFreshAddresses ? [] : cluster.ids);
     }
   });
 
@@ -76,7 +76,7 @@ describe('a new cluster', () => {
     cluster.partition(3, 4);
     for (const id of cluster.ids) await cluster.startEmpty(id);
     await cluster.run(3 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     await succeeds(cluster, 3, 'a');
     await succeeds(cluster, 4, 'b');
   });
@@ -116,7 +116,7 @@ describe('a new cluster', () => {
     await succeeds(cluster, 3, 'a');
     await cluster.startEmpty(1);
     await cluster.run(2 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     expect(cluster.value(1, 'a')).toBe('v');
   });
 
@@ -158,7 +158,7 @@ describe('a new cluster', () => {
     cluster.node(3).disk.resume();
     await cluster.restart(3);
     await cluster.run(2 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     await succeeds(cluster, 3, 'a');
   });
 });
@@ -171,7 +171,7 @@ describe('a node whose disk was wiped', () => {
     await cluster.startEmpty(2);
     expect(cluster.replica(2).status().lifecycle).toBe('uninitialized');
     await cluster.run(ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     for (const id of cluster.ids) {
       expect(cluster.replica(id).status()).toMatchObject({ voters: expect.arrayContaining([1, 2, 3]), learners: [] });
     }
@@ -212,7 +212,7 @@ describe('a node whose disk was wiped', () => {
     expect(cluster.node(2).fatal).toEqual([]);
     expect(early.outcomes).toEqual(['1']);
     await succeeds(cluster, 2, 'b');
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     cluster.kill(2);
     await cluster.restart(2);
     await cluster.run(ELECTION_MS);
@@ -228,10 +228,10 @@ describe('a node whose disk was wiped', () => {
     await cluster.restart(3);
     await cluster.run(10 * ELECTION_MS);
     expect(cluster.leader()).toBe(0);
-    expect(withoutRights(cluster)).toEqual([2]);
+    expect(ineligibleNodes(cluster)).toEqual([2]);
     await cluster.restart(1);
     await cluster.run(2 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     expect(cluster.value(2, 'a')).toBe('v');
     await succeeds(cluster, 2, 'b');
   });
@@ -243,7 +243,7 @@ describe('a node whose disk was wiped', () => {
     await cluster.startEmpty(2);
     await cluster.startEmpty(3);
     await cluster.run(5 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([2, 3]);
+    expect(ineligibleNodes(cluster)).toEqual([2, 3]);
     await cluster.restart(1);
     await cluster.run(5 * ELECTION_MS);
     expect(cluster.leader()).toBe(0);
@@ -283,7 +283,7 @@ describe('a wiped initial member of a grown cluster, with an outdated configurat
     await cluster.restart(1);
     await cluster.run(2 * ELECTION_MS);
     expect(cluster.replica(1).status()).toMatchObject({ healthProblem: '', voters: [1, 2, 3] });
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     expect(cluster.value(1, 'a')).toBe('v');
   });
 
@@ -292,7 +292,7 @@ describe('a wiped initial member of a grown cluster, with an outdated configurat
     for (const id of [1, 2]) cluster.kill(id);
     for (const id of [1, 2]) await cluster.startEmpty(id);
     await cluster.run(10 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([1, 2]);
+    expect(ineligibleNodes(cluster)).toEqual([1, 2]);
     for (const id of [1, 2])
       expect(cluster.replica(id).status()).toMatchObject({ lifecycle: 'uninitialized', term: 0 });
     await succeeds(cluster, 3, 'b');
@@ -328,7 +328,7 @@ describe('a wiped initial member of a grown cluster, with an outdated configurat
     cluster.list(1, [1, 2, 3]);
     await cluster.restart(1);
     await cluster.run(2 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     expect(cluster.value(1, 'a')).toBe('v');
   });
 });
@@ -452,7 +452,7 @@ describe('initial members with different configuration files', () => {
     cluster.list(3, [1, 2, 3]);
     await cluster.restart(3);
     await cluster.run(2 * ELECTION_MS);
-    expect(withoutRights(cluster)).toEqual([]);
+    expect(ineligibleNodes(cluster)).toEqual([]);
     await succeeds(cluster, 3, 'a');
   });
 });

@@ -34,7 +34,7 @@ function appendOf(to: number, kind: EntryKind, payload: Buffer): Forgery {
   };
 }
 
-const speaker = { directoryId: 1, withoutRights: false, diskFull: false };
+const speaker = { directoryId: 1, cannotVote: false, diskFull: false };
 const heartbeat = {
   kind: 'heartbeat',
   from: 0,
@@ -155,7 +155,7 @@ describe('a peer message', () => {
       term: core.term,
       id: 1,
       directoryId: 0,
-      withoutRights: false,
+      cannotVote: false,
     } as const;
     const ask = (from: number) => guard.decode(from, Buffer.concat(encodeMessage({ ...question, from })));
     for (let id = 0; id < 1024; id++) core.leading?.reads.push({ id, from: 2, directoryId: 0, round: 0, index: 0 });

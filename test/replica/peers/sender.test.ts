@@ -20,7 +20,7 @@ beforeEach(() => {
 });
 
 it('a heartbeat response carries the wall time and whether this node wants every commit notice', () => {
-  const rights = { directoryId: 0, withoutRights: false, diskFull: false };
+  const rights = { directoryId: 0, cannotVote: false, diskFull: false };
   const reply = { kind: 'heartbeatReply', from: 1, to: 2, term: 3, round: 4, ...rights } as const;
   sender.send(reply);
   expect(sent.map((frame) => decodeMessage(frame, 1, 2))).toEqual([{ ...reply, wallMs: 5100, wantsCommits: true }]);

@@ -66,7 +66,7 @@ const MESSAGES: Arbitraries = {
     ...envelope,
     granted: fc.boolean(),
     directoryId: number,
-    withoutRights: fc.boolean(),
+    cannotVote: fc.boolean(),
   }),
   vote: fc.record({
     kind: fc.constant('vote'),
@@ -80,7 +80,7 @@ const MESSAGES: Arbitraries = {
     ...envelope,
     granted: fc.boolean(),
     directoryId: number,
-    withoutRights: fc.boolean(),
+    cannotVote: fc.boolean(),
   }),
   append: append as Arbitraries['append'],
   appendReply: fc.record({
@@ -91,7 +91,7 @@ const MESSAGES: Arbitraries = {
     hintIndex: number,
     hintTerm: number,
     directoryId: number,
-    withoutRights: fc.boolean(),
+    cannotVote: fc.boolean(),
     diskFull: fc.boolean(),
   }),
   heartbeat: fc.record({
@@ -107,7 +107,7 @@ const MESSAGES: Arbitraries = {
     ...envelope,
     round: number,
     directoryId: number,
-    withoutRights: fc.boolean(),
+    cannotVote: fc.boolean(),
     diskFull: fc.boolean(),
     wallMs: number,
     wantsCommits: fc.boolean(),
@@ -125,7 +125,7 @@ const MESSAGES: Arbitraries = {
     ...envelope,
     id: number,
     directoryId: number,
-    withoutRights: fc.boolean(),
+    cannotVote: fc.boolean(),
   }),
   readIndexReply: fc.record({
     kind: fc.constant('readIndexReply'),

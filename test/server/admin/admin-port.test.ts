@@ -17,7 +17,7 @@ import {
   openAdminPort,
 } from '../../../src/server/admin/admin-port.ts';
 import { recoveryReadiness } from '../../../src/server/admin/readiness.ts';
-import { adminPortOptions, readingWith } from '../../support/admin-port.ts';
+import { adminPortOptions, createMetricsReading } from '../../support/admin-port.ts';
 import { createSignal } from '../../support/manual-clock.ts';
 
 const replicaStatus: ReplicaStatus = {
@@ -66,7 +66,7 @@ async function open(changes: Partial<AdminPortOptions> = {}): Promise<AdminPort>
   const port = await openAdminPort({
     ...adminPortOptions(),
     clock,
-    read: () => readingWith({ status: replicaStatus, uptimeSeconds: 12 }),
+    read: () => createMetricsReading({ status: replicaStatus, uptimeSeconds: 12 }),
     ...changes,
   });
   opened.push(port);
@@ -104,7 +104,7 @@ async function sendRaw({ port }: AdminPort, bytes: string): Promise<string> {
 
 describe('the admin port', () => {
   it('is live before the replica exists', async () => {
-    const port = await open({ read: () => readingWith({}), readiness: recoveryReadiness(() => 0) });
+    const port = await open({ read: () => createMetricsReading({}), readiness: recoveryReadiness(() => 0) });
     expect(await sendRequest(port, '/livez')).toMatchObject({ status: 200, body: '{"live":true}\n' });
   });
 
@@ -141,7 +141,7 @@ describe('the admin port', () => {
   });
 
   it('returns a status without a replica during recovery', async () => {
-    const read = () => readingWith({ ready: false, reason: 'recovering the log' });
+    const read = () => createMetricsReading({ ready: false, reason: 'recovering the log' });
     const response = await sendRequest(await open({ read }), '/status');
     expect(JSON.parse(response.body)).toMatchObject({ replica: null, ready: false, reason: 'recovering the log' });
   });

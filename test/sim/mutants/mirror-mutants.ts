@@ -9,7 +9,7 @@ export const mirrorMutants: readonly Mutant[] = [
     fault: 'does not notify mirrors that an item expired, was deleted or was removed by a rejected set',
     file: 'kv/items/store.ts',
     within: 'remove',
-    find: 'this.changes.add(segment, at);',
+    find: 'this.changes.add(segment, recordOffset);',
     replace: '',
   },
   {

@@ -89,7 +89,7 @@ this.context.wal.append({`,
     fault: 'omits the values from the digest of a checkpoint',
     file: 'kv/state-digest.ts',
     within: '#digestItem',
-    find: 'this.#digest.addBytes(segment.bytes, valueAt, valueAt + valueLength).endMember();',
+    find: 'this.#digest.addBytes(segment.bytes, valueOffset, valueOffset + valueLength).endMember();',
     replace: 'this.#digest.endMember();',
   },
   {

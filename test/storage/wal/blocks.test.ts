@@ -10,7 +10,7 @@ import {
 } from '../../../src/storage/segments/format.ts';
 import { SectorLayout } from '../../../src/storage/segments/sectors.ts';
 import { BlockBuilder, writeFailedError } from '../../../src/storage/wal/blocks.ts';
-import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
+import { baselineBufferBytes, bufferBytesAtMost } from '../../support/garbage.ts';
 
 it.each([
   ['EFBIG', /^Raise the limit: `ulimit -f unlimited`/],
@@ -22,7 +22,7 @@ it.each([
 });
 
 it('the buffer of a very large block is released when the next block starts', async () => {
-  const bytesMax = (await bufferBytesBefore()) + 1024 * 1024;
+  const bytesMax = (await baselineBufferBytes()) + 1024 * 1024;
   const staging = new BlockBuilder(7);
   staging.begin();
   staging.appendRecord(RECORD_ENTRY, 1, Buffer.alloc(16 * 1024 * 1024));
