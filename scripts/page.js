@@ -14,7 +14,7 @@ const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
  * configuration must not be listed, because configurations are serialized as JSON.
  */
 const LONG_NAMES =
-  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|fastFailoverCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes|withoutRights)$/;
+  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|fastFailoverCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes|cannotVote)$/;
 
 /**
  * Builds the live page.
