@@ -17,7 +17,7 @@ import type { ReplicaObserver } from './observer.ts';
  */
 export interface ReplicaContext {
   readonly nodeId: NodeId;
-  /** A random number that identifies this run of the process; see `INCARNATIONS`. */
+  /** A random number that identifies this run of the process; see `INCARNATION_LIMIT`. */
   readonly incarnation: number;
   readonly initial: InitialCluster;
   readonly timing: ReplicaTiming;

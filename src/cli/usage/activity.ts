@@ -65,7 +65,7 @@ export class Activity {
   }
 }
 
-/** Drops a prefix if a longer one has all of its requests. The order of `Busiest.list` puts that one next. */
+/** Drops a prefix if a longer one has all of its requests. `BusiestNamesCounter.list` puts that one next. */
 function isNotRepeatedByNext(counts: RequestCounts, index: number, list: readonly RequestCounts[]): boolean {
   const next = list[index + 1];
   return next === undefined || !next.name.startsWith(counts.name) || totalRequestsOf(next) !== totalRequestsOf(counts);

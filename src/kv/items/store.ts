@@ -46,8 +46,8 @@ export const ITEM_BYTES_CEILING = 256 * 1024 * 1024;
 export const STORE_OVERHEAD_BYTES_PER_ITEM = 200;
 
 /**
- * The hard limit on store size, regardless of the limit in a batch. A `Location` can address 64 GiB, and dead records
- * and unused space within records may take up two fifths of that.
+ * The hard limit on store size, regardless of the limit in a batch. A `RecordLocation` can address 64 GiB, and dead
+ * records and unused space within records may take up two fifths of that.
  */
 const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 

@@ -4,7 +4,7 @@ import { createElement, remPixels, setText } from './elements.ts';
 
 /** Renders the timeline's incidents twice: as a list of sentences, newest first, and as labels on the time axis. */
 
-/** The room for one label, in rem: enough for "Membership ×10". */
+/** The width of one label, in rem: enough for "Membership ×10". */
 const LABEL_WIDTH = 7;
 
 export function createIncidentStrips(container: HTMLElement) {

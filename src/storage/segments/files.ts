@@ -317,7 +317,7 @@ export class SegmentReader {
     this.window = window.length >= bytes ? window : Buffer.allocUnsafeSlow(bytes);
   }
 
-  /** Translates a file position to an offset in `window`. Only valid if `has` returned true for that position. */
+  /** Translates a file position to an offset in `window`. Only valid if `isInWindow` is true for that position. */
   windowOffsetOf(position: number): number {
     return position - this.#windowStart;
   }
