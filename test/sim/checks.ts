@@ -18,12 +18,12 @@ import type { ReplicaView } from '../../src/replica/observer.ts';
 import { findTruncationIndex } from '../../src/scenario/truncation.ts';
 import { AuthorChecks } from './author-checks.ts';
 import { BatchChecks } from './batch-checks.ts';
-import { CopyChecks } from './copy-checks.ts';
 import type { SimDisk } from './disk.ts';
 import { Durability } from './durability.ts';
 import { describe, type Incarnation } from './incarnation.ts';
 import { LevelChecks } from './level-checks.ts';
-import { isWithoutRights, MemberChecks } from './member-checks.ts';
+import { isIneligible, MemberChecks } from './member-checks.ts';
+import { MirrorChecks } from './mirror-checks.ts';
 import type { Network } from './network.ts';
 import type { Plan } from './plan.ts';
 import { ReadChecks } from './read-checks.ts';
@@ -43,8 +43,8 @@ import type { World } from './world.ts';
  * - State machine safety: all nodes have the same state after the same entry.
  *
  * Other checks cover membership (member-checks.ts), write batches (batch-checks.ts), cluster levels (level-checks.ts),
- * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors (copy-checks.ts),
- * and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
+ * snapshots (snapshot-checks.ts), durability (durability.ts), cluster time (time-checks.ts), mirrors
+ * (mirror-checks.ts), and reads on the leader (read-checks.ts) and as clients see them (checked-reads.ts).
  */
 
 /**
@@ -66,10 +66,10 @@ export interface StateBefore {
   readonly unpersistedBytes: number;
   readonly matched: ReadonlyMap<Progress, number>;
   readonly rounds: ReadonlyMap<PendingRead, number>;
-  readonly withoutRights: boolean;
+  readonly wasIneligible: boolean;
   readonly lifecycle: LifecycleStatus;
   /** Whether the log contains the last entry of the received snapshot. */
-  readonly agrees: boolean;
+  readonly hasSnapshotEntry: boolean;
 }
 
 interface SeenEntry {
@@ -80,7 +80,7 @@ interface SeenEntry {
 export class ClusterChecks {
   elections = 0;
   /** How often a leader transferred leadership because its disk was stalled or slow. */
-  handovers = 0;
+  slowDiskTransfers = 0;
   entriesCommitted = 0;
   truncations = 0;
   /** The node whose in-memory log a scenario corrupted most recently. */
@@ -94,7 +94,7 @@ export class ClusterChecks {
   readonly #hashInterval: number;
   readonly durability: Durability;
   readonly time: TimeChecks;
-  readonly copies: CopyChecks;
+  readonly mirrors: MirrorChecks;
   readonly #reads: ReadChecks;
   readonly #batches: BatchChecks;
   readonly #leaders = new Map<number, NodeId>();
@@ -117,7 +117,7 @@ export class ClusterChecks {
     this.snapshots = new SnapshotChecks(world, (index) => this.#committed[index]);
     this.durability = new Durability(world);
     this.time = new TimeChecks(world, plan);
-    this.copies = new CopyChecks(world);
+    this.mirrors = new MirrorChecks(world);
     this.#reads = new ReadChecks(world);
     this.#batches = new BatchChecks(world);
     this.#hashInterval = plan.hashInterval;
@@ -128,17 +128,17 @@ export class ClusterChecks {
   }
 
   /**
-   * Called when a replica has opened, before its first step. `isJudged` is whether its state must match that of the
-   * other nodes.
+   * Called when a replica has opened, before its first step. `isStateChecked` is whether its state must match that of
+   * the other nodes.
    */
-  opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isJudged: boolean): void {
-    this.#guard('invariants of a core', () => checkCore(core));
+  opened(incarnation: Incarnation, { core, stateMachine }: ReplicaView, isStateChecked: boolean): void {
+    this.#guard('Raft core invariants', () => checkCore(core));
     this.#checkCommitted(core, 0);
     this.durability.started(core);
     this.time.opened(incarnation);
-    this.members.checkInForce(core);
+    this.members.checkActiveConfiguration(core);
     this.levels.opened(incarnation, core, stateMachine);
-    if (!isJudged) return;
+    if (!isStateChecked) return;
     this.authors.observe(stateMachine);
     this.snapshots.recovered(incarnation, stateMachine, core.log.appliedIndex);
     this.#checkRecovered(incarnation, core, stateMachine);
@@ -146,15 +146,15 @@ export class ClusterChecks {
 
   /** Must be called before each step. Pass the result to `stepped`. */
   stepping(core: Core, input: Input): StateBefore {
-    this.#reads.hear(core, input);
+    this.#reads.recordInput(core, input);
     return {
       summary: summarize(core),
       unpersistedBytes: core.log.unpersistedBytes,
       matched: matchesOf(core),
       rounds: roundsOf(core),
-      withoutRights: isWithoutRights(core),
+      wasIneligible: isIneligible(core),
       lifecycle: core.eligibility.lifecycle,
-      agrees: input.kind === 'snapshotReceived' && core.log.termAt(input.index) === input.term,
+      hasSnapshotEntry: input.kind === 'snapshotReceived' && core.log.termAt(input.index) === input.term,
     };
   }
 
@@ -165,9 +165,9 @@ export class ClusterChecks {
     core: Core,
     input: Input,
     effects: Effects,
-    { summary: before, unpersistedBytes, matched, rounds, withoutRights, lifecycle, agrees }: StateBefore,
+    { summary: before, unpersistedBytes, matched, rounds, wasIneligible, lifecycle, hasSnapshotEntry }: StateBefore,
   ): void {
-    this.#guard('invariants of a core', () => {
+    this.#guard('Raft core invariants', () => {
       checkCore(core);
       checkStep(before, core);
     });
@@ -181,24 +181,24 @@ export class ClusterChecks {
     if (truncated > 0) this.truncations++;
     for (const entry of effects.append) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     if (effects.difference !== null && this.flippedNode === NO_NODE)
-      this.#world.fail('log matching', `node ${core.id} finds its log different from that of a leader`);
-    this.members.stepped(core, effects, withoutRights);
+      this.#world.fail('log matching', `node ${core.id} reports that its log differs from the leader's`);
+    this.members.stepped(core, effects, wasIneligible);
     this.levels.stepped(incarnation, core, effects);
     this.members.checkHeartbeat(core, input, before.commitIndex);
-    if (core.eligibility.lifecycle !== lifecycle) this.members.checkNoted(core, disk.durable());
+    if (core.eligibility.lifecycle !== lifecycle) this.members.checkEligibilityPersisted(core, disk.durable());
     if (core.role === 'leader' && before.role !== 'leader') this.#checkElected(core);
-    if (effects.transferStarted?.reason === 'slowDisk') this.#checkHandover(core, effects.transferStarted.to);
+    if (effects.transferStarted?.reason === 'slowDisk') this.#checkSlowDiskTransfer(core, effects.transferStarted.to);
     this.#checkVote(core, before, input, effects);
     this.#checkCommitted(core, before.commitIndex);
     this.durability.stepped(core, input, effects, before);
-    this.snapshots.stepped(incarnation, core, input, effects, agrees);
+    this.snapshots.stepped(incarnation, core, input, effects, hasSnapshotEntry);
     this.onStep(incarnation, core, input, effects, truncated > 0);
   }
 
   /** Checks that after a committed batch all nodes have the same state, and that cluster time advances. */
   applied(incarnation: Incarnation, machine: StateMachine, entry: Entry): void {
     if (machine.timeMs < (this.#timesMs.get(incarnation) ?? 0)) {
-      this.#world.fail('time goes on', `cluster time fell at node ${incarnation.nodeId}`);
+      this.#world.fail('cluster time advances', `cluster time went backward on node ${incarnation.nodeId}`);
     }
     this.#timesMs.set(incarnation, machine.timeMs);
     this.levels.applied(machine, entry);
@@ -209,14 +209,20 @@ export class ClusterChecks {
   #checkLeading(core: Core, committedBefore: number, matchedBefore: ReadonlyMap<Progress, number>): void {
     const { log, leading, id } = core;
     if (log.commitIndex > committedBefore && log.termAt(log.commitIndex) !== core.term) {
-      this.#world.fail('commits its own term only', `leader ${id} commits entry ${log.commitIndex} by counting copies`);
+      this.#world.fail(
+        'current-term commit rule',
+        `leader ${id} commits entry ${log.commitIndex} of an earlier term by counting replicas`,
+      );
     }
     // A different data directory has its own progress object.
     if ([...matchedBefore].some(([progress, match]) => progress.matchIndex < match)) {
-      this.#world.fail('progress does not go back', `leader ${id} forgets what a follower has acknowledged`);
+      this.#world.fail('monotonic match index', `leader ${id} decreased a follower's match index`);
     }
     if ((leading?.transfer?.deadline ?? Infinity) < core.now) {
-      this.#world.fail('a transfer ends', `leader ${id} has been handing over for more than an election timeout`);
+      this.#world.fail(
+        'leadership transfer timeout',
+        `leader ${id} has been transferring leadership for more than an election timeout`,
+      );
     }
   }
 
@@ -231,7 +237,7 @@ export class ClusterChecks {
       if (!isOwn && unpersistedBytes >= options.flow.inflightBytesMax)
         this.#world.fail(
           'bounded queues',
-          `leader ${id} takes a batch, though ${unpersistedBytes} bytes wait for its disk`,
+          `leader ${id} accepts a batch despite an unsynced backlog of ${unpersistedBytes} bytes`,
         );
       unpersistedBytes += entryMemoryBytes(bytes);
     }
@@ -245,21 +251,21 @@ export class ClusterChecks {
     if (!granted || lastTerm > before.lastTerm) return;
     if (lastTerm === before.lastTerm && lastIndex >= before.lastIndex) return;
     const own = `${before.lastIndex}@${before.lastTerm}`;
-    this.#world.fail(
-      'votes go to the better log',
-      `node ${core.id} (${own}) votes for ${from} (${lastIndex}@${lastTerm})`,
-    );
+    this.#world.fail('election restriction', `node ${core.id} (${own}) votes for ${from} (${lastIndex}@${lastTerm})`);
   }
 
   /**
    * Checks that a leader with a slow disk transfers leadership only to a node that has persisted more, or that lacks
    * entries which only the leader's disk could read back.
    */
-  #checkHandover({ id, log, leading }: Core, to: NodeId): void {
-    this.handovers++;
+  #checkSlowDiskTransfer({ id, log, leading }: Core, to: NodeId): void {
+    this.slowDiskTransfers++;
     const matchIndex = leading?.progress.get(to)?.matchIndex ?? 0;
     if (leading?.transfer?.force !== true && matchIndex <= log.persistedIndex)
-      this.#world.fail('leadership goes to no worse disk', `leader ${id} left its disk for that of node ${to}`);
+      this.#world.fail(
+        'leadership transfer target',
+        `leader ${id} transfers leadership to node ${to}, whose disk is no faster`,
+      );
   }
 
   #checkElected(core: Core): void {
@@ -298,7 +304,7 @@ export class ClusterChecks {
     if (known.crc !== seen.crc || known.previousTerm !== seen.previousTerm) {
       this.#world.fail(
         'log matching',
-        `node ${core.id} has another entry ${index} of term ${term} than was seen before`,
+        `node ${core.id} has an entry ${index} of term ${term} that differs from the one seen before`,
       );
     }
   }
@@ -310,7 +316,7 @@ export class ClusterChecks {
       const term = core.log.termAt(index);
       const known = this.#committed[index];
       if (known === undefined && index > this.lastCommitted + 1) {
-        this.#world.fail('committed for ever', `node ${core.id} holds a snapshot up to ${index}, never committed`);
+        this.#world.fail('commit stability', `node ${core.id} holds a snapshot up to ${index}, never committed`);
       } else if (known === undefined) {
         this.#committed[index] = term;
         this.#committedIn[index] = core.term;
@@ -318,7 +324,7 @@ export class ClusterChecks {
         this.#world.hash(index);
       } else if (known !== term) {
         this.#world.fail(
-          'committed for ever',
+          'commit stability',
           `node ${core.id} commits entry ${index} of term ${term}; one of term ${known} was committed there`,
         );
       }
@@ -329,7 +335,7 @@ export class ClusterChecks {
     const header = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
     const { proposer } = header;
     this.#batches.applied(header, index, machine);
-    this.copies.applied(machine, index);
+    this.mirrors.applied(machine, index);
     const state = this.#stateOf(machine, term, index, proposer);
     const known = this.#states[index];
     this.#states[index] ??= state;
@@ -337,7 +343,7 @@ export class ClusterChecks {
       const what = `after entry ${index} from node ${proposer}`;
       this.#world.fail(
         'state-machine safety',
-        `node ${incarnation.nodeId} has state ${state} ${what}, another had ${known}`,
+        `node ${incarnation.nodeId} has state ${state} ${what}, but another replica had ${known}`,
       );
     }
   }
@@ -367,7 +373,7 @@ export class ClusterChecks {
     const { proposer } = readBatchHeader(last.bytes, ENTRY_HEADER_BYTES);
     const state = this.#stateOf(machine, last.term, last.index, proposer);
     if (state === known) return;
-    const message = `node ${incarnation.nodeId} recovered entry ${last.index} to state ${state}, another had ${known}`;
+    const message = `node ${incarnation.nodeId} recovered entry ${last.index} to state ${state}, but another replica had ${known}`;
     this.#world.fail('state-machine safety', message);
   }
 
@@ -382,13 +388,13 @@ export class ClusterChecks {
 
 /** The match index that the leader has recorded for each follower. */
 function matchesOf(core: Core): ReadonlyMap<Progress, number> {
-  if (core.leading === null) return NONE;
+  if (core.leading === null) return NO_MATCHES;
   const matches = new Map<Progress, number>();
   for (const progress of core.leading.progress.values()) matches.set(progress, progress.matchIndex);
   return matches;
 }
 
-const NONE: ReadonlyMap<Progress, number> = new Map();
+const NO_MATCHES: ReadonlyMap<Progress, number> = new Map();
 
 /** The pending reads on a leader, each with its current heartbeat round. */
 function roundsOf(core: Core): ReadonlyMap<PendingRead, number> {

@@ -7,11 +7,15 @@ export interface Reply {
 }
 
 /** Whether the server reports that the outcome of the request is unknown. */
-export function isWithoutOutcome({ line }: Reply): boolean {
-  return WITHOUT_OUTCOME.some((start) => line.startsWith(start));
+export function isOutcomeUnknown({ line }: Reply): boolean {
+  return UNKNOWN_OUTCOME_PREFIXES.some((start) => line.startsWith(start));
 }
 
-const WITHOUT_OUTCOME = ['SERVER_ERROR no quorum', 'SERVER_ERROR node is stopping:', 'SERVER_ERROR node was behind'];
+const UNKNOWN_OUTCOME_PREFIXES = [
+  'SERVER_ERROR no quorum',
+  'SERVER_ERROR node is stopping:',
+  'SERVER_ERROR node was behind',
+];
 
 /**
  * Whether the server rejected the request without any effect, because all disks are full or the node is shutting down.
@@ -48,7 +52,8 @@ export class ReplyReader {
       const start = end + 2;
       const after = start + Number(length);
       if (this.#bytes.length < after + 2) return null;
-      if (this.#bytes.slice(after, after + 2) !== '\r\n') throw new Error(`a value of key ${key} does not end`);
+      if (this.#bytes.slice(after, after + 2) !== '\r\n')
+        throw new Error(`the value of key ${key} is not terminated by CRLF`);
       const value = this.#bytes.slice(start, after);
       this.#items.push({ key, value, unique: unique === undefined ? null : Number(unique) });
       this.#bytes = this.#bytes.slice(after + 2);

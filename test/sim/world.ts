@@ -8,7 +8,7 @@ import { type Event, EventQueue } from './event-queue.ts';
  *  plan.ts (the seed's parameters) ───▶ run.ts
  *                                        │ builds
  *        ┌───────────────┬───────────────┼──────────────┬───────────────┐
- *   network.ts       processes.ts     clients.ts     faults.ts       checks.ts
+ *   network.ts       node.ts          clients.ts     faults.ts       checks.ts
  *   connections,     disk, clock and  bytes over     random and      after every step of every core,
  *   partitions       production node  socket.ts      targeted        and for the whole cluster
  *        └───────────────┴───────────────┴──────────────┘
@@ -44,7 +44,7 @@ export class World {
   /** Receives human-readable trace lines; null if tracing is off. */
   readonly onTrace: ((line: string) => void) | null;
   readonly #queue = new EventQueue();
-  #moments = 0;
+  #lastTimestamp = 0;
   #hashA = 0x811c9dc5;
   #hashB = 0x9e3779b9;
 
@@ -74,7 +74,7 @@ export class World {
       try {
         event.run();
       } catch (error) {
-        this.fail('the simulator works', error instanceof Error ? (error.stack ?? error.message) : String(error));
+        this.fail('no simulator error', error instanceof Error ? (error.stack ?? error.message) : String(error));
       }
     }
   }
@@ -86,14 +86,14 @@ export class World {
   }
 
   /** Returns a logical timestamp that orders client events with the same simulated time. */
-  nextMoment(): number {
-    return ++this.#moments;
+  nextTimestamp(): number {
+    return ++this.#lastTimestamp;
   }
 
   fail(check: string, message: string): void {
     if (this.violation !== null) return;
     this.violation = new Violation(check, message);
-    this.say(() => `VIOLATION ${check}: ${message}`);
+    this.trace(() => `VIOLATION ${check}: ${message}`);
   }
 
   /** Mixes a number into the trace hash. */
@@ -110,7 +110,7 @@ export class World {
     this.hash(bytes.length);
   }
 
-  say(line: () => string): void {
+  trace(line: () => string): void {
     if (this.onTrace !== null) this.onTrace(`${this.nowMs.toFixed(3).padStart(12)} ${line()}`);
   }
 
