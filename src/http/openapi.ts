@@ -97,22 +97,22 @@ const describeParameter = (where: 'query' | 'header', name: string, { descriptio
 });
 
 function describeResponse(
-  { responseBodyType: gives, statusesWithEtag: etagWith }: Operation,
+  { responseBodyType, statusesWithEtag }: Operation,
   method: string,
   status: number,
   description: string,
 ) {
-  const success = status === 200 && gives ? BODY_CONTENT_BY_TYPE[gives] : undefined;
+  const success = status === 200 && responseBodyType ? BODY_CONTENT_BY_TYPE[responseBodyType] : undefined;
   const content = status >= 400 ? jsonObjectContent({ ...ERROR_BODY_PROPERTIES, ...PROBLEM_DETAILS[status] }) : success;
   return {
     description,
-    ...(etagWith?.includes(status) && { headers: ETAG_HEADER }),
+    ...(statusesWithEtag?.includes(status) && { headers: ETAG_HEADER }),
     ...(content && method !== 'HEAD' && { content }),
   };
 }
 
 function describeOperation(operation: Operation, method: string) {
-  const { id, summary, query = {}, fields = {}, requestBodyType: takes, responses } = operation;
+  const { id, summary, query = {}, fields = {}, requestBodyType, responses } = operation;
   const isRead = method === 'GET' || method === 'HEAD';
   const all = { ...COMMON_ERROR_RESPONSES, ...(isRead ? {} : WRITE_ERROR_RESPONSES), ...responses };
   return {
@@ -122,7 +122,7 @@ function describeOperation(operation: Operation, method: string) {
       ...Object.entries(query).map(([name, one]) => describeParameter('query', name, one)),
       ...Object.entries(fields).map(([name, one]) => describeParameter('header', name, one)),
     ],
-    ...(takes && { requestBody: { required: true, content: BODY_CONTENT_BY_TYPE[takes] } }),
+    ...(requestBodyType && { requestBody: { required: true, content: BODY_CONTENT_BY_TYPE[requestBodyType] } }),
     responses: Object.fromEntries(
       Object.entries(all).map(([status, meaning]) => [
         status,

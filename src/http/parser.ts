@@ -190,10 +190,10 @@ export class HttpParser<User = unknown> extends Request {
     return at;
   }
 
-  #bodyBytesMax({ requestBodyType: takes }: Operation): number {
-    if (takes === undefined) return 0;
+  #bodyBytesMax({ requestBodyType }: Operation): number {
+    if (requestBodyType === undefined) return 0;
     // JSON escapes can double the size of text, and base64 adds a third.
-    return takes === 'bytes' ? this.limits.itemBytesMax - ITEM_OVERHEAD_BYTES : 2 * this.limits.itemBytesMax;
+    return requestBodyType === 'bytes' ? this.limits.itemBytesMax - ITEM_OVERHEAD_BYTES : 2 * this.limits.itemBytesMax;
   }
 
   /** Rejects the request, and closes the connection after the response. */

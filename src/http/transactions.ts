@@ -77,25 +77,25 @@ function fillScratchCommand(
   fields: Readonly<Record<string, unknown>>,
   nowMs: number,
 ): string | null {
-  const { op, requiredFields: needs = [], optionalFields: may = [] } = traits;
-  const known = ['op', 'key', ...needs, ...may];
+  const { op, requiredFields = [], optionalFields = [] } = traits;
+  const known = ['op', 'key', ...requiredFields, ...optionalFields];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
   if (unknown !== undefined) return `${previewValue(unknown)} is not a field of this operation`;
   const key = readTextOrBase64(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
-  const value = needs.includes('value') ? readTextOrBase64(fields, 'value') : NO_BYTES;
+  const value = requiredFields.includes('value') ? readTextOrBase64(fields, 'value') : NO_BYTES;
   if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
-  const isLasting = fields['ttl'] === undefined && !needs.includes('ttl');
-  const ttl = isLasting ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
+  const neverExpires = fields['ttl'] === undefined && !requiredFields.includes('ttl');
+  const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return 'ttl must be a positive integer number of seconds';
-  const name = needs.includes('cas') ? 'cas' : 'by';
+  const name = requiredFields.includes('cas') ? 'cas' : 'by';
   const number = readUint64(toDecimalString(fields[name] ?? (name === 'by' ? 1 : '')));
   if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
   scratchCommand
     .begin(op, Buffer.concat([key, value]), 0, key.length)
     .setStorageFields(0, ttl, key.length, key.length + value.length);
-  if (needs.includes('cas') || may.includes('by')) scratchCommand.setArg(number.high, number.low);
+  if (requiredFields.includes('cas') || optionalFields.includes('by')) scratchCommand.setArg(number.high, number.low);
   return null;
 }
 

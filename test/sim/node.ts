@@ -335,7 +335,7 @@ export class SimNode {
   }
 
   async #assemble(incarnation: Incarnation): Promise<Running> {
-    const { seed, timing, limits, levelDelayMs, shortWriteBytesMax, inParts } = this.#plan;
+    const { seed, timing, limits, levelDelayMs, smallWriteBytesMax, inParts } = this.#plan;
     const random = this.#random.fork(incarnation.nodeId);
     const initial = this.#initial;
     const peers = initial.nodes.map(({ id }) => id);
@@ -369,7 +369,7 @@ export class SimNode {
     attachTracers(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
-    const clientLimits = { itemBytesMax, shortWriteBytesMax, ...inParts, drainMsMax };
+    const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
     const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, this.#plan.hasLogins ? LOGINS : null);
     return { replica, view: observer.view, clientPort, close };

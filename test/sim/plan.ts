@@ -91,9 +91,9 @@ export interface Plan {
   readonly iterationMs: number;
   readonly limits: OpenReplicaOptions['limits'];
   /** If this is below the typical request size, all writes are scheduled as large writes (`LargeWrites`). */
-  readonly shortWriteBytesMax: number;
+  readonly smallWriteBytesMax: number;
   /** In some runs, all commands or the larger ones are split into parts in the log. */
-  readonly inParts: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
+  readonly inParts: Pick<ClientLimits, 'largeCommandBytes' | 'partBytesMax'>;
   /** The number of entries between two hashes of a replica's full state. */
   readonly hashInterval: number;
   readonly faults: readonly FaultKind[];
@@ -152,9 +152,9 @@ interface Misconfiguration {
 
 const KIB = 1024;
 
-const IN_ONE_PIECE = { longCommandBytes: 1024 * KIB, partBytesMax: KIB };
+const IN_ONE_PIECE = { largeCommandBytes: 1024 * KIB, partBytesMax: KIB };
 /** The size of a value depends on how many values its client has written. */
-const SOME_IN_PARTS = { longCommandBytes: 5, partBytesMax: 10 };
+const SOME_IN_PARTS = { largeCommandBytes: 5, partBytesMax: 10 };
 
 /** The largest command plus the contents of a nearly full batch. */
 const ENTRY_BYTES_MAX = 12 * KIB;
@@ -274,11 +274,11 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       // Simulated time does not advance within an event loop iteration, so a time slice is either unlimited or zero.
       ...new Random(seed, 10).pick([{}, { longWorkMs: 0, applyStepBytes: 1 }]),
     },
-    shortWriteBytesMax: new Random(seed, 15).pick([0, 100, 16 * KIB]),
+    smallWriteBytesMax: new Random(seed, 15).pick([0, 100, 16 * KIB]),
     inParts: new Random(seed, 17).pick([
       IN_ONE_PIECE,
       IN_ONE_PIECE,
-      { longCommandBytes: 1, partBytesMax: 30 },
+      { largeCommandBytes: 1, partBytesMax: 30 },
       SOME_IN_PARTS,
     ]),
     hashInterval: random.pick([8, 64]),

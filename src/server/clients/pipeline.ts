@@ -146,7 +146,7 @@ export class Pipeline implements SlotOwner {
     const { limits, largeWrites, commandSplitter } = this.#host;
     const kind = commandKindOf(command);
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
-    const isLarge = kind === 'write' && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
+    const isLarge = kind === 'write' && (this.#queue.length + 1) * bytes >= limits.smallWriteBytesMax;
     if (kind !== 'local' && !largeWrites.maySubmit(this.#owner, isLarge)) return false;
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     const verdict = admit(command, request, input, this.#client, this.#host);

@@ -60,8 +60,8 @@ export class RequestReader {
 
   /** Whether the request that is being received is large enough to be time-sliced. */
   get isInLargeRequest(): boolean {
-    const { scannedBytes: scanned, length, needBytes } = this.input;
-    return scanned >= THRESHOLDS.largeLineBytes || Math.max(length, needBytes) >= THRESHOLDS.largeRequestBytes;
+    const { scannedBytes, length, needBytes } = this.input;
+    return scannedBytes >= THRESHOLDS.largeLineBytes || Math.max(length, needBytes) >= THRESHOLDS.largeRequestBytes;
   }
 
   get isSkippingDataBlock(): boolean {

@@ -3,7 +3,7 @@ import { members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
-import { MetricsHistoryRecorder } from './past.ts';
+import { MetricsHistoryRecorder } from './metrics-history.ts';
 import type { NodeMetricsReading } from './reading.ts';
 import { buildSample } from './sample.ts';
 import type { Tracers } from './tracers.ts';

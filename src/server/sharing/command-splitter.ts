@@ -16,7 +16,7 @@ const scratchPartCommand = new WriteCommand();
  */
 export class CommandSplitter implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;
-  readonly #limits: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
+  readonly #limits: Pick<ClientLimits, 'largeCommandBytes' | 'partBytesMax'>;
   /** The encoded command that is being split. The buffer is reused for the next one. */
   readonly #encodedCommand = new CommandList(0, 0);
   /** Receives the result of the command that is being split; null if there is none. */
@@ -27,7 +27,7 @@ export class CommandSplitter implements WriteCompletion {
 
   constructor(
     replica: Pick<Replica, 'propose' | 'mayPropose'>,
-    limits: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>,
+    limits: Pick<ClientLimits, 'largeCommandBytes' | 'partBytesMax'>,
   ) {
     this.#replica = replica;
     this.#limits = limits;
@@ -39,7 +39,7 @@ export class CommandSplitter implements WriteCompletion {
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
-    const isLarge = command.valueEnd - command.valueStart >= this.#limits.longCommandBytes;
+    const isLarge = command.valueEnd - command.valueStart >= this.#limits.largeCommandBytes;
     const isIdle = this.#completion === null && this.#partsInFlight === 0;
     if (!isLarge || !isIdle || !this.#replica.mayPropose(Op.part)) {
       this.#replica.propose(command, completion);

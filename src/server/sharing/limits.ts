@@ -22,14 +22,14 @@ export const DEFAULT_CLIENT_LIMITS = {
    */
   heldBytesMax: 128 * MIB,
   /** In-flight write bytes per connection. Beyond this, its writes count as large and queue up with those of others. */
-  shortWriteBytesMax: 16 * KIB,
+  smallWriteBytesMax: 16 * KIB,
   /**
    * In-flight bytes of large writes on all connections together, plus one write, unless memory is scarce. Every other
    * write waits behind these in the log. A lower limit reduces the throughput of large values.
    */
   largeWriteBytesMax: 512 * KIB,
   /** A command with a value of this size goes through the log in parts (`CommandSplitter`). */
-  longCommandBytes: MIB,
+  largeCommandBytes: MIB,
   /** The size of a part. Other writes wait for two parts, and each part costs a log entry. */
   partBytesMax: 256 * KIB,
   /** The longest `get` line: about 4,000 keys of the maximum length. */

@@ -79,9 +79,10 @@ export class Subscribers {
   summary(): SubscribersSummary {
     const { changes, keyOrderBytes: orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
-    for (const { mirrorCursor: copy, group } of this.#subscribers) {
-      const unscannedBytes = copy.changeOffset < group.lastChangeEndOffset ? changes.bytesSince(copy.changeOffset) : 0;
-      lagBytes = Math.max(lagBytes, unscannedBytes + copy.pendingBytes);
+    for (const { mirrorCursor, group } of this.#subscribers) {
+      const unscannedBytes =
+        mirrorCursor.changeOffset < group.lastChangeEndOffset ? changes.bytesSince(mirrorCursor.changeOffset) : 0;
+      lagBytes = Math.max(lagBytes, unscannedBytes + mirrorCursor.pendingBytes);
     }
     return { clients: this.size, lagBytes, changesBytes: changes.bytes, orderBytes };
   }
@@ -93,9 +94,9 @@ export class Subscribers {
     this.#scanChanges();
     const since = position === null ? null : this.#changesSince(position);
     const group = this.#joinGroup({ key, isExact });
-    const copy = new MirrorCursor({ key, isExact }, store, since);
+    const mirrorCursor = new MirrorCursor({ key, isExact }, store, since);
     const mustReset = since === null && (position !== null || format.startsWithReset);
-    const subscriber = new Subscriber(this, group, copy, format, mustReset, wake);
+    const subscriber = new Subscriber(this, group, mirrorCursor, format, mustReset, wake);
     group.subscribers.add(subscriber);
     this.#subscribers.add(subscriber);
     return subscriber;
@@ -116,7 +117,7 @@ export class Subscribers {
 
   next(subscriber: Subscriber): EncodedUpdate | null {
     const { index, store, timeMs } = this.#replica.view;
-    const { mirrorCursor: copy, group, format } = subscriber;
+    const { mirrorCursor, group, format } = subscriber;
     // While an entry is partly applied, the store does not correspond to any position.
     subscriber.isWaiting = index === null;
     if (index === null) {
@@ -124,13 +125,13 @@ export class Subscribers {
       return null;
     }
     this.#skipUnrelatedChanges(subscriber);
-    if (subscriber.isComplete && !subscriber.mustSendPosition && copy.changeOffset >= group.lastChangeEndOffset)
+    if (subscriber.isComplete && !subscriber.mustSendPosition && mirrorCursor.changeOffset >= group.lastChangeEndOffset)
       return null;
-    const from = copy.changeOffset;
+    const from = mirrorCursor.changeOffset;
     const last = this.#cachedUpdate;
     const isSame = last?.subscriber.group === group && last.subscriber.format.id === format.id;
     if (isSame && subscriber.isComplete && last.from === from && last.index === index) {
-      copy.changeOffset = store.changes.end;
+      mirrorCursor.changeOffset = store.changes.end;
       subscriber.mustSendPosition = false;
       last.step.referenceCount++;
       return last.step;
@@ -140,9 +141,9 @@ export class Subscribers {
     if (subscriber.mustReset) page.restart();
     subscriber.mustReset = false;
     const wasComplete = subscriber.isComplete;
-    const { pendingBytes } = copy;
-    subscriber.isComplete = copy.step(store, timeMs, page);
-    this.#memory.add(copy.pendingBytes - pendingBytes);
+    const { pendingBytes } = mirrorCursor;
+    subscriber.isComplete = mirrorCursor.step(store, timeMs, page);
+    this.#memory.add(mirrorCursor.pendingBytes - pendingBytes);
     if (subscriber.isComplete) {
       subscriber.mustSendPosition = false;
       page.position(`${clusterTagOf(this.#replica)}-${index}`);
@@ -237,9 +238,9 @@ export class Subscribers {
   }
 
   /** Advances a subscriber past scanned changes to other items, so that it is unaffected when they are discarded. */
-  #skipUnrelatedChanges({ mirrorCursor: copy, group }: Subscriber): void {
-    if (copy.changeOffset >= group.lastChangeEndOffset)
-      copy.changeOffset = Math.max(copy.changeOffset, this.#scannedChangeOffset);
+  #skipUnrelatedChanges({ mirrorCursor, group }: Subscriber): void {
+    if (mirrorCursor.changeOffset >= group.lastChangeEndOffset)
+      mirrorCursor.changeOffset = Math.max(mirrorCursor.changeOffset, this.#scannedChangeOffset);
   }
 
   #wakeAll(subscribers: Iterable<Subscriber>): void {

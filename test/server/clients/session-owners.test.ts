@@ -11,7 +11,7 @@ const ENDED = 'SERVER_ERROR session ended: nothing was changed';
 async function serve(replica = new FakeReplica()) {
   const credentials = credentialsOf({ ann: ALL, bob: ALL, anonymous: ALL });
   const http = { host: '127.0.0.1', port: 0, ownHost: 'localhost', origins: [] };
-  const limits = { longCommandBytes: 100, partBytesMax: 40 };
+  const limits = { largeCommandBytes: 100, partBytesMax: 40 };
   const { port, server } = await serveStore(limits, replica, { credentials, http });
   return { replica, port, httpPort: server.httpPort ?? 0 };
 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { MetricsHistoryRecorder } from '../../../src/server/feed/past.ts';
+import { MetricsHistoryRecorder } from '../../../src/server/feed/metrics-history.ts';
 import {
   HISTORY_POINTS_MAX,
   HISTORY_STEP_MS,

@@ -7,7 +7,7 @@ import { FakeReplica } from '../../support/fake-replica.ts';
 import { turn } from '../../support/text-client.ts';
 import { commandOf } from '../../support/write-command.ts';
 
-const LIMITS = { longCommandBytes: 100, partBytesMax: 60 };
+const LIMITS = { largeCommandBytes: 100, partBytesMax: 60 };
 const LONG = 'long '.repeat(40);
 
 function hold(level?: number) {
@@ -98,7 +98,7 @@ describe('after a large command', () => {
   });
 
   it('another large command waits its turn, and is also split', async () => {
-    const { port, replica } = await serveStore({ ...LIMITS, shortWriteBytesMax: 100, largeWriteBytesMax: 100 });
+    const { port, replica } = await serveStore({ ...LIMITS, smallWriteBytesMax: 100, largeWriteBytesMax: 100 });
     replica.proposals = [];
     const clients = await Promise.all(['a', 'b', 'c'].map(() => newClient(port)));
     for (const [i, client] of clients.entries()) client.send(`set k${i} 0 0 ${LONG.length}\r\n${LONG}\r\n`.repeat(5));
