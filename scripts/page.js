@@ -11,10 +11,11 @@ const SOURCE = 'src/page';
 const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
 /**
  * Frequently used fields of the Raft core, which are mangled to make the lessons page smaller. The fields of a
- * configuration must not be listed, because configurations are serialized as JSON.
+ * configuration must not be listed, because configurations are serialized as JSON. Neither must a field that is
+ * tested with `in`, because strings are not mangled.
  */
 const LONG_NAMES =
-  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|fastFailoverCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes|cannotVote)$/;
+  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|fastFailoverCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes)$/;
 
 /**
  * Builds the live page.
