@@ -77,7 +77,7 @@ const { lastIndex, lastTerm } = core.log;`,
     fault: 'counts vote rejections as votes',
     file: 'raft/election.ts',
     within: 'recordVote',
-    body: 'core.votes.set(from, granted || !isIneligible ? directoryId : NO_DIRECTORY);',
+    body: 'core.votes.set(from, granted || !cannotVote ? directoryId : NO_DIRECTORY);',
   },
   {
     name: 'count-old-votes',
