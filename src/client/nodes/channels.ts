@@ -1,49 +1,18 @@
 /** A sender's two connections, one for reads and one for writes. Both go to the same node, and fail over together. */
 import type { RaftkvError } from '../../base/errors.ts';
-import type { CloseInfo, Connection } from './connection.ts';
+import { Channel, type ControlRequest } from './channel.ts';
+import type { CloseInfo } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
 import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
 
-/** A request that the client sends on its own behalf, to manage its session or to probe for transactions. */
-export type HandshakeRequest = 'session' | 'session end' | 'begin' | 'abort';
-
-/** The overview in `failover.ts` has the transitions. */
-type ChannelState =
-  /** Connecting, logging in, or checking the node's cluster id. */
-  | 'dialing'
-  /** Waiting for the response to `begin`, which shows whether the node supports transactions. */
-  | 'probing'
-  /** Waiting for the response to `session`, which opens or resumes the session. */
-  | 'resuming'
-  /** Waiting to retry `session`, because the disks are full. */
-  | 'awaiting-space'
-  /** Calls may be sent. */
-  | 'ready'
-  /** Waiting for the response to `session end`. */
-  | 'ending';
-
-/** A connection, and the state of its handshake. */
-export interface Channel<Call> {
-  readonly name: 'reads' | 'writes';
-  readonly node: Endpoint;
-  readonly connection: Connection<Call | HandshakeRequest>;
-  state: ChannelState;
-  /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
-  hasTransactions: boolean;
-  /** When to request a session again, if none was available. */
-  sessionRetryAtMs: number;
-  /** Writes that wait for capacity in the session, and the calls after them. */
-  readonly queue: Set<Call>;
-}
-
 interface ChannelEvents<Call> {
   /** The node responds, and belongs to the same cluster as the others. */
   onConnected(channel: Channel<Call>): void;
-  onReply(channel: Channel<Call>, request: Call | HandshakeRequest, reply: Reply): void;
+  onReply(channel: Channel<Call>, request: Call | ControlRequest, reply: Reply): void;
   /** Whether the response continues after this line. `onReply` receives the whole response. */
-  hasMoreLines(request: Call | HandshakeRequest, line: string): boolean;
+  hasMoreLines(request: Call | ControlRequest, line: string): boolean;
   /** A response has timed out. The connection stays open, because it may still arrive. */
   onTimeout(channel: Channel<Call>, reason: string): void;
   /** The current node has failed a health check. */
@@ -87,6 +56,11 @@ export class Channels<Call> {
     return this.writes ?? this.reads;
   }
 
+  /** The channels that are not retired. */
+  get active(): Channel<Call>[] {
+    return [this.reads, this.writes].filter((channel) => channel !== null);
+  }
+
   /** Opens a channel. Returns false if that has to wait for `onRetry`. */
   dial(name: Channel<Call>['name']): boolean {
     const node = this.current?.node ?? this.selector.select();
@@ -94,23 +68,23 @@ export class Channels<Call> {
     return node !== null;
   }
 
-  /** Forgets a connection that the node closed for being idle. */
-  forgetIdleChannel(channel: Channel<Call>): void {
-    if (this[channel.name] === channel) this[channel.name] = null;
+  /** Stops using an active channel, without closing its connection. */
+  retire(channel: Channel<Call>): void {
+    channel.enter('retired');
+    this[channel.name] = null;
   }
 
   /**
    * Retires both channels and moves on to the next node. The `busy` connections stay open for up to one call timeout,
    * because responses may still arrive.
    */
-  switchNode(reason: string, isFailure: boolean, busy: ReadonlySet<unknown>): void {
-    const { reads, writes, current } = this;
+  switchNode(reason: string, isFailure: boolean, busy: readonly Channel<Call>[]): void {
+    const { current } = this;
     if (current !== null) this.selector.moveOnFrom(current.node, reason, isFailure);
-    this.reads = null;
-    this.writes = null;
-    for (const channel of [reads, writes]) {
-      if (channel === null || !this.#connections.has(channel.connection)) continue;
-      if (busy.has(channel.connection)) channel.connection.drain(this.#drainTimeoutMs);
+    for (const channel of this.active) {
+      this.retire(channel);
+      if (!this.#connections.has(channel.connection)) continue;
+      if (busy.includes(channel)) channel.connection.drain(this.#drainTimeoutMs);
       else channel.connection.destroy();
     }
   }
@@ -119,8 +93,7 @@ export class Channels<Call> {
   close(): Promise<void> {
     this.selector.close();
     // Retire both channels, so that late events from their connections have no effect.
-    this.reads = null;
-    this.writes = null;
+    for (const channel of this.active) this.retire(channel);
     for (const connection of this.#connections) connection.destroy();
     return new Promise((resolve) => {
       this.#onAllClosed = resolve;
@@ -132,9 +105,9 @@ export class Channels<Call> {
     const events = this.#events;
     /** The lines received so far of a multi-line response. */
     let before: Reply[] = [];
-    const connection = this.selector.connect<Call | HandshakeRequest>(node, {
+    const connection = this.selector.connect<Call | ControlRequest>(node, {
       onReady: () => {
-        if (this[name] === channel) events.onConnected(channel);
+        if (channel.state === 'dialing') events.onConnected(channel);
       },
       hasMoreLines: (request, reply) => {
         const hasMoreLines = events.hasMoreLines(request, reply.line);
@@ -153,15 +126,7 @@ export class Channels<Call> {
         if (this.#connections.size === 0) this.#onAllClosed();
       },
     });
-    const channel: Channel<Call> = {
-      name,
-      node,
-      connection,
-      state: 'dialing',
-      hasTransactions: false,
-      sessionRetryAtMs: Number.POSITIVE_INFINITY,
-      queue: new Set(),
-    };
+    const channel: Channel<Call> = new Channel<Call>(name, node, connection);
     this.#connections.add(connection);
     this[name] = channel;
   }

@@ -2,6 +2,10 @@
 import { RaftkvError } from '../../base/errors.ts';
 import * as texts from '../../memcached/reply-texts.ts';
 
+export function describeReply(line: string): string {
+  return `the node answered "${line}"`;
+}
+
 export function notDoneError(reason: string): RaftkvError {
   return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, 'Try again.');
 }

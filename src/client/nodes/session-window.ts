@@ -24,10 +24,42 @@ export class SessionWindow<Call extends SequencedCall> {
   #settledUpToSequence = 0;
   /** The numbers above `#settledUpToSequence` that were settled out of order. */
   readonly #settledOutOfOrder = new Set<number>();
+  /** Writes that wait for capacity, and the calls after them. */
+  readonly #queue = new Set<Call>();
+
+  get hasSession(): boolean {
+    return this.session !== '';
+  }
 
   /** Whether one more write may be sent. */
   get hasCapacity(): boolean {
     return this.lastSequenceNumber - this.#settledUpToSequence < CACHED_RESPONSES_MAX;
+  }
+
+  enqueue(call: Call): void {
+    this.#queue.add(call);
+  }
+
+  clearQueue(): void {
+    this.#queue.clear();
+  }
+
+  /** Adds queued calls up to the first write that exceeds the capacity. Returns them, to be sent in this order. */
+  admitQueued(): Call[] {
+    const admitted: Call[] = [];
+    for (const call of this.#queue) {
+      if (!call.isRead && !this.hasCapacity) break;
+      this.#queue.delete(call);
+      this.add(call);
+      admitted.push(call);
+    }
+    return admitted;
+  }
+
+  /** Removes a call that the application no longer waits for, unless it has a place in the sequence. */
+  withdraw(call: Call): void {
+    this.#queue.delete(call);
+    if (call.isRead) this.markSettled(call);
   }
 
   /** Adds a call that is about to be sent. A write gets the next sequence number. */
@@ -67,6 +99,7 @@ export class SessionWindow<Call extends SequencedCall> {
   reset(): Call[] {
     const calls = [...this.#unsettledCalls];
     for (const call of calls) call.number = 0;
+    this.#queue.clear();
     this.#unsettledCalls.clear();
     this.#settledOutOfOrder.clear();
     this.#settledUpToSequence = 0;

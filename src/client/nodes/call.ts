@@ -1,0 +1,160 @@
+/** One request of the application, and what is known about its attempts. */
+import type { Channel } from './channel.ts';
+import { type OrderedCall, READ_CONNECTION_EPOCH } from './key-order.ts';
+import { ERROR_REPLY } from './outcomes.ts';
+import type { Reply } from './reply-reader.ts';
+import type { SequencedCall } from './session-window.ts';
+
+/**
+ * What a request does to the store, and so whether it may be resent without a session when its outcome is unknown:
+ * `read` always; `repeatable` because twice in a row has the effect of once; `once` never.
+ */
+export type RequestEffect = 'read' | 'repeatable' | 'once';
+
+/** The framing of a multi-line request or response. */
+export interface ResponseShape {
+  /** Matches the last line of a multi-line response. An error line also ends the response. */
+  readonly lastLine?: RegExp;
+  /** The offset at which the sequence number is inserted, if not at the start. Only transactions have this. */
+  readonly numberAt?: number;
+}
+
+type DeliveryState =
+  /** Waiting to be sent. No attempt has taken effect, and none can. */
+  | 'unsent'
+  /** Only the attempt in flight can take effect. */
+  | 'in-flight'
+  /** Waiting to be resent. An earlier attempt may have taken effect. */
+  | 'lost'
+  /** An attempt is in flight, and an earlier one may have taken effect. */
+  | 'resent';
+
+type AttemptEnd =
+  /** The attempt in flight has changed nothing: the node did not execute it, or it is a read whose reply is stale. */
+  | 'voided'
+  /** The outcome of the attempt in flight is unknown. */
+  | 'lost'
+  /** The session has resumed without having applied the write, so none of its attempts can take effect anymore. */
+  | 'fenced';
+
+const TRANSITIONS: Record<DeliveryState, Record<'sent' | AttemptEnd, DeliveryState>> = {
+  unsent: { sent: 'in-flight', voided: 'unsent', lost: 'lost', fenced: 'unsent' },
+  'in-flight': { sent: 'resent', voided: 'unsent', lost: 'lost', fenced: 'unsent' },
+  lost: { sent: 'resent', voided: 'lost', lost: 'lost', fenced: 'unsent' },
+  resent: { sent: 'resent', voided: 'lost', lost: 'lost', fenced: 'unsent' },
+};
+
+/** The application's side of a pending call. */
+interface Caller {
+  resolve(reply: Reply): void;
+  reject(error: unknown): void;
+}
+
+/**
+ * Delivery is independent of whether the call is pending: the session may have to resend a write that has timed out,
+ * because the cluster rejects writes after a gap in the sequence.
+ */
+export class Call implements OrderedCall<Call>, SequencedCall {
+  readonly effect: RequestEffect;
+  readonly isRead: boolean;
+  readonly result: Promise<Reply>;
+  // Owned by `KeyOrder`.
+  epoch: number = READ_CONNECTION_EPOCH;
+  groups: OrderedCall<Call>['groups'] = [];
+  blockedKeyCount = 0;
+  // Owned by `SessionWindow`.
+  number = 0;
+  readonly #bytes: Buffer;
+  readonly #shape: ResponseShape;
+  #state: DeliveryState = 'unsent';
+  #channel: Channel<Call> | null = null;
+  #caller: Caller | null = null;
+
+  constructor(bytes: Buffer, effect: RequestEffect, shape: ResponseShape) {
+    this.#bytes = bytes;
+    this.#shape = shape;
+    this.effect = effect;
+    this.isRead = effect === 'read';
+    this.result = new Promise((resolve, reject) => {
+      this.#caller = { resolve, reject };
+    });
+  }
+
+  /** The channel that carries the attempt in flight, if there is one. */
+  get channel(): Channel<Call> | null {
+    return this.#channel;
+  }
+
+  /** Which channel the call needs. A read uses `writes` if it must see a pending write. */
+  get route(): Channel<Call>['name'] {
+    return this.epoch === READ_CONNECTION_EPOCH ? 'reads' : 'writes';
+  }
+
+  get isTransaction(): boolean {
+    return this.#shape.numberAt !== undefined;
+  }
+
+  /** Whether this is a write in a session, which the cluster applies only once however often it is sent. */
+  get isNumbered(): boolean {
+    return this.number > 0;
+  }
+
+  /** Whether the application is still waiting for the result. */
+  get isPending(): boolean {
+    return this.#caller !== null;
+  }
+
+  /** Whether earlier calls for the same keys must finish first. */
+  get isBlocked(): boolean {
+    return this.blockedKeyCount > 0;
+  }
+
+  get needsAttempt(): boolean {
+    return this.isPending && !this.isBlocked && (this.#state === 'unsent' || this.#state === 'lost');
+  }
+
+  get mayHaveExecuted(): boolean {
+    return this.#state !== 'unsent';
+  }
+
+  /** Whether this is a pending write that would fail with OUTCOME_UNKNOWN. */
+  get isInDoubt(): boolean {
+    return !this.isRead && this.isPending && this.mayHaveExecuted;
+  }
+
+  startAttempt(channel: Channel<Call>): void {
+    this.#transition('sent', channel);
+    channel.connection.send(this, this.#encode());
+  }
+
+  endAttempt(end: AttemptEnd): void {
+    this.#transition(end, null);
+  }
+
+  /** Whether the response continues after `line`. */
+  hasMoreLines(line: string): boolean {
+    return this.#shape.lastLine?.test(line) === false && !ERROR_REPLY.test(line);
+  }
+
+  resolve(reply: Reply): void {
+    this.#caller?.resolve(reply);
+    this.#caller = null;
+  }
+
+  reject(error: unknown): void {
+    this.#caller?.reject(error);
+    this.#caller = null;
+  }
+
+  #transition(event: 'sent' | AttemptEnd, channel: Channel<Call> | null): void {
+    this.#state = TRANSITIONS[this.#state][event];
+    this.#channel = channel;
+  }
+
+  #encode(): Buffer {
+    const bytes = this.#bytes;
+    if (!this.isNumbered) return bytes;
+    const { numberAt = 0 } = this.#shape;
+    return Buffer.concat([bytes.subarray(0, numberAt), Buffer.from(`${this.number} `), bytes.subarray(numberAt)]);
+  }
+}

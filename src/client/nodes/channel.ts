@@ -1,0 +1,64 @@
+/** One of a sender's connections, and the state machine that decides when it may carry calls. */
+import { RaftkvError } from '../../base/errors.ts';
+import type { Connection } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
+
+/** A request that the client sends on its own behalf, to manage its session or to probe for transactions. */
+export type ControlRequest = 'session' | 'session end' | 'begin' | 'abort';
+
+type ChannelState =
+  /** Connecting, logging in, or checking the node's cluster id. */
+  | 'dialing'
+  /** Waiting for the response to `begin`, which shows whether the node supports transactions. */
+  | 'probing'
+  /** Waiting for the response to `session`, which opens or resumes the session. */
+  | 'resuming'
+  /** Waiting to retry `session`, because the disks are full. */
+  | 'awaiting-space'
+  /** Calls may be sent. */
+  | 'ready'
+  /** Waiting for the response to `session end`. */
+  | 'ending'
+  /** Sends nothing, but responses to its calls are still accepted. */
+  | 'retired';
+
+const NEXT_STATES: Record<ChannelState, readonly ChannelState[]> = {
+  dialing: ['probing', 'resuming', 'ready', 'retired'],
+  probing: ['resuming', 'retired'],
+  resuming: ['probing', 'resuming', 'awaiting-space', 'ready', 'retired'],
+  'awaiting-space': ['probing', 'resuming', 'retired'],
+  ready: ['probing', 'resuming', 'ending', 'retired'],
+  ending: ['retired'],
+  retired: [],
+};
+
+export class Channel<Call> {
+  readonly name: 'reads' | 'writes';
+  readonly node: Endpoint;
+  readonly connection: Connection<Call | ControlRequest>;
+  /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
+  hasTransactions = false;
+  /** When to request a session again, if none was available. */
+  sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
+  #state: ChannelState = 'dialing';
+
+  constructor(name: 'reads' | 'writes', node: Endpoint, connection: Connection<Call | ControlRequest>) {
+    this.name = name;
+    this.node = node;
+    this.connection = connection;
+  }
+
+  get state(): ChannelState {
+    return this.#state;
+  }
+
+  enter(next: ChannelState): void {
+    if (!NEXT_STATES[this.#state].includes(next))
+      throw new RaftkvError('INVARIANT_BROKEN', `a connection cannot go from ${this.#state} to ${next}`);
+    this.#state = next;
+  }
+
+  sendControl(request: ControlRequest, ...parameters: readonly (string | number)[]): void {
+    this.connection.send(request, Buffer.from(`${[request, ...parameters].join(' ')}\r\n`));
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * Prepares the write channel for calls: probes for transaction support if a transaction is waiting, and then opens or
+ * resumes the session. No call may be pipelined after these requests, because a server without transactions or
+ * sessions would execute it.
+ */
+import type { Clock } from '../../base/clock.ts';
+import type { Call } from './call.ts';
+import type { Channel } from './channel.ts';
+import { classifyReply, describeReply, isDenial, isNodeFailure, transactionsUnsupportedError } from './outcomes.ts';
+import type { PendingCalls } from './pending-calls.ts';
+import type { SessionWindow } from './session-window.ts';
+
+/** What a response means for the sender. */
+export type HandshakeResult =
+  | { readonly kind: 'in-progress' }
+  /** The session's calls have been resent, and the channel accepts new ones. */
+  | { readonly kind: 'ready' }
+  /** The handshake will repeat itself after a delay. */
+  | { readonly kind: 'delayed'; readonly reason: string }
+  /** The session has expired, is denied, or is shared. Another `start` opens a new one. */
+  | { readonly kind: 'session-lost' }
+  | { readonly kind: 'node-unusable'; readonly reason: string };
+
+/**
+ * How often a writing client retries a session request. Sessions become available shortly after a new cluster starts
+ * serving, when an upgrade finishes, or when the disks have free space again.
+ */
+const SESSION_RETRY_MS = 1_000;
+
+export class Handshake {
+  readonly #calls: PendingCalls;
+  readonly #window: SessionWindow<Call>;
+  readonly #clock: Clock;
+  #cancelRetry = () => {};
+
+  constructor(calls: PendingCalls, window: SessionWindow<Call>, clock: Clock) {
+    this.#calls = calls;
+    this.#window = window;
+    this.#clock = clock;
+  }
+
+  /** Whether a ready channel must repeat the handshake before it carries `call`. */
+  isNeededFor(call: Call, channel: Channel<Call>): boolean {
+    return this.#clock.monotonicMs() >= channel.sessionRetryAtMs || (call.isTransaction && !channel.hasTransactions);
+  }
+
+  start(channel: Channel<Call>): void {
+    const needsProbe = !channel.hasTransactions && this.#unsettledTransactions().length > 0;
+    if (needsProbe) {
+      channel.enter('probing');
+      channel.sendControl('begin');
+    } else {
+      this.#requestSession(channel);
+    }
+  }
+
+  /** Agrees on the next sequence number again, unless a handshake is in progress or the channel is retired. */
+  resynchronize(channel: Channel<Call>): void {
+    if (channel.name === 'writes' && channel.state === 'ready') this.start(channel);
+  }
+
+  stop(): void {
+    this.#cancelRetry();
+  }
+
+  handleProbeReply(channel: Channel<Call>, line: string): HandshakeResult {
+    const reason = `${describeReply(line)} to the \`begin\` of a transaction`;
+    const transactions = this.#unsettledTransactions();
+    if (line === 'OK') {
+      channel.hasTransactions = true;
+      channel.sendControl('abort');
+    } else if (isNodeFailure(line) || transactions.some((call) => call.mayHaveExecuted)) {
+      return { kind: 'node-unusable', reason };
+    } else {
+      for (const call of transactions) this.#calls.fail(call, reason, transactionsUnsupportedError(reason));
+    }
+    this.#requestSession(channel);
+    return { kind: 'in-progress' };
+  }
+
+  handleSessionReply(channel: Channel<Call>, line: string): HandshakeResult {
+    const reason = describeReply(line);
+    if (isNodeFailure(line)) return { kind: 'node-unusable', reason };
+    const [, session = '', last = '0'] = /^OK (\S+) (\d+)$/.exec(line) ?? [];
+    if (session === '' && mayResumeLater(line) && [...this.#window.values()].some((call) => call.isInDoubt))
+      return this.#waitForDiskSpace(channel, reason);
+    if (this.#window.hasSession && (session === '' || this.#isSessionShared(Number(last))))
+      return this.#abandonSession(reason);
+    return this.#complete(channel, session, Number(last));
+  }
+
+  /** Resumes the session, or requests a new one if there is none. */
+  #requestSession(channel: Channel<Call>): void {
+    channel.enter('resuming');
+    if (this.#window.hasSession)
+      channel.sendControl('session', this.#window.session, this.#calls.dropAbandonedWrites());
+    else channel.sendControl('session');
+  }
+
+  /** The disks are full, but the session has not expired: it will resolve the writes in doubt once there is space. */
+  #waitForDiskSpace(channel: Channel<Call>, reason: string): HandshakeResult {
+    channel.enter('awaiting-space');
+    this.#cancelRetry();
+    this.#cancelRetry = this.#clock.after(SESSION_RETRY_MS, () => {
+      if (channel.state === 'awaiting-space' && channel.connection.isOpen) this.start(channel);
+    });
+    return { kind: 'delayed', reason };
+  }
+
+  /**
+   * A write that may have been applied is never resent, not even a repeatable one: a new session would apply it again,
+   * over the writes of other clients.
+   */
+  #abandonSession(reason: string): HandshakeResult {
+    this.#calls.startWriteEpoch();
+    for (const call of this.#window.reset()) if (call.isInDoubt) this.#calls.fail(call, reason);
+    return { kind: 'session-lost' };
+  }
+
+  /** `session` is empty if the cluster offers none. `lastApplied` is the session's last sequence number. */
+  #complete(channel: Channel<Call>, session: string, lastApplied: number): HandshakeResult {
+    this.#window.session = session;
+    channel.sessionRetryAtMs = session === '' ? this.#clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
+    channel.enter('ready');
+    for (const call of this.#window.values()) {
+      if (call.number > lastApplied) call.endAttempt('fenced');
+      call.startAttempt(channel);
+    }
+    return { kind: 'ready' };
+  }
+
+  /** Includes abandoned transactions that the session would still resend. */
+  #unsettledTransactions(): Call[] {
+    return [...new Set([...this.#calls, ...this.#window.values()])].filter((call) => call.isTransaction);
+  }
+
+  /** Whether another instance of the application, such as one on a cloned machine, has written in this session. */
+  #isSessionShared(lastApplied: number): boolean {
+    return (
+      lastApplied > this.#window.lastSequenceNumber ||
+      [...this.#window.values()].some((call) => call.isNumbered && call.number <= lastApplied && !call.mayHaveExecuted)
+    );
+  }
+}
+
+/** Whether a session that the node did not resume may still exist, and be available to this user later. */
+function mayResumeLater(line: string): boolean {
+  return classifyReply(line) !== 'out-of-sequence' && !isDenial(line);
+}
