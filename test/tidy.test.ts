@@ -21,6 +21,7 @@ const LAYERS: Record<string, number> = {
   scenario: 4,
   replica: 4,
   adapters: 4,
+  coordination: 4,
   server: 5,
   config: 5,
   offline: 5,

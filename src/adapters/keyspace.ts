@@ -8,9 +8,8 @@
 import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
-import { isUnwrapped } from '../client/lifecycle.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
-import { renewItem } from '../client/renewal.ts';
+import { clientPrefixOf, listEntries, listKeys, renewItem } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -130,8 +129,8 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
 
 /** Converts between names and stored items, in the format described at the top of this file. */
 function createKeyCodec(client: Client, prefix: string, section: string) {
-  // The client prepends its own prefix, which counts toward the key length. A wrapper of a client may not have one.
-  const { keyPrefix: clientPrefix = '' } = client;
+  // The client prepends its own prefix, which counts toward the key length.
+  const clientPrefix = clientPrefixOf(client);
   const reservedBytes = Buffer.byteLength(clientPrefix);
   const headOf = (key: string) => truncateUtf8(key, Math.max(0, TRUNCATED_KEY_BYTES_MAX - reservedBytes));
   const fullPrefix = clientPrefix + checkKey(prefix);
@@ -174,19 +173,6 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
       return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
     },
   };
-}
-
-/** Pages with `list`, which also works through an application's wrapper that was written before `entries` existed. */
-async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
-  for (let page = await client.list(keyPrefix); page.size > 0; ) {
-    yield* page;
-    page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '' });
-  }
-}
-
-async function* listKeys(client: Client, keyPrefix: string): AsyncGenerator<string> {
-  if (isUnwrapped(client)) yield* client.keys(keyPrefix);
-  else for await (const [key] of listEntries(client, keyPrefix)) yield key;
 }
 
 /**

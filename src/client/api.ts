@@ -1,4 +1,8 @@
-/** The public types of the client library. */
+/**
+ * The public types of the client library. Applications implement `Client`, `Transaction` and `Copy` in wrappers and
+ * test doubles, which a new member would break. New members belong in `RaftkvClient`, `RaftkvTransaction` and
+ * `Subscription`, which only this library implements.
+ */
 import type { ConnectionOptions } from 'node:tls';
 import type { ErrorCode, RaftkvError } from '../base/errors.ts';
 
@@ -88,18 +92,22 @@ export interface Copy<Value = Item> extends AsyncIterable<ReadonlyMap<string, Va
    */
   readonly items: ReadonlyMap<string, Value>;
   /**
+   * Resolves once the mirror has every write that was acknowledged before this call. An expired item stays in the
+   * mirror until the cluster removes it, which can take up to a minute if very many items expire together.
+   * @throws RaftkvError NOT_DONE, ACCESS_REFUSED
+   */
+  current(): Promise<void>;
+}
+
+/** What `follow` returns: the mirrored items, and the state of their connection. */
+export interface Subscription<Value = Item> extends Copy<Value> {
+  /**
    * `reconnecting` and `denied` mean that `items` may be stale. The client keeps retrying, even if the login is
    * refused. Only if the user has lost the permission to read the items does the subscription end, as `denied`.
    */
   readonly status: 'connected' | 'reconnecting' | 'denied';
   /** Why the subscription is not connected; null while it is. */
   readonly lastError: RaftkvError | null;
-  /**
-   * Resolves once the mirror has every write that was acknowledged before this call. An expired item stays in the
-   * mirror until the cluster removes it, which can take up to a minute if very many items expire together.
-   * @throws RaftkvError NOT_DONE, ACCESS_REFUSED
-   */
-  current(): Promise<void>;
 }
 
 /** A write that a node applied, from any client. */
@@ -120,7 +128,7 @@ export interface Change {
 
 /**
  * The argument of a transaction's function. Writes are buffered until the function returns, and reads see the buffered
- * writes. `add` and `incr` also read their item, so they return the same results as the client's methods.
+ * writes.
  */
 export interface Transaction {
   get(key: string): Promise<string | null>;
@@ -129,10 +137,14 @@ export interface Transaction {
   getItem(key: string): Promise<Item | null>;
   set(key: string, value: string | Uint8Array, options?: SetOptions): void;
   setJson(key: string, value: unknown, options?: SetOptions): void;
+  delete(key: string): void;
+}
+
+/** `add` and `incr` also read their item, so they return the same results as the client's methods. */
+export interface RaftkvTransaction extends Transaction {
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
   /** Fails the whole transaction with `REQUEST_REFUSED` if the item is not a number. */
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
-  delete(key: string): void;
 }
 
 export interface TransactionOptions {
@@ -170,7 +182,9 @@ export interface CallTrace {
 }
 
 /**
- * A client of one cluster. A failed call rejects with a `RaftkvError`, whose `code` is one of these:
+ * The core methods of a client, which are all that locks and adapters require of an application's wrapper.
+ *
+ * A failed call rejects with a `RaftkvError`, whose `code` is one of these:
  *
  * - `NOT_DONE`: nothing was changed, for example because no node is reachable. It is safe to retry.
  * - `OUTCOME_UNKNOWN`: the write may have taken effect, or may still do so.
@@ -180,8 +194,6 @@ export interface CallTrace {
  * - `ACCESS_REFUSED`: the nodes require a login, the password is wrong, or the user lacks a permission.
  */
 export interface Client {
-  /** The `keyPrefix` option; empty by default. */
-  readonly keyPrefix: string;
   /** Returns the value as UTF-8 text, or null if the key does not exist. */
   get(key: string): Promise<string | null>;
   /** Returns the value parsed as JSON, or null if the key does not exist. */
@@ -201,11 +213,8 @@ export interface Client {
   delete(key: string, unique?: string): Promise<boolean>;
   /** Adds `by` to a counter and returns the result. A missing counter starts at 0, and a counter stops at 0. */
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
-  /**
-   * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
-   * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
-   */
-  touch(key: string, ttlSeconds?: number, unique?: string): Promise<boolean>;
+  /** Sets the item's TTL, or removes it without `ttlSeconds`. Returns whether the item exists. */
+  touch(key: string, ttlSeconds?: number): Promise<boolean>;
   /**
    * Replaces the item's text with the result of `change`, and returns that result. Null stands for no item. `change` is
    * called again if another client writes the item concurrently. The item keeps its TTL and flags unless `options` sets
@@ -216,12 +225,6 @@ export interface Client {
     change: (text: string | null) => Text,
     options?: UpdateOptions,
   ): Promise<Text>;
-  /** Like `update`, for a JSON value. */
-  updateJson<Type = unknown, Result extends Type | null = Type>(
-    key: string,
-    change: (value: Type | null) => Result,
-    options?: UpdateOptions,
-  ): Promise<Result>;
   /**
    * Runs `work` and then commits its writes atomically, or none of them if it throws. If an item that it read has
    * changed, `work` runs again, so it should have no side effects. A discarded run may see inconsistent data.
@@ -232,12 +235,6 @@ export interface Client {
    * items and about 1 MiB. The page after the last one is empty.
    */
   list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
-  /** Like `list`, but returns the values parsed as JSON. */
-  listJson<Type = unknown>(prefix: string, options?: ListOptions): Promise<Map<string, Type>>;
-  /** Iterates over all items whose keys start with `prefix`, in key order. Each page is a separate snapshot. */
-  entries(prefix: string, options?: IterateOptions): AsyncIterableIterator<[key: string, item: Item]>;
-  /** Like `entries`, but transfers only the keys. */
-  keys(prefix: string, options?: IterateOptions): AsyncIterableIterator<string>;
   /** Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. */
   deleteAll(prefix: string): Promise<number>;
   /**
@@ -245,14 +242,48 @@ export interface Client {
    * survives node failures, and ends when `signal` is aborted or the client is closed.
    */
   follow(prefix: string, options?: FollowOptions): Promise<Copy>;
-  /** Like `follow`, but the mirror has the values parsed as JSON. Accessing a value that is not JSON throws. */
-  followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Copy<Type>>;
   /**
    * Calls `onChange` for each write that a node applies, until `signal` is aborted or the client is closed. It is meant
    * for debugging: a slow watcher misses writes, and the call rejects with `WATCH_ENDED` if the node fails. If
    * `onChange` throws, the watch ends and the call rejects with that error.
    */
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void>;
+  /** Rejects pending calls and closes the connections. */
+  close(): void;
+  /** Calls `close()`, for `using`. */
+  [Symbol.dispose](): void;
+}
+
+/** The client that `connect` returns. Later versions may add members, so a wrapper should implement `Client`. */
+export interface RaftkvClient extends Client {
+  /** The `keyPrefix` option; empty by default. */
+  readonly keyPrefix: string;
+  /** Aborted as soon as `close` is called. */
+  readonly closeSignal: AbortSignal;
+  /**
+   * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
+   * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
+   */
+  touch(key: string, ttlSeconds?: number, unique?: string): Promise<boolean>;
+  /** Like `update`, for a JSON value. */
+  updateJson<Type = unknown, Result extends Type | null = Type>(
+    key: string,
+    change: (value: Type | null) => Result,
+    options?: UpdateOptions,
+  ): Promise<Result>;
+  transact<Result>(
+    work: (transaction: RaftkvTransaction) => Promise<Result>,
+    options?: TransactionOptions,
+  ): Promise<Result>;
+  /** Like `list`, but returns the values parsed as JSON. */
+  listJson<Type = unknown>(prefix: string, options?: ListOptions): Promise<Map<string, Type>>;
+  /** Iterates over all items whose keys start with `prefix`, in key order. Each page is a separate snapshot. */
+  entries(prefix: string, options?: IterateOptions): AsyncIterableIterator<[key: string, item: Item]>;
+  /** Like `entries`, but transfers only the keys. */
+  keys(prefix: string, options?: IterateOptions): AsyncIterableIterator<string>;
+  follow(prefix: string, options?: FollowOptions): Promise<Subscription>;
+  /** Like `follow`, but the mirror has the values parsed as JSON. Accessing a value that is not JSON throws. */
+  followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>>;
   /** Adds an event listener. */
   on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
   /** Removes an event listener. */
@@ -262,8 +293,6 @@ export interface Client {
    * holds are not released: their signals are aborted and their items expire. The promise never rejects.
    */
   close(options?: CloseOptions): Promise<void>;
-  /** Calls `close()`, for `using`. */
-  [Symbol.dispose](): void;
   /** Awaits `close({ drain: true })`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }

@@ -1,7 +1,7 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { IncrOptions, Item, SetOptions, Transaction, UpdateOptions, WriteOptions } from './api.ts';
+import type { IncrOptions, Item, RaftkvTransaction, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import {
   checkDelta,
   checkOptions,
@@ -30,7 +30,7 @@ export class TransactionAttempt {
   #hasEnded = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
-  readonly transaction: Transaction = {
+  readonly transaction: RaftkvTransaction = {
     getItem: (key) => this.#getItem(key),
     get: async (key) => (await this.#getItem(key))?.value.toString() ?? null,
     getJson: async (key) => parseJson(key, (await this.#getItem(key))?.value),

@@ -3,7 +3,7 @@
  * applications can destructure it, or wrap it as in `{ ...client, get }`.
  */
 import type { Clock } from '../base/clock.ts';
-import type { Client, ClientOptions } from './api.ts';
+import type { ClientOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
 import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
@@ -15,8 +15,9 @@ import type { ClientSettings } from './nodes/connection.ts';
 import { createSender } from './nodes/failover.ts';
 import { createNodePool } from './nodes/pool.ts';
 import { resolveOptions } from './options.ts';
-import { Subscriptions } from './subscriptions.ts';
+import { Streams } from './streams.ts';
 import { Transactions } from './transaction.ts';
+import { markOriginal } from './wrappers.ts';
 
 /**
  * @param random chooses the first node, and provides jitter
@@ -27,7 +28,7 @@ export function createClient(
   clock: Clock,
   random: () => number,
   network: Pick<ClientSettings, 'dial' | 'probeDelayMs'> = {},
-): Client {
+): RaftkvClient {
   const { observer, on, off } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
@@ -38,14 +39,15 @@ export function createClient(
   const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), listSender.close()]));
   const commands = new Commands(sender, keyPrefix, lifecycle.closed, clock);
   const run = createCallRunner(lifecycle, keyPrefix);
-  return lifecycle.attach({
+  return markOriginal({
     keyPrefix,
+    closeSignal: lifecycle.closing,
     on,
     off,
     ...itemMethods(run, commands),
     ...transactionMethods(run, new Transactions(commands, settings, lifecycle.closed)),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),
-    ...subscriptionMethods(run, new Subscriptions(pool, keyPrefix, lifecycle.closing)),
+    ...streamMethods(run, new Streams(pool, keyPrefix, lifecycle.closing)),
     ...closeMethods(lifecycle, settings.timeoutMs),
   });
 }
@@ -63,7 +65,7 @@ function itemMethods(run: RunCall, commands: Commands) {
     delete: (key, unique) => run('delete', key, () => commands.delete(key, unique)),
     incr: (key, by, options) => run('incr', key, () => commands.incr(key, by, options)),
     touch: (key, ttlSeconds, unique) => run('touch', key, () => commands.touch(key, ttlSeconds, unique)),
-  } satisfies Partial<Client>;
+  } satisfies Partial<RaftkvClient>;
 }
 
 function transactionMethods(run: RunCall, transactions: Transactions) {
@@ -71,7 +73,7 @@ function transactionMethods(run: RunCall, transactions: Transactions) {
     transact: (work, options) => run('transact', undefined, () => transactions.transact(work, options)),
     update: (key, change, options) => run('update', key, () => transactions.update(key, change, options)),
     updateJson: (key, change, options) => run('updateJson', key, () => transactions.updateJson(key, change, options)),
-  } satisfies Partial<Client>;
+  } satisfies Partial<RaftkvClient>;
 }
 
 function listingMethods(run: RunCall, listings: Listings, commands: Commands) {
@@ -86,15 +88,15 @@ function listingMethods(run: RunCall, listings: Listings, commands: Commands) {
     keys: (prefix, options = {}) => listings.keys(prefix, options, (request) => run('keys', prefix, request)),
     deleteAll: (prefix) =>
       run('deleteAll', prefix, () => listings.deleteAll(prefix, (item) => commands.deleteListed(item))),
-  } satisfies Partial<Client>;
+  } satisfies Partial<RaftkvClient>;
 }
 
-function subscriptionMethods(run: RunCall, subscriptions: Subscriptions) {
+function streamMethods(run: RunCall, streams: Streams) {
   return {
-    follow: (prefix, options) => run('follow', prefix, () => subscriptions.follow(prefix, options)),
-    followJson: (prefix, options) => run('followJson', prefix, () => subscriptions.followJson(prefix, options)),
-    watch: (onChange, signal) => run('watch', undefined, () => subscriptions.watch(onChange, signal)),
-  } satisfies Partial<Client>;
+    follow: (prefix, options) => run('follow', prefix, () => streams.follow(prefix, options)),
+    followJson: (prefix, options) => run('followJson', prefix, () => streams.followJson(prefix, options)),
+    watch: (onChange, signal) => run('watch', undefined, () => streams.watch(onChange, signal)),
+  } satisfies Partial<RaftkvClient>;
 }
 
 function closeMethods(lifecycle: Lifecycle, drainMs: number) {
@@ -103,5 +105,5 @@ function closeMethods(lifecycle: Lifecycle, drainMs: number) {
     close: (options) => lifecycle.close(options?.drain === true ? drainMs : 0),
     [Symbol.dispose]: () => void lifecycle.close(0),
     [Symbol.asyncDispose]: () => lifecycle.close(drainMs),
-  } satisfies Partial<Client>;
+  } satisfies Partial<RaftkvClient>;
 }

@@ -1,13 +1,13 @@
 /** Turns the notifications of the network layer into the client's events. */
 import { EventEmitter } from 'node:events';
 import { didYouMean, previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client, ClientEvents } from './api.ts';
+import type { ClientEvents, RaftkvClient } from './api.ts';
 import { checkFunction } from './arguments.ts';
 import type { ClientObserver } from './nodes/connection.ts';
 
 const EVENT_NAMES: readonly (keyof ClientEvents)[] = ['connect', 'failover', 'error'];
 
-export function createEvents(): Pick<Client, 'on' | 'off'> & { readonly observer: ClientObserver } {
+export function createEvents(): Pick<RaftkvClient, 'on' | 'off'> & { readonly observer: ClientObserver } {
   // These errors are informational. Without a listener, an EventEmitter would throw them and crash the process.
   const emitter = new EventEmitter().on('error', () => {});
   return {

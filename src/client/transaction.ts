@@ -4,7 +4,7 @@
  * Of two conflicting transactions one always commits, because only a successful write can invalidate the other's reads.
  * Retries use exponential backoff with jitter.
  */
-import type { Transaction, TransactionOptions, UpdateOptions } from './api.ts';
+import type { RaftkvTransaction, TransactionOptions, UpdateOptions } from './api.ts';
 import {
   checkFunction,
   checkOptions,
@@ -46,7 +46,7 @@ export class Transactions {
   }
 
   transact<Result>(
-    work: (transaction: Transaction) => Promise<Result>,
+    work: (transaction: RaftkvTransaction) => Promise<Result>,
     options: TransactionOptions = {},
   ): Promise<Result> {
     checkFunction('work', work);

@@ -14,7 +14,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { RaftkvError } from '../base/errors.ts';
 import { rejectWindows } from '../base/platform.ts';
-import type { Client } from '../client/api.ts';
+import type { RaftkvClient } from '../client/api.ts';
 import { connect } from '../client/main.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
 import type { StatusBody } from '../server/admin/admin-port.ts';
@@ -38,7 +38,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   const block = await reservePorts(count * PORTS_PER_NODE);
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-'));
   const children = createChildren(folder);
-  const clients = new Set<Client>();
+  const clients = new Set<RaftkvClient>();
   const closeAll = async () => {
     // Concurrently, because a client would otherwise wait for a paused node to acknowledge the end of its session.
     await Promise.all([...[...clients].map((client) => client.close()), children.killAll()]);

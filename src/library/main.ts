@@ -17,6 +17,7 @@ export type { Logger } from '../base/logger.ts';
  */
 export * from '../client/main.ts';
 export type { ClusterConfig } from '../config/cluster-config.ts';
+export * from '../coordination/main.ts';
 export type { ClusterOptions, LocalCluster, LocalNode, NodeOptions };
 
 const NODE_OPTION_RULES: OptionRules<NodeOptions> = {

@@ -9,8 +9,8 @@ import type {
   UpdateOptions,
   WriteOptions,
 } from '../../src/client/api.ts';
-import type { LockOptions } from '../../src/client/lock.ts';
-import type { WaitOptions } from '../../src/client/lock-waiter.ts';
+import type { LockOptions } from '../../src/coordination/lock.ts';
+import type { WaitOptions } from '../../src/coordination/lock-waiter.ts';
 import * as library from '../../src/library/main.ts';
 import type { ClusterOptions, NodeOptions } from '../../src/library/types.ts';
 import { serveStore } from '../support/client-port.ts';
@@ -73,7 +73,7 @@ const EVENTS = ['connected', undefined, 5];
 const signal = AbortSignal.abort();
 const work = async () => {};
 
-const CALLS: ArgumentsOf<library.Client> = {
+const CALLS: ArgumentsOf<library.RaftkvClient> = {
   get: { right: ['a'], wrong: [KEYS] },
   getJson: { right: ['a'], wrong: [KEYS] },
   getItem: { right: ['a'], wrong: [KEYS] },
@@ -123,7 +123,7 @@ const CALLS: ArgumentsOf<library.Client> = {
   [Symbol.dispose]: { right: [], wrong: [] },
 };
 
-const functionsFor = (client: library.Client): ArgumentsOf<typeof library> => {
+const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library> => {
   const clients = [undefined, null, 5, {}, '127.0.0.1'];
   return {
     connect: {

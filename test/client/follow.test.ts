@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Client, Copy } from '../../src/client/api.ts';
+import type { Copy, RaftkvClient } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
 import { serveStore } from '../support/client-port.ts';
@@ -25,7 +25,10 @@ async function newCopy() {
 describe('a mirror of a real store', () => {
   it('has every write that resolved before it was requested, and applies transactions atomically', async () => {
     const { port } = await serveStore();
-    const [writer, reader] = [1, 2].map(() => connect({ nodes: [`127.0.0.1:${port}`] })) as [Client, Client];
+    const [writer, reader] = [1, 2].map(() => connect({ nodes: [`127.0.0.1:${port}`] })) as [
+      RaftkvClient,
+      RaftkvClient,
+    ];
     onTestFinished(() => {
       for (const client of [writer, reader]) client.close();
     });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/client/main.ts';
+import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { collect, newStore } from './support.ts';
 
 const PREFIX = 'äpp(1):';

@@ -1,11 +1,8 @@
 import { once } from 'node:events';
 import { describe, expect, it, vi } from 'vitest';
-import { runForLeadership } from '../../src/client/election.ts';
-import { holdItem } from '../../src/client/hold.ts';
 import { Lifecycle } from '../../src/client/lifecycle.ts';
-import { takeLock } from '../../src/client/lock.ts';
-import { waitForLock } from '../../src/client/lock-waiter.ts';
-import type { Client } from '../../src/client/main.ts';
+import type { RaftkvClient } from '../../src/client/main.ts';
+import { holdItem, runForLeadership, takeLock, waitForLock } from '../coordination/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
@@ -16,9 +13,9 @@ const CLOSED = { code: 'NOT_DONE', message: expect.stringContaining('closed') };
 
 describe('close', () => {
   it.each([
-    ['a client', (client: Client) => client, {}],
-    ['a client that drains', (client: Client) => client, { drain: true }],
-    ['a spread wrapper', (client: Client) => ({ ...client }), {}],
+    ['a client', (client: RaftkvClient) => client, {}],
+    ['a client that drains', (client: RaftkvClient) => client, { drain: true }],
+    ['a spread wrapper', (client: RaftkvClient) => ({ ...client }), {}],
   ])('ends the locks, elections, holds, waiters and timers of %s at once', async (_, wrap, options) => {
     const { store: other, newClient } = await newStore();
     const store = wrap(newClient());

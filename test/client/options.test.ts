@@ -1,7 +1,8 @@
 import { inspect } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { connect, counter } from '../../src/client/main.ts';
+import { connect } from '../../src/client/main.ts';
 import { parseUrl } from '../../src/client/options.ts';
+import { counter } from '../../src/coordination/main.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
 import { serveStore } from '../support/client-port.ts';
 

@@ -7,7 +7,8 @@ import { keyvStore } from '../../src/adapters/keyv.ts';
 import { rateLimitStore } from '../../src/adapters/rate-limit.ts';
 import { sessionStore } from '../../src/adapters/session.ts';
 import raftkvDriver from '../../src/adapters/unstorage.ts';
-import { type Client, connect, counter, currentLeader, hold, lead, lock, tryLock } from '../../src/client/main.ts';
+import { connect, type RaftkvClient } from '../../src/client/main.ts';
+import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { Denials } from '../../src/server/access/denials.ts';
 import { serveStore } from '../support/client-port.ts';
 import { credentialsOf, loginsOf, passwordOf, permissionsOf, type UserTable } from '../support/users.ts';
@@ -33,7 +34,7 @@ async function serve(users = USERS) {
   };
 }
 
-const FEATURES: Readonly<Record<string, (store: Client, other: Client) => Promise<void>>> = {
+const FEATURES: Readonly<Record<string, (store: RaftkvClient, other: RaftkvClient) => Promise<void>>> = {
   async 'a contended lock'(store, other) {
     const first = await lock(store, 'report', TTL);
     expect(await tryLock(other, 'report', TTL)).toBeNull();

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
-import { renewItem } from '../../src/client/renewal.ts';
+import { renewItem } from '../../src/client/wrappers.ts';
 import { newStore } from './support.ts';
 
 async function storeWithoutTransactions() {
@@ -34,7 +34,7 @@ describe('renewing an item in a cluster without transactions', () => {
   it('works with a client from another copy of the library', async () => {
     const { store, item } = await storeWithoutTransactions();
     vi.resetModules();
-    const otherCopy = await import('../../src/client/renewal.ts');
+    const otherCopy = await import('../../src/client/wrappers.ts');
     expect(otherCopy.renewItem).not.toBe(renewItem);
     const unique = await otherCopy.renewItem(store, 'a', item, 60);
     expect((await store.getItem('a'))?.unique).toBe(unique);

@@ -1,14 +1,14 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import type { Client, Transaction } from '../../src/client/api.ts';
+import type { RaftkvClient, RaftkvTransaction } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
 import { newStore } from './support.ts';
 
-const setBoth = (store: Client) =>
+const setBoth = (store: RaftkvClient) =>
   store.transact(async (transaction) => {
     transaction.set('a', '1');
     transaction.set('b', '2');
@@ -56,7 +56,7 @@ describe('the transactions of a client', () => {
 });
 
 /** Moves an amount from `a` to `b`. */
-const move = (store: Client, amount: number) =>
+const move = (store: RaftkvClient, amount: number) =>
   store.transact(async (transaction) => {
     const [a, b] = [Number(await transaction.get('a')), Number(await transaction.get('b'))];
     if (a < amount) throw new Error(`${a} is not enough`);
@@ -155,7 +155,7 @@ describe('a transaction', () => {
     const warning = vi.spyOn(process, 'emitWarning');
     onTestFinished(() => warning.mockRestore());
     const listeners = () => getEventListeners(signal, 'abort').length;
-    const count = async (transaction: Transaction) => {
+    const count = async (transaction: RaftkvTransaction) => {
       await transaction.get('a');
       return listeners();
     };
@@ -218,7 +218,7 @@ describe('add and incr in a transaction', () => {
 
   it('count exactly and add once under contention', async () => {
     const { store } = await newStore();
-    const work = async ({ incr, add }: Transaction) => [await incr('n'), await add('first', 'x')];
+    const work = async ({ incr, add }: RaftkvTransaction) => [await incr('n'), await add('first', 'x')];
     const results = await Promise.all(Array.from({ length: 5 }, () => store.transact(work)));
     expect(results.toSorted()).toEqual([1n, 2n, 3n, 4n, 5n].map((n) => [n, n === 1n]));
   });

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { watchStream } from '../../src/client/nodes/stream.ts';
+import { watchStream } from '../../src/client/nodes/watch-stream.ts';
 import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';

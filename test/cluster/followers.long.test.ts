@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
-import type { Client, Copy } from '../../src/library/main.ts';
+import type { Copy, RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import { Random } from '../support/random.ts';
 
@@ -82,7 +82,7 @@ it(`gives three followers the store as it was at some moment, always (RAFTKV_SEE
   const clients = nodes.map((_, i) =>
     createClient({ nodes: [...nodes.slice(i), ...nodes.slice(0, i)], timeoutMs: 60_000 }, systemClock, () => 0),
   );
-  const [writer] = clients as [Client];
+  const [writer] = clients as [RaftkvClient];
   const changes: Change[] = [];
   const copies = await Promise.all(clients.map((client) => client.follow('copy:')));
   let looks = 0;

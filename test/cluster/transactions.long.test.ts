@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type Client, connect } from '../../src/library/main.ts';
+import { connect, type RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { Random } from '../support/random.ts';
 
@@ -33,7 +33,7 @@ interface Transfer {
 }
 
 /** Returns whether the balance was sufficient. */
-function move(store: Client, { from, to, amount }: Transfer): Promise<boolean> {
+function move(store: RaftkvClient, { from, to, amount }: Transfer): Promise<boolean> {
   return store.transact(async (transaction) => {
     const [rest, sum] = [Number(await transaction.get(from)) - amount, Number(await transaction.get(to)) + amount];
     if (rest < 0) return false;
@@ -64,7 +64,7 @@ async function disturb(endMs: number): Promise<void> {
 
 it(`keeps the sum of ten accounts, and makes each transfer once (RAFTKV_SEED=${SEED})`, async () => {
   const clients = Array.from({ length: PROGRAMS + 1 }, () => connect({ nodes: cluster.addresses, timeoutMs: 60_000 }));
-  const [watcher, ...programs] = clients as [Client, ...Client[]];
+  const [watcher, ...programs] = clients as [RaftkvClient, ...RaftkvClient[]];
   await Promise.all(ACCOUNTS.map((account) => watcher.set(account, `${START}`)));
   const balances = new Map(ACCOUNTS.map((account) => [account, START]));
   const add = (account: string, amount: number) => balances.set(account, (balances.get(account) ?? 0) + amount);

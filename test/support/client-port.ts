@@ -1,7 +1,7 @@
 import { onTestFinished } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import type { Client } from '../../src/client/api.ts';
+import type { RaftkvClient } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { type ClientPort, openClientPort } from '../../src/server/clients/client-port.ts';
 import type { ClientPortOptions } from '../../src/server/clients/connection-host.ts';
@@ -47,7 +47,7 @@ export async function newClient(port: number): Promise<TextClient> {
 }
 
 /** Connects the client library to its own store. Both are closed after the test. */
-export async function newLibraryClient(): Promise<Client> {
+export async function newLibraryClient(): Promise<RaftkvClient> {
   const client = connect({ nodes: [`127.0.0.1:${(await serveStore()).port}`] });
   onTestFinished(() => client.close());
   return client;

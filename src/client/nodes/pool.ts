@@ -6,8 +6,8 @@
  *
  * - `connection.ts`: one socket to one node. `line-reader.ts` and `reply-reader.ts` parse its responses.
  * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts` and this file: which nodes exist, and which are usable.
- * - `selector.ts`: which node a sender or a subscriber uses, and when it retries.
- * - `failover.ts` (calls), `subscriber.ts` (`follow`) and `stream.ts` (`watch`): what is resent after a failure.
+ * - `selector.ts`: which node a sender or a subscription uses, and when it retries.
+ * - `failover.ts` (calls), `subscription-stream.ts` and `watch-stream.ts`: what is resent after a failure.
  */
 import type { RaftkvError } from '../../base/errors.ts';
 import { ClusterCheck } from './cluster-check.ts';
@@ -112,7 +112,7 @@ export class NodePool {
     return connection;
   }
 
-  /** Records that a sender or subscriber has left `node`. Only the first to do so is reported to the observer. */
+  /** Records that a sender or subscription has left `node`. Only the first to do so is reported to the observer. */
   reportNodeLost(node: Endpoint, reason: string, isFailure: boolean): void {
     const state = this.#stateOf(node);
     if (!state.isConnected) return;

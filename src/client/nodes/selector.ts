@@ -1,5 +1,5 @@
 /**
- * Chooses the node for one sender or subscriber: it stays with a node until that fails, then moves on round-robin.
+ * Chooses the node for one sender or subscription: it stays with a node until that fails, then moves on round-robin.
  *
  * There are two kinds of backoff. The pool's applies to a node that accepts no connections, and is shared. The one
  * here applies when all nodes in a row have failed this particular user, for example by rejecting a command that they

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { watchStream } from '../../../src/client/nodes/stream.ts';
+import { watchStream } from '../../../src/client/nodes/watch-stream.ts';
 import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
 
 describe('closing a sender', () => {

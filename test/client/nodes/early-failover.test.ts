@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { subscribe } from '../../../src/client/follow.ts';
 import { createSender } from '../../../src/client/nodes/failover.ts';
-import { watchStream } from '../../../src/client/nodes/stream.ts';
+import { watchStream } from '../../../src/client/nodes/watch-stream.ts';
+import { subscribe } from '../../../src/client/subscription.ts';
 import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
 
 const FAILOVER_MS_MAX = 600;

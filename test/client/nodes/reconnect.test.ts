@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { subscribe } from '../../../src/client/follow.ts';
 import { backoffMs } from '../../../src/client/nodes/timers.ts';
+import { subscribe } from '../../../src/client/subscription.ts';
 import { createNetwork, ScriptedNode } from './fake-network.ts';
 
 async function createSubscriptions(count: number) {

@@ -7,23 +7,23 @@ import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
 
-interface SubscriberEvents {
+interface StreamEvents {
   /** Returns the request, which resumes from the last position received. */
   createRequest(): string;
   /** The request has been sent, so `requestSync` works now. */
   onSubscribed(): void;
   onLine(reply: Reply): void;
-  /** The connection was lost, or an attempt to connect has failed. The subscriber keeps retrying. */
+  /** The connection was lost, or an attempt to connect has failed. The stream keeps retrying. */
   onDisconnected(error: RaftkvError): void;
-  /** The user may not read the items. Retrying would not help, so the caller must close the subscriber. */
+  /** The user may not read the items. Retrying would not help, so the caller must close the stream. */
   onDenied(error: RaftkvError): void;
 }
 
 /** Twice the interval of a node's heartbeats on an idle subscription. */
 const HEARTBEAT_TIMEOUT_MS = 10_000;
 
-export class Subscriber {
-  readonly #events: SubscriberEvents;
+export class SubscriptionStream {
+  readonly #events: StreamEvents;
   readonly #selector: NodeSelector;
   #currentConnection: {
     readonly node: Endpoint;
@@ -32,7 +32,7 @@ export class Subscriber {
   } | null = null;
   #isClosed = false;
 
-  constructor(pool: NodePool, events: SubscriberEvents) {
+  constructor(pool: NodePool, events: StreamEvents) {
     this.#events = events;
     this.#selector = new NodeSelector(pool, {
       onRetry: () => this.#connect(),

@@ -3,14 +3,14 @@
  * renewed. Its cas unique at creation is the fencing token, because cas uniques increase with every write.
  */
 import { randomUUID } from 'node:crypto';
-import { type Clock, repeat } from '../base/clock.ts';
+import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client, Item } from './api.ts';
-import { watchHeldItem } from './held-items.ts';
-import { closeSignalOf } from './lifecycle.ts';
-import { ClientClosed } from './nodes/outcomes.ts';
-import { onAbort } from './pause.ts';
-import { renewalIntervalMs, renewItem } from './renewal.ts';
+import type { Client, Item } from '../client/api.ts';
+import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { onAbort } from '../client/pause.ts';
+import { renewItem } from '../client/wrappers.ts';
+import type { Context } from './context.ts';
+import { renewalIntervalMs } from './held-items.ts';
 import { awaitHandoff, readQueueItem } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. */
@@ -50,7 +50,8 @@ export interface LockRequest extends LockOptions {
 const SAFE_TTL_FRACTION = 0.9;
 
 /** Returns null if the lock is held by someone else. */
-export async function takeLock(client: Client, key: string, request: LockRequest, clock: Clock): Promise<Lock | null> {
+export async function takeLock(context: Context, key: string, request: LockRequest): Promise<Lock | null> {
+  const { client, clock, closeSignal } = context;
   const { ttlSeconds, value } = request;
   const startMs = clock.monotonicMs();
   const item = await addLockItem(client, key, value ? `${randomUUID()} ${value}` : randomUUID(), ttlSeconds);
@@ -59,8 +60,8 @@ export async function takeLock(client: Client, key: string, request: LockRequest
     await deleteLockItem(client, key, item);
     return null;
   }
-  if (closeSignalOf(client)?.aborted) throw new ClientClosed();
-  const lease = new LockLease(client, key, item, ttlSeconds, startMs, clock);
+  if (closeSignal.aborted) throw new ClientClosed();
+  const lease = new LockLease(context, key, item, ttlSeconds, startMs);
   const release = () => lease.release();
   return { token: BigInt(item.unique), signal: lease.signal, release, [Symbol.asyncDispose]: release };
 }
@@ -95,29 +96,27 @@ async function deleteLockItem(client: Client, key: string, item: Item): Promise<
 class LockLease {
   readonly #lostController = new AbortController();
   readonly signal: AbortSignal = this.#lostController.signal;
-  readonly #client: Client;
+  readonly #context: Context;
   readonly #key: string;
   readonly #item: Item;
   readonly #ttlSeconds: number;
-  readonly #clock: Clock;
   /** The functions that stop the background work; null once it is stopped. */
   #cleanups: (() => unknown)[] | null;
   #cancelDeadline = () => {};
   #renewalError: unknown;
 
-  constructor(client: Client, key: string, item: Item, ttlSeconds: number, takenMs: number, clock: Clock) {
-    this.#client = client;
+  constructor(context: Context, key: string, item: Item, ttlSeconds: number, takenMs: number) {
+    this.#context = context;
     this.#key = key;
     this.#item = item;
     this.#ttlSeconds = ttlSeconds;
-    this.#clock = clock;
     const onChanged = () => this.#handleChanged();
     const onClosed = () => this.#markLost('the client was closed');
     this.#setDeadline(takenMs);
     this.#cleanups = [
-      repeat(clock, renewalIntervalMs(ttlSeconds), () => this.#renew()),
-      watchHeldItem(client, { key, value: item.value.toString(), onChanged, onClosed }, clock),
-      onAbort(closeSignalOf(client), onClosed),
+      repeat(context.clock, renewalIntervalMs(ttlSeconds), () => this.#renew()),
+      context.heldItems.watch({ key, value: item.value.toString(), onChanged, onClosed }),
+      onAbort(context.closeSignal, onClosed),
     ];
   }
 
@@ -125,21 +124,20 @@ class LockLease {
   async release(): Promise<void> {
     this.#stopBackgroundWork();
     const [wasHeld, queueItem] = await Promise.all([
-      deleteLockItem(this.#client, this.#key, this.#item),
-      readQueueItem(this.#client, this.#key),
+      deleteLockItem(this.#context.client, this.#key, this.#item),
+      readQueueItem(this.#context.client, this.#key),
     ]);
     // The lock is free even if the handoff fails.
-    if (wasHeld && queueItem !== null)
-      await awaitHandoff(this.#client, this.#key, queueItem, this.#clock).catch(() => {});
+    if (wasHeld && queueItem !== null) await awaitHandoff(this.#context, this.#key, queueItem).catch(() => {});
   }
 
   async #renew(): Promise<void> {
-    const startMs = this.#clock.monotonicMs();
+    const startMs = this.#context.clock.monotonicMs();
     try {
-      const current = await this.#client.getItem(this.#key);
+      const current = await this.#context.client.getItem(this.#key);
       if (!current?.value.equals(this.#item.value)) return this.#handleChanged();
       if (this.#cleanups === null) return;
-      const unique = await renewItem(this.#client, this.#key, current, this.#ttlSeconds);
+      const unique = await renewItem(this.#context.client, this.#key, current, this.#ttlSeconds);
       if (unique !== null && this.#cleanups !== null) this.#setDeadline(startMs);
     } catch (error) {
       // The next renewal may succeed. If none does, this error is the cause of the loss.
@@ -150,8 +148,8 @@ class LockLease {
   /** The write was sent after `sentMs`, so the item cannot expire before `sentMs` plus its TTL. */
   #setDeadline(sentMs: number): void {
     this.#cancelDeadline();
-    const remainingMs = sentMs + this.#ttlSeconds * 1000 * SAFE_TTL_FRACTION - this.#clock.monotonicMs();
-    this.#cancelDeadline = this.#clock.after(Math.max(0, remainingMs), () =>
+    const remainingMs = sentMs + this.#ttlSeconds * 1000 * SAFE_TTL_FRACTION - this.#context.clock.monotonicMs();
+    this.#cancelDeadline = this.#context.clock.after(Math.max(0, remainingMs), () =>
       this.#markLost(`it could not be renewed within ${this.#ttlSeconds} s`),
     );
   }

@@ -2,11 +2,11 @@ import { describe, expect, it, vi } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { waitForLock } from '../../src/client/lock-waiter.ts';
-import { lock, tryLock } from '../../src/client/main.ts';
-import { joinQueue, readQueue } from '../../src/client/tickets.ts';
+import { lock, tryLock } from '../../src/coordination/main.ts';
+import { joinQueue, readQueue } from '../../src/coordination/tickets.ts';
+import { newStore } from '../client/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { newStore } from './support.ts';
+import { waitForLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100_000 };
 /** Timers fire, but no deadline passes, so no ticket is skipped however slow the machine is. */

@@ -9,11 +9,10 @@
  * ticket costs a write or some delay, and nothing else. That is also why version 0.2.0 can share the item, although it
  * writes an empty value to announce a waiter and deletes the item when that waiter gets the lock.
  */
-import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
-import type { Client, Item } from './api.ts';
-import { closeSignalOf } from './lifecycle.ts';
-import { pause } from './pause.ts';
+import type { Client, Item } from '../client/api.ts';
+import { pause } from '../client/pause.ts';
+import type { Context } from './context.ts';
 
 /** A snapshot of the queue. The tickets from `served + 1` to `issued` are waiting. */
 export interface TicketQueue {
@@ -72,10 +71,14 @@ export async function advanceQueue(client: Client, key: string, queue: TicketQue
  * would starve the waiters. A change of the queue counts too, since the lock may already be free again.
  * @param queueItem as of the release
  */
-export async function awaitHandoff(client: Client, key: string, queueItem: Item, clock: Clock): Promise<void> {
+export async function awaitHandoff(
+  { client, clock, closeSignal }: Context,
+  key: string,
+  queueItem: Item,
+): Promise<void> {
   const deadlineMs = clock.monotonicMs() + HANDOFF_TIMEOUT_MS;
   for (let ms = HANDOFF_POLL_MS_MIN; clock.monotonicMs() < deadlineMs; ms = Math.min(2 * ms, HANDOFF_POLL_MS_MAX)) {
-    await pause(ms, closeSignalOf(client), clock);
+    await pause(ms, closeSignal, clock);
     const [lockItem, current] = await Promise.all([client.getItem(key), client.getItem(queueKey(key))]);
     if (lockItem !== null || current?.unique !== queueItem.unique) return;
   }

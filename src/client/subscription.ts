@@ -1,21 +1,19 @@
 /**
  * Subscriptions (`Client.follow`): applies a node's `follow` stream to a local mirror
- * (docs/reference/memcached-protocol.md, Listing and following). `nodes/subscriber.ts` keeps the stream connected, and
- * `mirror.ts` holds the items.
+ * (docs/reference/memcached-protocol.md, Listing and following). `nodes/subscription-stream.ts` keeps the stream
+ * connected, and `mirror.ts` holds the items.
  */
 import type { RaftkvError } from '../base/errors.ts';
-import type { Copy } from './api.ts';
+import type { Subscription } from './api.ts';
 import { itemFromMetaFlags } from './items.ts';
 import { decodeListedKey, encodePrefixArgument, parseListedItem } from './listing.ts';
 import { Mirror } from './mirror.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import { Subscriber } from './nodes/subscriber.ts';
+import { SubscriptionStream } from './nodes/subscription-stream.ts';
 import { IdleTimer } from './nodes/timers.ts';
 import { liftListenerLimit } from './pause.ts';
-
-type CopyWithStatus = Copy & Pick<Subscription, 'status' | 'lastError'>;
 
 /**
  * Resolves when the initial items have arrived. The subscription lasts until any of `signals` is aborted.
@@ -27,18 +25,18 @@ export function subscribe(
   prefix: string,
   isExact: boolean,
   signals: readonly AbortSignal[],
-): Promise<CopyWithStatus> {
+): Promise<Subscription> {
   const request = `follow ${encodePrefixArgument(prefix)} v f t b${isExact ? ' o' : ''}`;
   return new Promise((resolve, reject) => {
     for (const signal of signals) signal.throwIfAborted();
-    const subscription: Subscription = new Subscription(pool, request, signals, {
+    const subscription: SubscriptionState = new SubscriptionState(pool, request, signals, {
       resolve: () => resolve(publicViewOf(subscription)),
       reject,
     });
   });
 }
 
-function publicViewOf(subscription: Subscription): CopyWithStatus {
+function publicViewOf(subscription: SubscriptionState): Subscription {
   return {
     items: subscription.mirror.items,
     get status() {
@@ -62,13 +60,13 @@ interface Waiter extends Deferred {
   readonly timer: IdleTimer;
 }
 
-class Subscription {
+class SubscriptionState {
   readonly mirror = new Mirror();
   /** Null while connected. */
   lastError: RaftkvError | null = null;
   readonly #pool: NodePool;
   readonly #signals: readonly AbortSignal[];
-  readonly #subscriber: Subscriber;
+  readonly #stream: SubscriptionStream;
   /** Null once the initial items have arrived. Its timeout restarts with every line, so any amount of data can load. */
   #initialLoad: Waiter | null;
   /** The callers that the sync request in flight is for. */
@@ -83,7 +81,7 @@ class Subscription {
   constructor(pool: NodePool, request: string, signals: readonly AbortSignal[], loaded: Deferred) {
     this.#pool = pool;
     this.#signals = signals;
-    this.#subscriber = new Subscriber(pool, {
+    this.#stream = new SubscriptionStream(pool, {
       createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}\r\n`,
       onSubscribed: () => {
         this.#waitersOfNextSync = new Set([...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]);
@@ -132,7 +130,7 @@ class Subscription {
     this.#waitersOfCurrentSync = this.#waitersOfNextSync;
     this.#waitersOfNextSync = new Set();
     this.#syncState = this.#waitersOfCurrentSync.size > 0 ? 'requested' : 'idle';
-    if (this.#syncState === 'requested') this.#subscriber.requestSync();
+    if (this.#syncState === 'requested') this.#stream.requestSync();
   }
 
   #handleLine(reply: Reply): void {
@@ -158,7 +156,7 @@ class Subscription {
       for (const waiter of this.#waitersOfCurrentSync) resolveWaiter(waiter);
       this.#startSync();
     }
-    if (this.#syncState === 'idle') this.#subscriber.markCaughtUp();
+    if (this.#syncState === 'idle') this.#stream.markCaughtUp();
   }
 
   #handleDisconnected(error: RaftkvError): void {
@@ -187,7 +185,7 @@ class Subscription {
   #terminate(reason: unknown): void {
     this.#termination = { reason };
     for (const signal of this.#signals) signal.removeEventListener('abort', this.#onAbort);
-    this.#subscriber.close();
+    this.#stream.close();
     this.mirror.end();
     this.#rejectSyncs(reason);
     if (this.#initialLoad !== null) rejectWaiter(this.#initialLoad, reason);

@@ -1,13 +1,11 @@
 import { once } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Client } from '../../src/client/api.ts';
-import { runForLeadership } from '../../src/client/election.ts';
-import { holdItem } from '../../src/client/hold.ts';
-import { takeLock } from '../../src/client/lock.ts';
 import { connect } from '../../src/client/main.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
+import { holdItem, runForLeadership, takeLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const POLL_MS = 200;

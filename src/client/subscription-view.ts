@@ -3,25 +3,29 @@
  * to the mirror instead of copying it, so that it changes at exactly the same moment.
  */
 import { inspect } from 'node:util';
-import type { Copy, Item } from './api.ts';
+import type { Item, Subscription } from './api.ts';
 import { parseJson } from './items.ts';
 
 type Decode<Source, Value> = (key: string, source: Source) => Value;
 
-export function createMirrorView<Value>(copy: Copy, keyPrefix: string, decode: Decode<Item, Value>): Copy<Value> {
+export function createSubscriptionView<Value>(
+  subscription: Subscription,
+  keyPrefix: string,
+  decode: Decode<Item, Value>,
+): Subscription<Value> {
   const decodeChange = (key: string, item: Item | null) => (item === null ? null : decode(key, item));
   return {
-    items: new MapView(copy.items, keyPrefix, decode),
+    items: new MapView(subscription.items, keyPrefix, decode),
     get status() {
-      return copy.status;
+      return subscription.status;
     },
     get lastError() {
-      return copy.lastError;
+      return subscription.lastError;
     },
-    current: () => copy.current(),
+    current: () => subscription.current(),
     [Symbol.asyncIterator]() {
       // Not a generator, whose `return` would have to wait for the next change.
-      const source = copy[Symbol.asyncIterator]();
+      const source = subscription[Symbol.asyncIterator]();
       const iterator: AsyncIterableIterator<ReadonlyMap<string, Value | null>> = {
         async next() {
           const step = await source.next();

@@ -2,13 +2,13 @@ import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { Client } from '../../src/client/api.ts';
-import { takeLock } from '../../src/client/lock.ts';
-import { tryLock } from '../../src/client/main.ts';
-import { joinQueue } from '../../src/client/tickets.ts';
+import { tryLock } from '../../src/coordination/main.ts';
+import { joinQueue } from '../../src/coordination/tickets.ts';
+import { clientOf, fakeNode } from '../client/fake-node.ts';
+import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { clientOf, fakeNode } from './fake-node.ts';
-import { asReleasedWrapper, newStore } from './support.ts';
+import { takeLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;

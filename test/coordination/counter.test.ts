@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Client } from '../../src/client/api.ts';
-import { counter } from '../../src/client/main.ts';
+import { counter } from '../../src/coordination/main.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 describe('a counter', () => {

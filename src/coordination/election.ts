@@ -1,12 +1,10 @@
 /** Leader election among applications: the leader is whoever holds a lock, and candidates wait for that lock. */
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
-import type { Client } from './api.ts';
-import { closeSignalOf } from './lifecycle.ts';
+import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { pause, withAnySignal } from '../client/pause.ts';
 import type { Lock } from './lock.ts';
-import { awaitRelease, type WaitOptions, waitForLock } from './lock-waiter.ts';
-import { ClientClosed } from './nodes/outcomes.ts';
-import { pause, withAnySignal } from './pause.ts';
+import { awaitRelease, type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
 
 export interface LeadOptions extends WaitOptions {
   /** Identifies this candidate to callers of `currentLeader`, for example by its address. At most 1,024 bytes. */
@@ -30,17 +28,17 @@ const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'R
 
 /** Implements `lead`. */
 export function runForLeadership(
-  client: Client,
+  context: WaitContext,
   key: string,
   options: LeadOptions,
   work: LeaderCallback,
-  clock: Clock,
 ): Promise<void> {
-  return withAnySignal([options.signal, closeSignalOf(client)], async (stopped) => {
+  const { clock, closeSignal } = context;
+  return withAnySignal([options.signal, closeSignal], async (stopped) => {
     while (!stopped.aborted) {
       let lock: Lock;
       try {
-        lock = await waitForLock(client, key, { ...options, signal: stopped }, clock);
+        lock = await waitForLock(context, key, { ...options, signal: stopped });
       } catch (error) {
         if (stopped.aborted || error instanceof ClientClosed) return;
         if (!(error instanceof RaftkvError && TRANSIENT_CODES.includes(error.code))) throw error;

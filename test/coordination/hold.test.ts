@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { holdItem } from '../../src/client/hold.ts';
-import { hold } from '../../src/client/main.ts';
+import { hold } from '../../src/coordination/main.ts';
+import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
-import { asReleasedWrapper, newStore } from './support.ts';
+import { holdItem } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;

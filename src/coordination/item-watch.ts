@@ -1,7 +1,7 @@
 /** Waits for an item to disappear, using a subscription with polling as a fallback. */
 import type { Clock } from '../base/clock.ts';
-import type { Client, Copy } from './api.ts';
-import { pause, withAnySignal } from './pause.ts';
+import type { Client, Copy } from '../client/api.ts';
+import { pause, withAnySignal } from '../client/pause.ts';
 
 /** The poll interval with a subscription, which can miss an expiry for up to a minute if very many items expire. */
 const SUBSCRIBED_POLL_MS = 5_000;
@@ -39,11 +39,11 @@ export class ItemWatch {
   async #watch(): Promise<void> {
     this.#isWatching = true;
     try {
-      const mirror = await this.#subscription;
+      const subscription = await this.#subscription;
       this.#pollIntervalMs = SUBSCRIBED_POLL_MS;
       // The mirror may lag behind the caller's read, and not have the item yet.
-      await mirror.current();
-      for await (const _ of mirror) if (!mirror.items.has(this.#key)) break;
+      await subscription.current();
+      for await (const _ of subscription) if (!subscription.items.has(this.#key)) break;
       this.#wakeWaiter();
     } catch {
       // Polling continues without the subscription.

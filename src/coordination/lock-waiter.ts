@@ -5,13 +5,12 @@
  * competing calls of different clients take tickets (`tickets.ts`). A waiter whose turn has not come only reads.
  */
 import type { Clock } from '../base/clock.ts';
-import type { Client } from './api.ts';
+import { onAbort, pause, unlessAborted, withAnySignal } from '../client/pause.ts';
+import { TurnQueue } from '../client/turn-queue.ts';
+import type { Context } from './context.ts';
 import { ItemWatch } from './item-watch.ts';
-import { closeSignalOf } from './lifecycle.ts';
 import { type Lock, type LockOptions, type LockRequest, takeLock } from './lock.ts';
-import { onAbort, pause, unlessAborted, withAnySignal } from './pause.ts';
 import { advanceQueue, joinQueue, readQueue, type TicketQueue } from './tickets.ts';
-import { TurnQueue } from './turn-queue.ts';
 
 export interface WaitOptions extends LockOptions {
   /** Aborts the wait. */
@@ -26,22 +25,22 @@ const POLL_MS_PER_TICKET = 5;
 /** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
 const RELEASE_GRACE_MS = 500;
 
-/** Has an entry for each key that a client is waiting for, or holds after waiting. */
-const contenders = new WeakMap<Client, Map<string, Contender>>();
+export interface WaitContext extends Context {
+  /** Has an entry for each key that the client is waiting for, or holds after waiting. */
+  readonly contenders: Map<string, Contender>;
+}
 
 /** @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted */
 export async function waitForLock(
-  client: Client,
+  context: WaitContext,
   key: string,
   options: WaitOptions & LockRequest,
-  clock: Clock,
 ): Promise<Lock> {
   options.signal?.throwIfAborted();
-  const byKey = contenders.get(client) ?? new Map<string, Contender>();
-  contenders.set(client, byKey);
-  const contender = byKey.get(key) ?? new Contender(client, key, () => byKey.delete(key));
-  byKey.set(key, contender);
-  return contender.acquire(options, clock);
+  const { contenders } = context;
+  const contender = contenders.get(key) ?? new Contender(context, key, () => contenders.delete(key));
+  contenders.set(key, contender);
+  return contender.acquire(options);
 }
 
 /** Waits for a release, but only briefly once `signal` is aborted. Never rejects: an unreleased lock expires. */
@@ -53,7 +52,7 @@ export async function awaitRelease(release: Promise<unknown>, signal: AbortSigna
 
 /** Competes for one lock on behalf of all the calls of one client. */
 class Contender {
-  readonly #client: Client;
+  readonly #context: Context;
   readonly #key: string;
   readonly #localCallQueue: TurnQueue;
   /** Rejects the queued calls when the competing call fails. Otherwise they would time out one after another. */
@@ -62,8 +61,8 @@ class Contender {
   #ticketNumber = 0;
   #watch: ItemWatch | null = null;
 
-  constructor(client: Client, key: string, onIdle: () => void) {
-    this.#client = client;
+  constructor(context: Context, key: string, onIdle: () => void) {
+    this.#context = context;
     this.#key = key;
     this.#localCallQueue = new TurnQueue(() => {
       this.#stopWatching();
@@ -71,13 +70,13 @@ class Contender {
     });
   }
 
-  acquire(options: WaitOptions & LockRequest, clock: Clock): Promise<Lock> {
+  acquire(options: WaitOptions & LockRequest): Promise<Lock> {
     return withAnySignal(
-      [options.signal, closeSignalOf(this.#client), this.#failureController.signal],
+      [options.signal, this.#context.closeSignal, this.#failureController.signal],
       async (signal) => {
         await this.#localCallQueue.enter(signal);
         try {
-          return this.#keepTurnWhileHeld(await this.#competeForLock(options, signal, clock));
+          return this.#keepTurnWhileHeld(await this.#competeForLock(options, signal));
         } catch (error) {
           if (!signal.aborted) {
             this.#failureController.abort(error);
@@ -108,7 +107,8 @@ class Contender {
     this.#watch = null;
   }
 
-  async #competeForLock(request: LockRequest, signal: AbortSignal, clock: Clock): Promise<Lock> {
+  async #competeForLock(request: LockRequest, signal: AbortSignal): Promise<Lock> {
+    const { client, clock } = this.#context;
     /** When this waiter first saw the lock free at the current position of the queue. */
     let free: { readonly served: number; readonly sinceMs: number } | null = null;
     for (;;) {
@@ -117,7 +117,7 @@ class Contender {
       const { isHeld, queue } = await unlessAborted(this.#readLockAndJoinQueue(signal), signal);
       if (isHeld) {
         free = null;
-        this.#watch ??= new ItemWatch(this.#client, this.#key, clock);
+        this.#watch ??= new ItemWatch(client, this.#key, clock);
         await this.#watch.wait(signal);
         continue;
       }
@@ -129,19 +129,22 @@ class Contender {
         await pause(Math.min(remainingMs, ahead * POLL_MS_PER_TICKET), signal, clock);
         continue;
       }
-      const lock = await this.#takeUnlessAborted(request, queue, signal, clock);
+      const lock = await this.#takeUnlessAborted(request, queue, signal);
       if (lock !== null) return lock;
     }
   }
 
   /** Reads the lock and its queue, and takes a ticket if this client has to wait and has none. */
   async #readLockAndJoinQueue(signal: AbortSignal): Promise<{ readonly isHeld: boolean; readonly queue: TicketQueue }> {
-    const [item, queue] = await Promise.all([this.#client.getItem(this.#key), readQueue(this.#client, this.#key)]);
+    const [item, queue] = await Promise.all([
+      this.#context.client.getItem(this.#key),
+      readQueue(this.#context.client, this.#key),
+    ]);
     const isHeld = item !== null;
     if (this.#hasTicket(queue) || signal.aborted) return { isHeld, queue };
     const mustWait = isHeld || queue.issued > queue.served;
     // Without a ticket, for example because the store is full, a waiter tries whenever the lock is free.
-    const joined = mustWait ? await joinQueue(this.#client, this.#key).catch(() => null) : null;
+    const joined = mustWait ? await joinQueue(this.#context.client, this.#key).catch(() => null) : null;
     this.#ticketNumber = joined?.issued ?? 0;
     return { isHeld, queue: joined ?? queue };
   }
@@ -151,13 +154,8 @@ class Contender {
     return served < this.#ticketNumber && this.#ticketNumber <= issued;
   }
 
-  async #takeUnlessAborted(
-    request: LockRequest,
-    queue: TicketQueue,
-    signal: AbortSignal,
-    clock: Clock,
-  ): Promise<Lock | null> {
-    const taking = this.#tryTakeLock(request, queue, clock);
+  async #takeUnlessAborted(request: LockRequest, queue: TicketQueue, signal: AbortSignal): Promise<Lock | null> {
+    const taking = this.#tryTakeLock(request, queue);
     try {
       const lock = await unlessAborted(taking, signal);
       signal.throwIfAborted();
@@ -165,16 +163,17 @@ class Contender {
     } catch (error) {
       // After an abort, the write in flight may still take the lock.
       const released = taking.then((lock) => lock?.release());
-      await awaitRelease(released, signal, clock);
+      await awaitRelease(released, signal, this.#context.clock);
       throw error;
     }
   }
 
-  async #tryTakeLock(request: LockRequest, queue: TicketQueue, clock: Clock): Promise<Lock | null> {
-    const lock = await takeLock(this.#client, this.#key, request, clock);
+  async #tryTakeLock(request: LockRequest, queue: TicketQueue): Promise<Lock | null> {
+    const lock = await takeLock(this.#context, this.#key, request);
     if (lock === null) return null;
     // If this fails, the next waiter skips the ticket after a delay.
-    if (this.#hasTicket(queue)) await advanceQueue(this.#client, this.#key, queue, this.#ticketNumber).catch(() => {});
+    if (this.#hasTicket(queue))
+      await advanceQueue(this.#context.client, this.#key, queue, this.#ticketNumber).catch(() => {});
     this.#ticketNumber = 0;
     return lock.signal.aborted ? null : lock;
   }

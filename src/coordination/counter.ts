@@ -5,7 +5,7 @@
  * Such an item keeps that format, and each addition to it costs a read and a write.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client } from './api.ts';
+import type { Client } from '../client/api.ts';
 
 /** A counter that can go below 0. */
 export interface Counter {

@@ -5,15 +5,15 @@
  * The item belongs to the holder that wrote it last, which is recognized by the cas unique. In a graceful reload, a new
  * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
  */
-import { type Clock, repeat } from '../base/clock.ts';
+import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client, Item } from './api.ts';
-import { watchHeldItem } from './held-items.ts';
-import { closeSignalOf } from './lifecycle.ts';
+import type { Item } from '../client/api.ts';
+import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { onAbort } from '../client/pause.ts';
+import { renewItem } from '../client/wrappers.ts';
+import type { Context } from './context.ts';
+import { renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
-import { ClientClosed } from './nodes/outcomes.ts';
-import { onAbort } from './pause.ts';
-import { renewalIntervalMs, renewItem } from './renewal.ts';
 
 /** An item that exists for as long as its application runs. */
 export interface Hold {
@@ -31,13 +31,12 @@ const WATCHED_VALUE_BYTES_MAX = 4096;
 const RETRY_DELAY_MS = 250;
 
 export async function holdItem(
-  client: Client,
+  context: Context,
   key: string,
   value: string,
   { ttlSeconds }: LockOptions,
-  clock: Clock,
 ): Promise<Hold> {
-  const lease = new HoldLease(client, key, Buffer.from(value), ttlSeconds, clock);
+  const lease = new HoldLease(context, key, Buffer.from(value), ttlSeconds);
   await lease.start();
   const release = () => lease.release();
   return { signal: lease.signal, release, [Symbol.asyncDispose]: release };
@@ -46,11 +45,10 @@ export async function holdItem(
 class HoldLease {
   readonly #lostController = new AbortController();
   readonly signal: AbortSignal = this.#lostController.signal;
-  readonly #client: Client;
+  readonly #context: Context;
   readonly #key: string;
   readonly #value: Buffer;
   readonly #ttlSeconds: number;
-  readonly #clock: Clock;
   /** The cas unique of this holder's last write; null if it is unknown. */
   #lastWrittenCas: string | null = null;
   /** The functions that stop the background work; null while it is not running. */
@@ -59,38 +57,37 @@ class HoldLease {
   #renewalInFlight: Promise<void> | null = null;
   #cancelRetry = () => {};
 
-  constructor(client: Client, key: string, value: Buffer, ttlSeconds: number, clock: Clock) {
-    this.#client = client;
+  constructor(context: Context, key: string, value: Buffer, ttlSeconds: number) {
+    this.#context = context;
     this.#key = key;
     this.#value = value;
     this.#ttlSeconds = ttlSeconds;
-    this.#clock = clock;
   }
 
   async start(): Promise<void> {
     await this.#write('set');
-    const closing = closeSignalOf(this.#client);
-    if (closing?.aborted) throw new ClientClosed();
+    const { clock, closeSignal, heldItems } = this.#context;
+    if (closeSignal.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
     const onClosed = () => this.#markLost('the client was closed');
-    this.#cleanups = [repeat(this.#clock, renewalIntervalMs(this.#ttlSeconds), renew), onAbort(closing, onClosed)];
+    this.#cleanups = [repeat(clock, renewalIntervalMs(this.#ttlSeconds), renew), onAbort(closeSignal, onClosed)];
     if (this.#value.length > WATCHED_VALUE_BYTES_MAX) return;
     const item = { key: this.#key, value: this.#value.toString(), onChanged: renew, onClosed };
-    this.#cleanups.push(watchHeldItem(this.#client, item, this.#clock));
+    this.#cleanups.push(heldItems.watch(item));
   }
 
   async release(): Promise<void> {
     this.#stopBackgroundWork();
     // A renewal in flight may be re-creating the item.
     if (this.#renewalInFlight !== null) await this.#renewalInFlight;
-    if (this.#lastWrittenCas !== null) await this.#client.delete(this.#key, this.#lastWrittenCas);
+    if (this.#lastWrittenCas !== null) await this.#context.client.delete(this.#key, this.#lastWrittenCas);
   }
 
   /** Stores the value, and learns its cas unique from a pipelined read. */
   async #write(command: 'set' | 'add'): Promise<void> {
     const [result, item] = await Promise.all([
-      this.#client[command](this.#key, this.#value.toString(), { ttlSeconds: this.#ttlSeconds }),
-      this.#client.getItem(this.#key),
+      this.#context.client[command](this.#key, this.#value.toString(), { ttlSeconds: this.#ttlSeconds }),
+      this.#context.client.getItem(this.#key),
     ]);
     if (result !== false && item?.value.equals(this.#value)) this.#lastWrittenCas = item.unique;
   }
@@ -108,7 +105,7 @@ class HoldLease {
   async #renew(): Promise<void> {
     // Repeats if the item changes or expires between the read and the write.
     while (this.#cleanups !== null) {
-      const item = await this.#client.getItem(this.#key);
+      const item = await this.#context.client.getItem(this.#key);
       if (this.#cleanups === null) return;
       if (item === null) return this.#write('add');
       if (!item.value.equals(this.#value)) return this.#markLost('it was overwritten with a different value');
@@ -122,14 +119,15 @@ class HoldLease {
     // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
     // allows one second for rounding.
     if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return true;
-    const unique = await renewItem(this.#client, this.#key, item, this.#ttlSeconds);
+    const unique = await renewItem(this.#context.client, this.#key, item, this.#ttlSeconds);
     if (isOwner && unique !== null) this.#lastWrittenCas = unique;
     return unique !== null;
   }
 
   #handleRenewalError(error: unknown): void {
     if (error instanceof ClientClosed) this.#markLost('the client was closed');
-    else if (this.#cleanups !== null) this.#cancelRetry = this.#clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
+    else if (this.#cleanups !== null)
+      this.#cancelRetry = this.#context.clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
   }
 
   #markLost(reason: string): void {

@@ -1,5 +1,5 @@
 /** The calls that stream changes over a connection of their own: `follow` and `watch`. */
-import type { Change, Copy, FollowOptions } from './api.ts';
+import type { Change, FollowOptions, Subscription } from './api.ts';
 import {
   asRequired,
   BOOLEAN_RULE,
@@ -11,15 +11,15 @@ import {
   SIGNAL_RULE,
 } from './arguments.ts';
 import { markApplicationError } from './calls.ts';
-import { createJsonDecoder, createMirrorView } from './copy-view.ts';
-import { subscribe } from './follow.ts';
 import type { NodePool } from './nodes/pool.ts';
-import { watchStream } from './nodes/stream.ts';
+import { watchStream } from './nodes/watch-stream.ts';
+import { subscribe } from './subscription.ts';
+import { createJsonDecoder, createSubscriptionView } from './subscription-view.ts';
 
 const FOLLOW_OPTION_RULES: OptionRules<FollowOptions> = { signal: SIGNAL_RULE, exact: BOOLEAN_RULE };
 const WATCH_OPTION_RULES: OptionRules<{ signal: AbortSignal }> = { signal: asRequired(SIGNAL_RULE) };
 
-export class Subscriptions {
+export class Streams {
   readonly #pool: NodePool;
   readonly #keyPrefix: string;
   readonly #closingSignal: AbortSignal;
@@ -30,13 +30,15 @@ export class Subscriptions {
     this.#closingSignal = closing;
   }
 
-  async follow(prefix: string, options?: FollowOptions): Promise<Copy> {
-    const copy = await this.#subscribe(prefix, options);
-    return this.#keyPrefix === '' ? copy : createMirrorView(copy, this.#keyPrefix, (_, item) => item);
+  async follow(prefix: string, options?: FollowOptions): Promise<Subscription> {
+    const subscription = await this.#subscribe(prefix, options);
+    return this.#keyPrefix === ''
+      ? subscription
+      : createSubscriptionView(subscription, this.#keyPrefix, (_, item) => item);
   }
 
-  async followJson<Type>(prefix: string, options?: FollowOptions): Promise<Copy<Type>> {
-    return createMirrorView(await this.#subscribe(prefix, options), this.#keyPrefix, createJsonDecoder<Type>());
+  async followJson<Type>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>> {
+    return createSubscriptionView(await this.#subscribe(prefix, options), this.#keyPrefix, createJsonDecoder<Type>());
   }
 
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void> {
@@ -56,7 +58,7 @@ export class Subscriptions {
     return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closingSignal, signal]);
   }
 
-  #subscribe(prefix: string, options: FollowOptions = {}): Promise<Copy> {
+  #subscribe(prefix: string, options: FollowOptions = {}): Promise<Subscription> {
     checkOptions(options, FOLLOW_OPTION_RULES);
     const { signal, exact = false } = options;
     const stored = exact ? checkListedKey(prefix, this.#keyPrefix) : checkPrefix(prefix, this.#keyPrefix);

@@ -1,0 +1,104 @@
+/**
+ * Locks, elections, ephemeral items and counters. They work with any `Client`, including an application's wrapper.
+ * What the calls on one client share is in its `Context`, which is looked up here and passed down.
+ */
+import { systemClock } from '../base/clock.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
+import type { Client } from '../client/api.ts';
+import {
+  asRequired,
+  checkClient,
+  checkFunction,
+  checkOptions,
+  type OptionRules,
+  SECONDS_RULE,
+  SIGNAL_RULE,
+  TEXT_RULE,
+} from '../client/arguments.ts';
+import { type Counter, createCounter } from '../coordination/counter.ts';
+import { type Leadership, type LeadOptions, runForLeadership } from '../coordination/election.ts';
+import { type Hold, holdItem } from '../coordination/hold.ts';
+import { type Lock, type LockOptions, lockValueOf, takeLock } from '../coordination/lock.ts';
+import { type WaitContext, type WaitOptions, waitForLock } from '../coordination/lock-waiter.ts';
+import { createContext } from './context.ts';
+
+export type { Counter, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
+
+/** The leader reads its own value several times per second. */
+const LEADER_VALUE_BYTES_MAX = 1024;
+
+const HOLD_OPTION_RULES: OptionRules<LockOptions> = { ttlSeconds: asRequired(SECONDS_RULE) };
+const WAIT_OPTION_RULES: OptionRules<WaitOptions> = { ...HOLD_OPTION_RULES, signal: SIGNAL_RULE };
+const LEAD_OPTION_RULES: OptionRules<LeadOptions> = {
+  ...WAIT_OPTION_RULES,
+  value: {
+    expectation: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
+    accepts: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
+  },
+};
+
+/** The application may own the client object, so the context cannot be stored on it. */
+const contexts = new WeakMap<Client, WaitContext>();
+
+function contextOf(client: Client): WaitContext {
+  const context = contexts.get(client) ?? { ...createContext(client, systemClock), contenders: new Map() };
+  contexts.set(client, context);
+  return context;
+}
+
+/** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
+export async function tryLock(client: Client, key: string, options: LockOptions): Promise<Lock | null> {
+  checkClient(client);
+  checkOptions(options, WAIT_OPTION_RULES);
+  return takeLock(contextOf(client), key, options);
+}
+
+/**
+ * Waits for the lock `key`, and keeps it until it is released.
+ * @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted first
+ */
+export async function lock(client: Client, key: string, options: WaitOptions): Promise<Lock> {
+  checkClient(client);
+  checkOptions(options, WAIT_OPTION_RULES);
+  return waitForLock(contextOf(client), key, options);
+}
+
+/**
+ * Calls `work` whenever this candidate wins the election `key`. If it loses the leadership, the signal passed to `work`
+ * is aborted, and it becomes a candidate again once `work` has ended. Resolves when `work` returns while still leading,
+ * `signal` is aborted, or the client is closed. Keeps retrying while no node is reachable.
+ * @throws what `work` throws while it leads; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
+ */
+export async function lead(
+  client: Client,
+  key: string,
+  options: LeadOptions,
+  work: (leadership: Leadership) => Promise<void>,
+): Promise<void> {
+  checkClient(client);
+  checkOptions(options, LEAD_OPTION_RULES);
+  checkFunction('work', work);
+  return runForLeadership(contextOf(client), key, options, work);
+}
+
+/** Returns the `value` that the leader of the election `key` passed to `lead`: '' for none, null if nobody leads. */
+export async function currentLeader(client: Client, key: string): Promise<string | null> {
+  checkClient(client);
+  const text = await client.get(key);
+  return text === null ? null : lockValueOf(text);
+}
+
+/** Stores an ephemeral item, and renews it until it is released. If the process dies, it expires after `ttlSeconds`. */
+export async function hold(client: Client, key: string, value: string, options: LockOptions): Promise<Hold> {
+  checkClient(client);
+  checkOptions(options, HOLD_OPTION_RULES);
+  if (!TEXT_RULE.accepts(value))
+    throw new RaftkvError('REQUEST_INVALID', `the value must be text, not ${previewValue(value)}`);
+  return holdItem(contextOf(client), key, value, options);
+}
+
+/** Returns the counter `key`, which works like `Client.incr` but can go below 0. */
+export function counter(client: Client, key: string): Counter {
+  checkClient(client);
+  return createCounter(client, key);
+}
