@@ -27,6 +27,8 @@ export interface Keyspace {
   update(name: string, change: (item: Item) => Promise<string>, options: WriteOptions): Promise<void>;
   /** Sets the TTL of an item returned by `get`, unless the item has been written or deleted since. */
   renew(name: string, item: Item, options: WriteOptions): Promise<void>;
+  /** Like `renew`, but also replaces the value. */
+  replace(name: string, item: Item, value: string, options: WriteOptions): Promise<void>;
   delete(name: string): Promise<boolean>;
   entries(namePrefix: string): AsyncGenerator<readonly [name: string, item: Item]>;
   /** Lists names without transferring values, except for names that are too long for a key. */
@@ -80,6 +82,10 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     async renew(name, item, { ttlSeconds }) {
       const [key, value] = encode(name, item.value, {});
       await renewItem(client, key, { ...item, value: Buffer.from(value) }, ttlSeconds);
+    },
+    async replace(name, item, value, options) {
+      const [key, encoded, encodedOptions] = encode(name, value, options);
+      await client.cas(key, encoded, item.unique, encodedOptions);
     },
     delete: async (name) => client.delete(keyOf(name)),
     async *entries(namePrefix) {

@@ -3,7 +3,8 @@
  *
  * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
  * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
- * value is rewritten only if the request changed the cookie itself, which express-session does not count as a change.
+ * value is rewritten if the request changed the cookie itself, which express-session does not count as a change, and
+ * once per cookie lifetime for the 0.2.0 adapter (see `stringifyPadded`).
  */
 import { callbackify, isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
@@ -118,10 +119,13 @@ function withCallback<Result>(result: Promise<Result>, callback: Callback<Result
 }
 
 function openSessions(client: Client, options: SessionStoreOptions) {
-  const { prefix = 'session:', ttlSeconds = DAY_SECONDS, ttl = ttlSeconds, serializer = JSON } = options;
+  const { prefix = 'session:', ttlSeconds = DAY_SECONDS, ttl = ttlSeconds } = options;
   const { disableTTL = false, disableTouch = false } = options;
   const items = openKeyspace(client, prefix);
   const expiresWithCookie = !disableTTL && typeof ttl === 'number';
+  // Only sessions that are renewed, and stored as the 0.2.0 adapter would store them, need the padded date.
+  const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
+  const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   /** The cookie that each request's session object had when it was loaded or last saved. */
   const knownCookies = new WeakMap<object, CookieSettings>();
 
@@ -183,7 +187,12 @@ function openSessions(client: Client, options: SessionStoreOptions) {
         await items.update(id, replaceCookie, ttlOptions(ms));
       } else if (isExtension && isSameMaxAge(given, current)) {
         // No retry is needed: a write that gets in first sets a fresh TTL itself.
-        await items.renew(id, item, renewal);
+        if (isPadded && outlivesStoredDate(data, item)) {
+          Object.assign(stored.cookie, { expires: cookie.expires });
+          await items.replace(id, item, serializer.stringify(stored), renewal);
+        } else {
+          await items.renew(id, item, renewal);
+        }
       }
     },
     async all() {
@@ -197,6 +206,33 @@ function openSessions(client: Client, options: SessionStoreOptions) {
       return count;
     },
   };
+}
+
+/**
+ * The 0.2.0 adapter treats a session as expired once its stored `cookie.expires` has passed, whatever its TTL. That
+ * date is therefore stored one lifetime late, which leaves time for renewals that change only the TTL. The TTL still
+ * ends the session. The real date is in `cookie.exactExpires`, which express-session drops when 0.2.0 saves the cookie.
+ */
+function stringifyPadded(data: SessionData): string {
+  const msLeft = cookieMsLeft(data);
+  if (msLeft === null) return JSON.stringify(data);
+  const cookie: { readonly expires: string } = JSON.parse(JSON.stringify(data.cookie));
+  const expires = new Date(Date.now() + 2 * msLeft);
+  return JSON.stringify({ ...data, cookie: { ...cookie, expires, exactExpires: cookie.expires } });
+}
+
+function parsePadded(text: string): SessionData {
+  const data: SessionData & { readonly cookie?: { exactExpires?: string } } = JSON.parse(text);
+  if (data.cookie?.exactExpires === undefined) return data;
+  Object.assign(data.cookie, { expires: data.cookie.exactExpires });
+  delete data.cookie.exactExpires;
+  return data;
+}
+
+/** Whether the 0.2.0 adapter would expire the session in `item` before the cookie of `renewed` expires. */
+function outlivesStoredDate(renewed: SessionData, item: Item): boolean {
+  const storedMs = cookieMsLeft(JSON.parse(item.value.toString()));
+  return storedMs !== null && (cookieMsLeft(renewed) ?? 0) > storedMs;
 }
 
 /** Brings `cookie.expires` up to date with any renewals. Returns null if the session has expired. */
