@@ -78,6 +78,10 @@ export class StateMachine {
     return this.#state.store.bytes;
   }
 
+  get clientSessionCount(): number {
+    return this.#state.clientSessions.size;
+  }
+
   get totalItems(): number {
     return this.#state.totalItems;
   }

@@ -74,7 +74,7 @@ export type ContextWithMutable<Name extends keyof MutableContext> = Omit<Replica
 /** The read-only subset of the state machine that is available to all components. */
 type StateView = Readonly<
   Pick<StateMachine, 'appliedIndex' | 'isAtEntryBoundary' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
-    Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes'>
+    Pick<StateMachine, 'items' | 'totalItems' | 'clientSessionCount' | 'storeBytes'>
 >;
 
 export interface ReplicaTiming {

@@ -173,6 +173,8 @@ export interface ReplicaStatus {
   readonly storeBytes: number;
   /** Number of items ever stored, like memcached's `total_items`. */
   readonly totalItems: number;
+  /** Number of client sessions that are open in the cluster. */
+  readonly clientSessions: number;
   /** The cluster level (feature version) as of the last applied entry (docs/internals/formats.md). */
   readonly level: number;
   /** The upcoming cluster level. Null if this node is not the leader or no member supports a higher level. */

@@ -189,6 +189,7 @@ export class FakeReplica implements Replica {
       items: this.machine.items,
       storeBytes: this.machine.storeBytes,
       totalItems: this.machine.totalItems,
+      clientSessions: this.machine.clientSessionCount,
       level: this.machine.level,
       nextLevel: null,
       clusterTimeMs: this.machine.timeMs,

@@ -32,6 +32,7 @@ export function describeStatus(
     items: stateMachine.items,
     storeBytes: stateMachine.storeBytes,
     totalItems: stateMachine.totalItems,
+    clientSessions: stateMachine.clientSessionCount,
     level: stateMachine.level,
     nextLevel: levels.nextLevel(),
     clusterTimeMs: stateMachine.timeMs,

@@ -97,6 +97,10 @@ const GAUGES: MetricTable<number> = {
     help: 'The value of limits.storeBytesMax. Writes that would exceed it are rejected.',
     read: ({ storeBytesMax }) => storeBytesMax,
   },
+  raftkv_client_sessions: statusMetric(
+    'clientSessions',
+    'Number of client sessions open in the cluster, out of 1,024.',
+  ),
   raftkv_client_connections: clientMetric('connections', 'Number of open client connections.'),
   raftkv_client_connections_limit: clientMetric(
     'connectionsMax',

@@ -32,6 +32,7 @@ const replicaStatus: ReplicaStatus = {
   items: 1,
   storeBytes: 100,
   totalItems: 5,
+  clientSessions: 0,
   level: 4,
   nextLevel: null,
   clusterTimeMs: 1_700_000_000_000,

@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
+import { connect } from '../../../src/client/main.ts';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
@@ -8,6 +9,7 @@ import { createMetricsReader, type MeasuredComponents, type ReadingSources } fro
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
 import { newAuthority } from '../../support/certificates.ts';
+import { serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
@@ -65,6 +67,20 @@ describe('/metrics', () => {
       'raftkv_request_duration_seconds_sum{kind="read"} 20.006',
       'raftkv_request_duration_seconds_count{kind="read"} 4',
     ]);
+  });
+
+  it('reports the client sessions in use', async () => {
+    const { port, replica: store } = await serveStore();
+    const status = () => ({ ...store.status(), role: 'follower' as const });
+    const replica = { replica: { status, members: () => store.members() }, metrics: newMetrics() };
+    const read = createMetricsReader({ ...NO_PARTS, replica }, sourcesWith());
+    const client = connect({ nodes: [`127.0.0.1:${port}`] });
+    const before = await formatMetrics(read());
+    await client.set('a', 'x');
+    const during = await formatMetrics(read());
+    await client.close();
+    expect(samples(before, 'raftkv_client_sessions ')).toEqual(['raftkv_client_sessions 0']);
+    expect(samples(during, 'raftkv_client_sessions ')).toEqual(['raftkv_client_sessions 1']);
   });
 
   it('reports refused peers and the cluster level', async () => {
