@@ -1,12 +1,13 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { BatchDelay } from '../../src/replica/batch-delay.ts';
+import { createManualClock } from '../support/manual-clock.ts';
 
 /**
  * Returns the batch's decision in each iteration, given the pending `counts`, after a previous batch of size `before`.
  */
 function turnsAfter(before: number, counts: readonly number[], turnMs = 0): string[] {
   let asked: string[] = [];
-  const delay = new BatchDelay({ scheduleIterationEnd: () => asked.push('waits') });
+  const delay = new BatchDelay({ scheduleIterationEnd: () => asked.push('waits') }, createManualClock().clock);
   expect(delay.shouldWait(before, 0)).toBe(false);
   return counts.map((count, turn) => {
     asked = [];
@@ -33,7 +34,41 @@ describe('a batch', () => {
     expect(turnsAfter(3, [1, 3, 1, 1, 1])).toEqual(['waits', 'leaves', 'waits', 'waits', 'waits']);
   });
 
-  it('closes after half a millisecond even if requests keep arriving', () => {
-    expect(turnsAfter(100, [1, 2, 3, 4], 0.25)).toEqual(['waits', 'waits', 'waits', 'leaves']);
+  it('closes after a millisecond even if requests keep arriving', () => {
+    expect(turnsAfter(7, [1, 2, 3, 4], 0.4)).toEqual(['waits', 'waits', 'waits', 'leaves']);
+  });
+});
+
+describe('a batch on a busy node', () => {
+  function openBatch() {
+    const time = createManualClock();
+    const scheduleIterationEnd = vi.fn();
+    const delay = new BatchDelay({ scheduleIterationEnd }, time.clock);
+    delay.expectedRequests = 8;
+    for (let i = 0; i < 10; i++) expect(delay.shouldWait(1, 0)).toBe(true);
+    return { time, scheduleIterationEnd, delay };
+  }
+
+  it('sleeps instead of polling, and closes after a millisecond without requests', () => {
+    const { time, scheduleIterationEnd, delay } = openBatch();
+    expect(scheduleIterationEnd).not.toHaveBeenCalled();
+    time.advance(1);
+    expect(scheduleIterationEnd).toHaveBeenCalledTimes(1);
+    expect(delay.shouldWait(1, 1)).toBe(false);
+  });
+
+  it('is woken again if the timer fires early', () => {
+    const { time, scheduleIterationEnd, delay } = openBatch();
+    time.advance(1);
+    expect(delay.shouldWait(1, 0.9)).toBe(true);
+    time.advance(1);
+    expect(scheduleIterationEnd).toHaveBeenCalledTimes(2);
+  });
+
+  it('closes as soon as the expected requests are pending, and leaves no timer behind', () => {
+    const { time, scheduleIterationEnd, delay } = openBatch();
+    expect(delay.shouldWait(8, 0.1)).toBe(false);
+    time.advance(10);
+    expect(scheduleIterationEnd).not.toHaveBeenCalled();
   });
 });

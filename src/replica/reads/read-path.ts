@@ -47,7 +47,7 @@ export class ReadPath extends Component {
   /** Read groups waiting for the next ReadIndex request. Like every list of groups in this file, oldest first. */
   readonly #queuedGroups: ReadGroup[] = [];
   #inflight: InflightBatch | null = null;
-  readonly #delay = new BatchDelay(this.loop);
+  readonly #delay = new BatchDelay(this.loop, this.context.clock);
   readonly #confirmedBatches: ConfirmedBatch[] = [];
   /**
    * The next request id. Its random prefix keeps a response meant for an earlier process of this node from matching a

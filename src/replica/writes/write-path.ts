@@ -22,7 +22,7 @@ export class WritePath extends Component {
   #completions: WriteCompletion[] = [];
   /** When the iteration that opened the current batch ended, or `NEVER` until then. */
   #batchOpenedAtMs = NEVER;
-  readonly #delay = new BatchDelay(this.loop);
+  readonly #delay = new BatchDelay(this.loop, this.context.clock);
   /**
    * Writes rejected in this iteration. They are failed at its end, because `propose` must not call back synchronously.
    */
