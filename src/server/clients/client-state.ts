@@ -40,7 +40,7 @@ export class ClientState implements Client {
     this.#services = services;
     this.replica = services.replica;
     this.counters = services.counters;
-    this.levelCheck = new LevelCheck(connection.serveSoon);
+    this.levelCheck = new LevelCheck(services.replica, connection.serveSoon);
     this.session = new ConnectionSession(services.replica, services.commandSplitter);
     this.transaction = new ConnectionTransaction(this, services);
   }
@@ -53,8 +53,9 @@ export class ClientState implements Client {
     return this.#connection.user;
   }
 
+  /** A session is opened or resumed through the log, which also makes the node catch up. */
   get hasCaughtUp(): boolean {
-    return this.levelCheck.isDone || this.transaction.isOpen;
+    return this.levelCheck.isDone || this.session.isOpen;
   }
 
   get stream(): Stream | null {

@@ -7,9 +7,11 @@ import type { ReadCompletion, Replica } from '../../replica/replica.ts';
  */
 export class LevelCheck implements ReadCompletion {
   #state: 'idle' | 'pending' | 'done' | { readonly failure: Failure } = 'idle';
+  readonly #replica: Pick<Replica, 'read'>;
   readonly #onSettled: () => void;
 
-  constructor(onSettled: () => void) {
+  constructor(replica: Pick<Replica, 'read'>, onSettled: () => void) {
+    this.#replica = replica;
     this.#onSettled = onSettled;
   }
 
@@ -21,14 +23,16 @@ export class LevelCheck implements ReadCompletion {
     return this.#state === 'done';
   }
 
-  start(replica: Pick<Replica, 'read'>): void {
-    this.#state = 'pending';
-    replica.read(this);
-  }
-
-  /** Returns why the read has failed, or null. A failure is reported once, so that the next request tries again. */
-  takeFailure(): Failure | null {
-    if (typeof this.#state === 'string') return null;
+  /**
+   * Starts the read and returns null, unless the previous one has failed. That failure is returned once, so the request
+   * that waited for it fails, and the next one tries again.
+   */
+  startUnlessFailed(): Failure | null {
+    if (typeof this.#state === 'string') {
+      this.#state = 'pending';
+      this.#replica.read(this);
+      return null;
+    }
     const { failure } = this.#state;
     this.#state = 'idle';
     return failure;

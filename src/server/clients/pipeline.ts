@@ -87,6 +87,7 @@ export class Pipeline implements SlotOwner {
     if (stream !== null && request.command !== Command.noop) return this.#queueStatus('subscribed', request);
     const command = stream === null ? request.command : Command.current;
     const status = transaction.tryHandleLocally(request, input);
+    if (status === 'mustWait') return false;
     if (status !== null) return status === 'queued' || this.#queueStatus(status, request);
     if (isRefusing) {
       transaction.discard();
@@ -169,10 +170,8 @@ export class Pipeline implements SlotOwner {
 
   /** Starts the level check and makes the write wait for it. If the check has failed, the write fails as well. */
   #waitForClusterLevel(write: Request, input: Buffer): boolean {
-    const { levelCheck, replica } = this.#client;
-    const failure = levelCheck.takeFailure();
-    if (failure === null) levelCheck.start(replica);
-    else this.#addRequest(write.command, write, input).failure = failure;
+    const failure = this.#client.levelCheck.startUnlessFailed();
+    if (failure !== null) this.#addRequest(write.command, write, input).failure = failure;
     return failure !== null;
   }
 

@@ -10,10 +10,12 @@ import type { Grants } from '../access/grants.ts';
 import { buildWriteCommand } from '../requests/proposals.ts';
 import type { ConnectionReplyStatus } from '../requests/protocol.ts';
 import type { PortServices } from './connection-host.ts';
+import type { LevelCheck } from './level-check.ts';
 
 /** Enough for a few small commands. */
 const CAPACITY_BYTES_INITIAL = 256;
 
+type TransactionClient = Client & { readonly levelCheck: LevelCheck };
 type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
 
 /**
@@ -22,7 +24,7 @@ type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 
  * `commit`, because a client may send the whole transaction at once and expects a single reply.
  */
 export class ConnectionTransaction {
-  readonly #client: Client;
+  readonly #client: TransactionClient;
   readonly #host: TransactionHost;
   /** Null while no transaction is open. */
   #encoded: CommandList | null = null;
@@ -32,7 +34,7 @@ export class ConnectionTransaction {
   /** The error that `commit` will report; null while all commands are valid. */
   #commitError: ConnectionReplyStatus | null = null;
 
-  constructor(client: Client, host: TransactionHost) {
+  constructor(client: TransactionClient, host: TransactionHost) {
     this.#client = client;
     this.#host = host;
   }
@@ -51,10 +53,11 @@ export class ConnectionTransaction {
   }
 
   /**
-   * Handles a request that the transaction can settle without the cluster. Returns its reply, or `queued` for a
-   * buffered command. Returns null for any other request, which the caller must execute.
+   * Handles a request that the transaction can settle without the cluster. Returns its reply, `queued` for a
+   * buffered command, or `mustWait` until the cluster level is known. Returns null for any other request, which the
+   * caller must execute.
    */
-  tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | null {
+  tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | 'mustWait' | null {
     const { command } = parser;
     if (this.#encoded === null) {
       if (command === Command.commit || command === Command.abort || command === Command.check) return 'noTransaction';
@@ -72,8 +75,7 @@ export class ConnectionTransaction {
       this.discard();
       return 'ok';
     }
-    this.#bufferCommand(this.#encoded, parser, input);
-    return 'queued';
+    return this.#bufferCommand(this.#encoded, parser, input);
   }
 
   /** Completes a `begin` that had to wait until the node had caught up and knew the cluster level. */
@@ -117,17 +119,25 @@ export class ConnectionTransaction {
     return 'ok';
   }
 
-  #bufferCommand(commands: CommandList, parser: Request, input: Buffer): void {
-    if (this.#commitError !== null) return;
-    this.#commands.push(parser.command);
+  #bufferCommand(commands: CommandList, parser: Request, input: Buffer): 'queued' | 'mustWait' {
+    if (this.#commitError !== null) return 'queued';
     const cause = transactionRejectionOf(parser) ?? this.#admitAndEncode(commands, parser, input);
-    if (cause !== null) this.#commitError = { kind: 'notCommitted', position: this.#commands.length, cause };
+    if (cause === null) this.#commands.push(parser.command);
+    else if (cause === 'levelUnknown') {
+      if (this.#client.levelCheck.startUnlessFailed() === null) return 'mustWait';
+      this.#commitError = 'retry';
+    } else this.#commitError = { kind: 'notCommitted', position: this.#commands.length + 1, cause };
+    return 'queued';
   }
 
-  #admitAndEncode(commands: CommandList, parser: Request, input: Buffer): ConnectionReplyStatus | null {
+  #admitAndEncode(
+    commands: CommandList,
+    parser: Request,
+    input: Buffer,
+  ): ConnectionReplyStatus | 'levelUnknown' | null {
     const { limits, memory, prefixes } = this.#host;
     const verdict = admit(parser.command, parser, input, this.#client, this.#host);
-    if (typeof verdict === 'object') return verdict;
+    if (typeof verdict === 'object' || verdict === 'levelUnknown') return verdict;
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
     if (op === null) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);

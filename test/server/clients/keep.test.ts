@@ -110,6 +110,32 @@ describe('a node that has not applied the level entry yet', () => {
     expect(replica.get('k')?.value).toBe('old');
   });
 
+  it.each(['0', 'keep'])(
+    'catches up inside a transaction, so a set with the exptime %s keeps the TTL',
+    async (exptime) => {
+      const { replica, send } = await newStore(5);
+      const expiresAtMs = replica.get('k')?.expiresAtMs;
+      replica.hold = true;
+      const replies = send('begin', `set k 0 ${exptime} 1${exptime === '0' ? ' keepttl' : ''}`, 'x', 'commit');
+      while (replica.pendingReads + replica.pendingWrites === 0) await turn();
+      replica.machine.raiseLevel(highestSupportedLevel());
+      replica.release();
+      expect(await replies).toEqual(['OK', 'STORED', 'COMMITTED 2']);
+      expect(replica.get('k')?.expiresAtMs).toBe(expiresAtMs);
+    },
+  );
+
+  it('commits no part of a transaction if it cannot catch up', async () => {
+    const { replica, send } = await newStore(5);
+    replica.hold = true;
+    const replies = send('begin', 'delete a', 'set k 0 0 1 keepttl', 'x', 'delete b', 'commit');
+    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
+    replica.fail('timeout');
+    replica.release();
+    expect(await replies).toEqual(['OK', 'SERVER_ERROR no quorum']);
+    expect(replica.proposals).toEqual([]);
+  });
+
   it('fails the write if it cannot catch up, and then serves the next one', async () => {
     const { replica, send } = await newStore(5);
     replica.hold = true;
