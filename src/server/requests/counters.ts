@@ -59,7 +59,7 @@ export function countResult(slot: Slot, counters: Counters): void {
 }
 
 function count(group: CounterGroup, code: ResultCode, slot: Slot, counters: Counters): void {
-  const isHit = code !== 'notFound';
+  const isMiss = code === 'notFound';
   switch (group) {
     case 'setOrCas':
       count(isCompareAndSet(slot.meta) ? 'cas' : 'set', code, slot, counters);
@@ -84,22 +84,22 @@ function count(group: CounterGroup, code: ResultCode, slot: Slot, counters: Coun
       counters.cmd_set++;
       if (code === 'stored') counters.cas_hits++;
       else if (code === 'exists') counters.cas_badval++;
-      else if (!isHit) counters.cas_misses++;
+      else if (isMiss) counters.cas_misses++;
       break;
     case 'delete':
       if (code === 'deleted') counters.delete_hits++;
-      else if (code === 'exists' || !isHit) counters.delete_misses++;
+      else if (code === 'exists' || isMiss) counters.delete_misses++;
       break;
     case 'incr':
-      if (isHit) counters.incr_hits++;
-      else counters.incr_misses++;
+      if (code === 'number') counters.incr_hits++;
+      else if (isMiss) counters.incr_misses++;
       break;
     case 'decr':
-      if (isHit) counters.decr_hits++;
-      else counters.decr_misses++;
+      if (code === 'number') counters.decr_hits++;
+      else if (isMiss) counters.decr_misses++;
       break;
     case 'touch':
-      countTouch(isHit, counters);
+      if (code === 'touched' || isMiss) countTouch(!isMiss, counters);
       break;
     case 'flush':
       counters.cmd_flush++;

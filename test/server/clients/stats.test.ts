@@ -92,6 +92,13 @@ describe('stats', () => {
     expect(statsOf(await converse(port, 'stats\r\n'))).toMatchObject({ cmd_set: '4', cas_badval: '1' });
   });
 
+  it('counts arithmetic on text as neither a hit nor a miss', async () => {
+    const { port } = await serveStore();
+    await converse(port, 'set a 0 0 1\r\nx\r\nincr a 1\r\ndecr a 1\r\nma a\r\n');
+    const stats = statsOf(await converse(port, 'stats\r\n'));
+    expect(stats).toMatchObject({ incr_hits: '0', incr_misses: '0', decr_hits: '0', decr_misses: '0' });
+  });
+
   it('counts what the clients of this node did', async () => {
     const { port } = await serveStore({ itemBytesMax: 1000 });
     await converse(
