@@ -138,6 +138,7 @@ class LockLease {
       if (!current?.value.equals(this.#item.value)) return this.#handleChanged();
       if (this.#cleanups === null) return;
       const unique = await renewItem(this.#context.client, this.#key, current, this.#ttlSeconds);
+      this.#renewalError = undefined;
       if (unique !== null && this.#cleanups !== null) this.#setDeadline(startMs);
     } catch (error) {
       // The next renewal may succeed. If none does, this error is the cause of the loss.

@@ -126,6 +126,19 @@ describe('a lock', () => {
     expect(time.pending()).toBe(0);
   });
 
+  it('does not blame its loss on a failed renewal that a later one made up for', async () => {
+    const store = await newLibraryClient();
+    const flaky = { ...store };
+    const { lock, renew } = await newLock(flaky);
+    flaky.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
+    await renew();
+    flaky.getItem = store.getItem;
+    await renew();
+    await store.delete('job');
+    await renew();
+    expect([lock.signal.reason.code, lock.signal.reason.cause]).toEqual(['LOCK_LOST', undefined]);
+  });
+
   it('is not returned if acquiring it took its whole TTL', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
