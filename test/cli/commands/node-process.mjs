@@ -28,6 +28,7 @@ const pretend = async (_config, nodeId, { onEvent, interrupted, logger }) => {
   if (behavior === 'is busy') {
     setImmediate(() => {
       // Block the event loop until the test writes a byte.
+      logger.warn({}, 'blocked');
       readSync(0, Buffer.alloc(1));
       onEvent({ kind: 'leaderChanged', leader: 0, term: 5 });
     });

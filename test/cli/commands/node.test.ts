@@ -264,7 +264,7 @@ describe.concurrent('raftkv node under a spawner', () => {
 
   it('stops gracefully when the spawner exits while a message is being sent', async () => {
     const node = run('is busy', { spawner: true });
-    await node.until('serving');
+    await node.until('blocked');
     const disconnected = once(node.child, 'disconnect');
     node.child.disconnect();
     await disconnected;
