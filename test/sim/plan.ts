@@ -275,12 +275,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       ...new Random(seed, 10).pick([{}, { longWorkMs: 0, applyStepBytes: 1 }]),
     },
     smallWriteBytesMax: new Random(seed, 15).pick([0, 100, 16 * KIB]),
-    inParts: new Random(seed, 17).pick([
-      IN_ONE_PIECE,
-      IN_ONE_PIECE,
-      { largeCommandBytes: 1, partBytesMax: 30 },
-      SOME_IN_PARTS,
-    ]),
+    inParts: partsOf(new Random(seed, 17), sustainedFault),
     hashInterval: random.pick([8, 64]),
     faults: isMixed ? withUpgrades(upgrading, randomFaults) : randomFaults,
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
@@ -303,6 +298,13 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     keys: random.pick([1, 3, 8]),
     operationsMax: OPERATIONS_MAX,
   };
+}
+
+function partsOf(random: Random, sustainedFault: SustainedFaultKind | null): Plan['inParts'] {
+  const parts = random.pick([IN_ONE_PIECE, IN_ONE_PIECE, { largeCommandBytes: 1, partBytesMax: 30 }, SOME_IN_PARTS]);
+  // These faults saturate the disks with large values. Tiny parts would turn that into over 100,000 log entries.
+  const isSaturating = sustainedFault === 'diskSlow' || sustainedFault === 'disksChange';
+  return isSaturating ? { ...parts, partBytesMax: KIB } : parts;
 }
 
 function sustainedFaultOf(random: Random, nodes: number): SustainedFaultKind | null {
