@@ -15,12 +15,12 @@ import {
   SIGNAL_RULE,
   TEXT_RULE,
 } from '../client/arguments.ts';
-import { type Counter, createCounter } from '../coordination/counter.ts';
-import { type Leadership, type LeadOptions, runForLeadership } from '../coordination/election.ts';
-import { type Hold, holdItem } from '../coordination/hold.ts';
-import { type Lock, type LockOptions, lockValueOf, takeLock } from '../coordination/lock.ts';
-import { type WaitContext, type WaitOptions, waitForLock } from '../coordination/lock-waiter.ts';
 import { createContext } from './context.ts';
+import { type Counter, createCounter } from './counter.ts';
+import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
+import { type Hold, holdItem } from './hold.ts';
+import { type Lock, type LockOptions, lockValueOf, takeLock } from './lock.ts';
+import { type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
 
 export type { Counter, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
