@@ -302,7 +302,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
 
 function partsOf(random: Random, sustainedFault: SustainedFaultKind | null): Plan['inParts'] {
   const parts = random.pick([IN_ONE_PIECE, IN_ONE_PIECE, { largeCommandBytes: 1, partBytesMax: 30 }, SOME_IN_PARTS]);
-  // These faults saturate the disks with large values. Tiny parts would turn that into over 100,000 log entries.
+  // These faults saturate the disks with writes. Tiny parts would multiply those into over 100,000 log entries.
   const isSaturating = sustainedFault === 'diskSlow' || sustainedFault === 'disksChange';
   return isSaturating ? { ...parts, partBytesMax: KIB } : parts;
 }
