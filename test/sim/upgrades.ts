@@ -63,7 +63,8 @@ export class Upgrades {
     };
     const isMajority = (binary: Binary | null) => {
       const canVote = ({ core }: SimNode) => core !== null && !isIneligible(core);
-      const votes = new Map(this.#nodes.map((node) => [node.id, node.binary === binary && canVote(node)]));
+      // What counts is the running version. A node that is still starting ignores the stop that would replace it.
+      const votes = new Map(this.#nodes.map((node) => [node.id, node.incarnation?.binary === binary && canVote(node)]));
       return jointVoteResult(voters, votersOutgoing, votes) === 'won';
     };
     return !isMajority(newer) && !isMajority(older);
