@@ -89,8 +89,12 @@ export function sustainFault(
   const mustServe = (what: 'read' | 'write', firstId: number) => {
     const probes = others.map((node, i) => new Probe(firstId + i, what, world, plan, node, history));
     for (const probe of probes) probe.begin();
-    const limitMs = world.nowMs + RECOVERY_TIMEOUTS_MAX * electionTimeoutMs;
-    world.run(limitMs, () => probes.every(({ done }) => done));
+    const { bulkFrames } = network;
+    const wait = () =>
+      world.run(world.nowMs + RECOVERY_TIMEOUTS_MAX * electionTimeoutMs, () => probes.every(({ done }) => done));
+    wait();
+    // On a slow network, a snapshot in tiny chunks takes several election timeouts, during which its node cannot serve.
+    if (network.bulkFrames > bulkFrames) wait();
     const left = probes.filter(({ done }) => !done).map(({ node }) => node.id);
     // A node whose disk filled up first may lack entries that the others still had space for.
     if (left.length <= (kind === 'allFull' ? (nodes.length - 1) / 2 : 0) || world.violation !== null) return;
