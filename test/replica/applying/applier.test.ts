@@ -364,6 +364,17 @@ describe('the applier', () => {
     expect(fatal).toEqual([]);
   });
 
+  it('reads no uncommitted entries from disk, because a new leader may still replace them', async () => {
+    setUp(1000);
+    appendSets(50);
+    commit(5);
+    applier.applyCommitted();
+    await wal.answerReads();
+    expect(stateMachine.appliedIndex).toBe(5);
+    commit(6);
+    expect([apply(), wal.readsWaiting]).toEqual([0, 1]);
+  });
+
   it('continues from memory with entries that arrive during a disk read', async () => {
     setUp(4000);
     appendSets(50);

@@ -418,6 +418,25 @@ describe('a follower that was offline for too long', () => {
     expect(deaths).toBeLessThan(installs);
   });
 
+  it('resets its WAL at startup if it crashed right after storing the snapshot', async () => {
+    const cluster = await start();
+    await leaveBehind(cluster);
+    const isStored = () => filesOf(cluster, 3).some((path) => path.endsWith('.snapshot'));
+    const died = killAt(cluster, 3, 1, isStored);
+    cluster.rejoin(3);
+    await cluster.run(ELECTION_MS);
+    expect(died()).toBe(true);
+    await cluster.restart(3);
+    await write(cluster, cluster.leader(), 3);
+    await cluster.run(ELECTION_MS);
+    // A gap between the old entries and the new ones would show at the next startup.
+    cluster.kill(3);
+    await cluster.restart(3);
+    expect(cluster.replica(3).status().lifecycle).toBe('normal');
+    await cluster.run(ELECTION_MS);
+    expectSame(cluster);
+  });
+
   it('waits until its disk has space for the snapshot', async () => {
     const cluster = await start();
     await leaveBehind(cluster);

@@ -292,10 +292,11 @@ this.context.wal.append({`,
   },
   {
     name: 'applier-skips',
-    fault: 'skips entries read from disk as if it had applied them',
+    fault: 'reads uncommitted entries from disk, and applies them even if they are replaced',
     file: 'replica/applying/applier.ts',
     within: '#readAfter',
     find: 'const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);',
     replace: 'const last = Math.min(log.lastIndex, log.firstCachedIndex - 1);',
+    test: 'test/replica/applying/applier.test.ts',
   },
 ];

@@ -239,5 +239,6 @@ await file.moveTo(info.path);`,
     within: '#scheduleRetry',
     find: 'if (!this.#isStopped) this.#onProgress();',
     replace: '',
+    test: 'test/storage/wal/full.test.ts',
   },
 ];
