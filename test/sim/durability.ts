@@ -29,10 +29,10 @@ interface DurableState {
   /** The last index that is durable in the log. */
   index: number;
   /**
-   * The index of an installed snapshot while the WAL has not yet been reset to start after it; otherwise 0. The
-   * snapshot must not be acknowledged before the reset.
+   * While the WAL has not yet been reset to start after an installed snapshot: the previous value of `index`.
+   * Otherwise null. The snapshot must not be acknowledged before the reset.
    */
-  installing: number;
+  indexBeforeInstall: number | null;
 }
 
 export class Durability {
@@ -55,7 +55,7 @@ export class Durability {
    * with a corrupt disk may have lost data, but must then have a new directory id.
    */
   started(core: Core): void {
-    const written = { core, term: core.term, vote: core.vote, index: core.log.lastIndex, installing: 0 };
+    const written = { core, term: core.term, vote: core.vote, index: core.log.lastIndex, indexBeforeInstall: null };
     this.#nodes.set(core.id, written);
     this.#submittedTerms.set(core, core.term);
     this.#adopt(written);
@@ -93,7 +93,7 @@ export class Durability {
     const { term, index, hardState } = input;
     if (hardState !== null) {
       // A WAL reset after a snapshot always includes a hard state.
-      Object.assign(written, { term: hardState.term, vote: hardState.vote, installing: 0 });
+      Object.assign(written, { term: hardState.term, vote: hardState.vote, indexBeforeInstall: null });
       this.#voted(core, hardState.term, hardState.vote);
     }
     if (index > written.index && core.log.termAt(index) === term) written.index = index;
@@ -130,8 +130,8 @@ export class Durability {
     // The snapshot is durable, and so are the entries it covers.
     const { install } = effects;
     if (install !== null) {
+      if (install.resetLog) written.indexBeforeInstall ??= written.index;
       written.index = install.resetLog ? install.index : Math.max(written.index, install.index);
-      if (install.resetLog) written.installing = install.index;
     }
     if (core.log.persistedIndex > written.index) {
       this.#fail(
@@ -150,11 +150,11 @@ export class Durability {
     if (core.role === 'leader' && commitIndex > before.commitIndex) this.#checkCommitted(core, commitIndex);
   }
 
-  #compare({ core: before, term, vote, index, installing }: DurableState, now: DurableState): void {
+  #compare({ core: before, term, vote, index, indexBeforeInstall }: DurableState, now: DurableState): void {
     const { core } = now;
-    // If a snapshot is corrupted before the WAL is reset to start after it, the log is empty, as it was before the
-    // snapshot arrived.
-    const isForgotten = installing > 0 && core.eligibility.lifecycle === 'recovering' && core.log.lastIndex === 0;
+    // If a snapshot is corrupted before the WAL is reset to start after it, the log is as it was before the snapshot
+    // arrived.
+    const isForgotten = indexBeforeInstall !== null && core.log.lastIndex >= indexBeforeInstall;
     // A snapshot covers the entries before the start of the log.
     const termBefore = before.log.termAt(index);
     const isLost = index > core.log.snapshotIndex && termBefore !== -1 && core.log.termAt(index) !== termBefore;
