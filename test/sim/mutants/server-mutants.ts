@@ -76,6 +76,7 @@ request.noreply = true;`,
     within: 'WRITE_FAILURES',
     find: 'stopping: replies.WRITE_NODE_STOPPING',
     replace: "stopping: Buffer.from('STORED\\r\\n')",
+    test: 'test/server/protocols/text-replies.test.ts',
   },
   {
     name: 'parts-passed',
