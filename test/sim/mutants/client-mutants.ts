@@ -9,6 +9,7 @@ export const clientMutants: readonly Mutant[] = [
     within: 'start',
     find: 'const needsProbe =',
     replace: 'this.#calls.discardSessionReads(); const needsProbe =',
+    test: 'test/client/sessions.test.ts',
   },
   {
     name: 'write-repeated-in-new-session',
@@ -17,6 +18,7 @@ export const clientMutants: readonly Mutant[] = [
     within: '#abandonSession',
     find: 'this.#calls.fail(call, reason);',
     replace: "this.#calls.recover(call, 'response-lost', reason);",
+    test: 'test/client/sessions.test.ts',
   },
   {
     name: 'early-failover-resends-without-session',
