@@ -52,6 +52,15 @@ async function convertToCommonJs(entries) {
   });
 }
 
+/**
+ * V8 keeps a program's source in memory, and needs two bytes per character if a single one is outside Latin-1. esbuild
+ * escapes such characters except in comments and regular expressions, where an escape is valid too.
+ */
+function escapeNonAscii(file) {
+  const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  writeFileSync(file, readFileSync(file, 'utf8').replace(/[\u0080-\uffff]/g, toEscape));
+}
+
 const options = {
   outdir: OUT,
   bundle: true,
@@ -102,6 +111,7 @@ await build({
   // `import()` would start the ES module loader, which a node does not otherwise need.
   supported: { 'dynamic-import': false },
 });
+escapeNonAscii(`${OUT}/node.cjs`);
 await build({
   ...commonJs,
   outExtension: { '.js': '.cjs' },

@@ -1,3 +1,4 @@
+import { isAscii } from 'node:buffer';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -59,6 +60,17 @@ it('runs a node in strict mode, with constants and classes that V8 can treat as 
   expect(names.filter((name) => /^(kv|raft|replica|storage|transport|memcached|server\/clients)\//.test(name))).toEqual(
     [],
   );
+});
+
+it("keeps a node's program in ASCII, which V8 stores in one byte per character", () => {
+  expect(isAscii(readFileSync(resolve(import.meta.dirname, '../../dist/node.cjs')))).toBe(true);
+});
+
+it("loads a node's program without locale data", async () => {
+  const preload = join(folder, 'without-intl.cjs');
+  writeFileSync(preload, 'delete globalThis.Intl;');
+  const result = await raftkv(['node', '--help'], { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` });
+  expect(result).toMatchObject({ code: 0, stderr: '' });
 });
 
 describe('the help', () => {

@@ -1,28 +1,38 @@
 /** Formats numbers for display, with grouped digits, a unit and only the significant decimals. */
 
-const wholeNumberFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
-const oneDigitFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
-const twoDigitsFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
-const compactNumberFormat = new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 });
+/**
+ * Creates the formatter on first use. The first one loads about 4 MiB of locale data, and a node imports this module
+ * without ever formatting a number.
+ */
+function numberFormatter(options: Intl.NumberFormatOptions): (value: number) => string {
+  let formatter: Intl.NumberFormat | undefined;
+  return (value) => {
+    formatter ??= new Intl.NumberFormat('en', options);
+    return formatter.format(value);
+  };
+}
 
-export const countText = (count: number): string => wholeNumberFormat.format(count);
+const oneDecimalText = numberFormatter({ maximumFractionDigits: 1 });
+const twoDecimalsText = numberFormatter({ maximumFractionDigits: 2 });
+
+export const countText = numberFormatter({ maximumFractionDigits: 0 });
 
 /** Formats a count in few characters: `950`, `12.5K`, `3M`. */
-export const shortCountText = (count: number): string => compactNumberFormat.format(count);
+export const shortCountText = numberFormatter({ notation: 'compact', maximumFractionDigits: 1 });
 
 /** Placeholder shown when a value is not available. */
 export const UNKNOWN_PLACEHOLDER = '–';
 
 export function rateText(perSecond: number | null): string {
   if (perSecond === null) return UNKNOWN_PLACEHOLDER;
-  return perSecond < 10 ? oneDigitFormat.format(perSecond) : countText(perSecond);
+  return perSecond < 10 ? oneDecimalText(perSecond) : countText(perSecond);
 }
 
 export function millisecondsText(ms: number | null): string {
   if (ms === null) return UNKNOWN_PLACEHOLDER;
-  if (ms < 1) return `${twoDigitsFormat.format(ms)} ms`;
-  if (ms < 10) return `${oneDigitFormat.format(ms)} ms`;
-  return ms < 1000 ? `${countText(ms)} ms` : `${oneDigitFormat.format(ms / 1000)} s`;
+  if (ms < 1) return `${twoDecimalsText(ms)} ms`;
+  if (ms < 10) return `${oneDecimalText(ms)} ms`;
+  return ms < 1000 ? `${countText(ms)} ms` : `${oneDecimalText(ms / 1000)} s`;
 }
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
@@ -30,7 +40,7 @@ const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 export function bytesText(bytes: number): string {
   const step = bytes < 1 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
   const amount = bytes / 1024 ** step;
-  return `${amount < 10 ? oneDigitFormat.format(amount) : countText(amount)} ${BYTE_UNITS[step]}`;
+  return `${amount < 10 ? oneDecimalText(amount) : countText(amount)} ${BYTE_UNITS[step]}`;
 }
 
 const MINUTE_SECONDS = 60;
