@@ -10,7 +10,7 @@ import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader }
  * than copying them.
  */
 const COPIED_PART_BYTES_MAX = 2048;
-/** Size of the slab into which small buffers are copied. A full slab is replaced with a new one. */
+/** Size of the slab into which small buffers are copied. It is replaced only if it fills up with unsent frames. */
 const SLAB_BYTES = 64 * 1024;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
@@ -59,6 +59,7 @@ export class Outbox {
     const frameBytes = FRAME_HEADER_BYTES + payloadBytes;
     if (this.bufferedBytes + frameBytes > this.bufferedBytesMax) return false;
 
+    if (this.bufferedBytes === 0) this.#rewindSlab();
     this.#reserve(FRAME_HEADER_BYTES);
     writeFrameHeader(this.#slab, this.#slabEnd, type, parts, payloadBytes);
     this.#slabEnd += FRAME_HEADER_BYTES;
@@ -79,9 +80,10 @@ export class Outbox {
     this.#queuedBytes = 0;
     const socket = this.#socket;
     if (!socket.writable) return;
-    socket.cork();
+    // Corking joins the chunks into one system call, but makes the stream queue them first.
+    if (ready.length > 1) socket.cork();
     for (const chunk of ready) socket.write(chunk);
-    socket.uncork();
+    if (ready.length > 1) socket.uncork();
   }
 
   /** Moves the slab's pending bytes to `#chunks`. */
@@ -94,6 +96,11 @@ export class Outbox {
     if (this.#slab.length - this.#slabEnd >= bytes) return;
     this.#queueSlabBytes();
     this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
+    this.#rewindSlab();
+  }
+
+  /** The socket must not hold any part of the slab, or later frames would overwrite bytes that it has yet to send. */
+  #rewindSlab(): void {
     this.#slabStart = 0;
     this.#slabEnd = 0;
   }
