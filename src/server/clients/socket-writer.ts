@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Job } from '../../base/background-scheduler.ts';
 import type { LargeValue } from '../../requests/output.ts';
+import { EMPTY_REPLY } from '../../requests/request.ts';
 import type { PortServices } from './connection-host.ts';
 
 type WriterHost = Pick<PortServices, 'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'scheduler'>;
@@ -112,12 +113,16 @@ export class SocketWriter {
       this.chargeUnsentBytes();
       return;
     }
-    socket.write(output.bufferedBytes(), this.#onWriteComplete);
+    // Node.js defers a write's callback with `process.nextTick`, even if the kernel accepts the bytes at once. It nearly
+    // always does, so the callback goes with an empty write afterward, if at all. TLS writes never complete at once.
+    const isTls = 'encrypted' in socket;
+    socket.write(output.bufferedBytes(), isTls ? this.#onWriteComplete : undefined);
     if (socket.writableLength === 0) {
       // The kernel has copied everything, so the buffer can be reused.
       output.clear();
       return;
     }
+    if (!isTls) socket.write(EMPTY_REPLY, this.#onWriteComplete);
     this.#isWaitingForDrain = true;
     this.#unusedBufferBytes = output.underlyingBuffer.length - socket.writableLength;
     output.detachBuffer();

@@ -36,14 +36,23 @@ class SlowReader {
   }
 }
 
+function newHost(canContinue: () => boolean) {
+  return {
+    clock: systemClock,
+    limits: DEFAULT_CLIENT_LIMITS,
+    output: new Output(),
+    counters: newCounters(),
+    memory: new PortMemory(1e9, systemClock, [], () => {}),
+    replica: new FakeReplica(),
+    scheduler: { canContinue } as unknown as BackgroundScheduler,
+  };
+}
+
 /** Writes replies of random lengths to several clients in turn, and returns each client's expected and actual bytes. */
 function serveInTurns(seed: number) {
   const random = new Random(seed);
-  const output = new Output();
-  const memory = new PortMemory(1e9, systemClock, [], () => {});
-  const scheduler = { canContinue: () => random.below(3) > 0 } as unknown as BackgroundScheduler;
-  const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
-  const host = { ...shared, replica: new FakeReplica(), scheduler };
+  const host = newHost(() => random.below(3) > 0);
+  const { output } = host;
   const clients = ['a', 'b', 'c'].map((letter) => {
     const reader = new SlowReader(random);
     return {
@@ -81,19 +90,42 @@ it('gives each client its own replies, whatever their lengths and however slowly
   }
 });
 
+it.each([
+  { socket: 'a plain socket that accepts the reply at once', fields: {}, isSlow: false, writes: [[5, false]] },
+  {
+    socket: 'a plain socket that buffers the reply',
+    fields: {},
+    isSlow: true,
+    writes: [
+      [5, false],
+      [0, true],
+    ],
+  },
+  { socket: 'a TLS socket', fields: { encrypted: true }, isSlow: true, writes: [[5, true]] },
+])('asks for a write callback only if it has to wait: $socket', ({ fields, isSlow, writes }) => {
+  const calls: [bytes: number, hasCallback: boolean][] = [];
+  const socket = {
+    ...fields,
+    writable: true,
+    writableLength: 0,
+    write(bytes: Buffer, callback?: () => void) {
+      calls.push([bytes.length, callback !== undefined]);
+      if (isSlow) this.writableLength += bytes.length;
+    },
+  };
+  const host = newHost(() => true);
+  host.output.latin1('END\r\n');
+  new SocketWriter(socket as unknown as Socket, host, { serve() {} }, () => {}).send();
+  expect(calls).toEqual(writes);
+});
+
 it('resumes a large value when the client has read, however few bytes were buffered', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const socket = connect({ host: '127.0.0.1', port: (server.address() as AddressInfo).port });
   const [[client]] = await Promise.all([once(server, 'connection'), once(socket, 'connect')]);
-  const output = new Output();
-  const memory = new PortMemory(1e9, systemClock, [], () => {});
-  const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
-  const host = {
-    ...shared,
-    replica: new FakeReplica(),
-    scheduler: { canContinue: () => true } as unknown as BackgroundScheduler,
-  };
+  const host = newHost(() => true);
+  const { output, memory } = host;
   // Nothing listens for 'drain', which is not emitted for a few bytes.
   const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
   const value = Buffer.alloc(32 * 1024 * 1024, 'value');
