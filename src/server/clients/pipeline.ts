@@ -171,7 +171,8 @@ export class Pipeline implements SlotOwner {
   /** Starts the level check and makes the write wait for it. If the check has failed, the write fails as well. */
   #waitForClusterLevel(write: Request, input: Buffer): boolean {
     const failure = this.#client.levelCheck.startUnlessFailed();
-    if (failure !== null) this.#addRequest(write.command, write, input).failure = failure;
+    // The write was never proposed, so it must not fail as a write, whose outcome would be reported as unknown.
+    if (failure !== null) this.#addRequest(Command.reply, write, input).failure = failure;
     return failure !== null;
   }
 

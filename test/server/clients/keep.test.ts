@@ -136,14 +136,14 @@ describe('a node that has not applied the level entry yet', () => {
     expect(replica.proposals).toEqual([]);
   });
 
-  it('fails the write if it cannot catch up, and then serves the next one', async () => {
+  it('fails the write with a known outcome if it cannot catch up, and then serves the next one', async () => {
     const { replica, send } = await newStore(5);
     replica.hold = true;
     const replies = send('set a 0 0 1 keepold', 'x', 'set b 0 0 1 keepold', 'x', 'set c 0 0 1 keepold', 'x');
     while (replica.pendingReads + replica.pendingWrites === 0) await turn();
     replica.fail('timeout');
     replica.release();
-    expect(await replies).toEqual(['SERVER_ERROR no quorum: outcome unknown', 'STORED', 'STORED']);
+    expect(await replies).toEqual(['SERVER_ERROR no quorum', 'STORED', 'STORED']);
     expect([replica.proposals, replica.reads]).toEqual([['set b', 'set c'], 2]);
   });
 });
