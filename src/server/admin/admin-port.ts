@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { type ListenOptions, listen } from '../../base/addresses.ts';
@@ -185,8 +186,10 @@ async function openPort(
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
     const { permission, handle } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
-    if ('status' in caller) sendResponse(request, response, caller);
-    else void runHandler(() => handle(request, response, caller), path, response, options.logger);
+    if ('status' in caller) return sendResponse(request, response, caller);
+    const run = () => handle(request, response, caller);
+    // Probes are exempt from the request limit, so nothing would bound how many of them wait.
+    void runHandler(permission === 'none' ? run : () => runInOrder(run, response), path, response, options.logger);
   });
   server.on('clientError', (error, socket) => handleClientError(error, socket, options.clock));
   const { host, port: requestedPort, clock, logger, signal } = options;
@@ -376,6 +379,15 @@ function findEndpoint(routes: ReadonlyMap<string, Route>, path: string, method: 
   const allow = Object.keys(route).join(', ');
   const endpoint: Endpoint | undefined = Object.entries(route).find(([name]) => name === method)?.[1];
   return endpoint ?? failWith({ status: 405, body: { error: `${path} only allows ${allow}` }, headers: { allow } });
+}
+
+/**
+ * Delays a pipelined request until the earlier responses on its connection are complete. Until then its response has no
+ * socket, and emits no `close` if the client disconnects, so a handler would never release its watcher or snapshot.
+ */
+async function runInOrder(handle: () => void | Promise<void>, response: ServerResponse): Promise<void> {
+  if (response.socket === null) await once(response, 'socket');
+  if (!response.destroyed) await handle();
 }
 
 async function runHandler(

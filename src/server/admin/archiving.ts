@@ -40,9 +40,7 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
   const limited =
     (handle: ExportHandler): ExportHandler =>
     async (log, request, response) => {
-      // A pipelined request has no socket yet, and would hold its slot forever if it waited behind an endless stream.
-      if (activeResponses >= CONCURRENT_RESPONSES_MAX || response.socket === null)
-        return sendResponse(request, response, TOO_MANY_READERS);
+      if (activeResponses >= CONCURRENT_RESPONSES_MAX) return sendResponse(request, response, TOO_MANY_READERS);
       activeResponses++;
       try {
         response.setHeader(CLUSTER_ID_HEADER, log.bounds().clusterId);

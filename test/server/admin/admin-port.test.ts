@@ -641,6 +641,28 @@ describe('/snapshot', () => {
     expect(log).toMatchObject({ requested: 1, released: 1, read: 3_000_000, chunkBytesMax: 64 * 1024 });
   });
 
+  it('starts pipelined requests in order, so that abandoned ones hold no watcher or backup', async () => {
+    const { log, backup } = backups();
+    const watchers = { added: 0, removed: 0 };
+    const watch = () => {
+      watchers.added++;
+      return () => watchers.removed++;
+    };
+    const { port } = await open({ feed: { watch }, getReplica: () => fakeReplica({ backup }) });
+    const socket = connect(port, '127.0.0.1');
+    const paths = ['/status', '/snapshot', '/events', '/events', '/snapshot'];
+    socket.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join(''));
+    let received = '';
+    // Leaving the loop closes the connection.
+    for await (const chunk of socket) {
+      received += chunk;
+      if (received.includes('retry: ')) break;
+    }
+    expect(received.match(/HTTP\/1.1 \d+/g)).toEqual(Array(3).fill('HTTP/1.1 200'));
+    await vi.waitFor(() => expect(watchers.removed).toBe(1), { timeout: 30_000 });
+    expect([watchers.added, log.requested, log.released]).toEqual([1, 1, 1]);
+  });
+
   it('applies backpressure, and releases the backup when the client disconnects', async () => {
     const { log, large } = backups();
     const lines = warnings();
