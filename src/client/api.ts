@@ -235,7 +235,10 @@ export interface Client {
    * items and about 1 MiB. The page after the last one is empty.
    */
   list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
-  /** Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. */
+  /**
+   * Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. It is not
+   * atomic, so a call that fails may have deleted some of them.
+   */
   deleteAll(prefix: string): Promise<number>;
   /**
    * Subscribes to the items whose keys start with `prefix`, and resolves once the mirror is complete. The subscription

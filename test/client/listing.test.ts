@@ -117,4 +117,20 @@ describe('deleteAll', () => {
     expect(await store.deleteAll('a:')).toBe(2_104);
     expect([...(await store.list('')).keys()]).toEqual(['a', 'b']);
   });
+
+  const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
+  it.each([
+    { replies: [DISK_FULL, DISK_FULL], code: 'NOT_DONE' },
+    { replies: [DISK_FULL, 'HD'], code: 'OUTCOME_UNKNOWN' },
+    { replies: ['HD', 'HD'], code: 'OUTCOME_UNKNOWN' },
+    { replies: ['NF', 'EX'], code: 'REQUEST_REFUSED' },
+  ])('fails with $code after the deletions $replies and a refused second page', async ({ replies, code }) => {
+    const pages = ['HD kYTE= c1 b\r\nHD kYTI= c2 b\r\nEN m', 'SERVER_ERROR out of memory'];
+    const deletions = [...replies];
+    const node = await fakeNode((socket, text) => {
+      for (const line of text.trimEnd().split('\r\n'))
+        socket.write(`${(line.startsWith('list') ? pages : deletions).shift()}\r\n`);
+    });
+    await expect(clientOf([node]).deleteAll('a')).rejects.toMatchObject({ code });
+  });
 });
