@@ -113,8 +113,9 @@ export class SocketWriter {
       this.chargeUnsentBytes();
       return;
     }
-    // Node.js defers a write's callback with `process.nextTick`, even if the kernel accepts the bytes at once. It nearly
-    // always does, so the callback goes with an empty write afterward, if at all. TLS writes never complete at once.
+    // Node.js defers a write's callback with `process.nextTick`, even if the kernel accepts the bytes at once. It
+    // nearly always does, so the callback is attached to an empty write, and only if bytes are left. TLS writes never
+    // complete at once.
     const isTls = 'encrypted' in socket;
     socket.write(output.bufferedBytes(), isTls ? this.#onWriteComplete : undefined);
     if (socket.writableLength === 0) {
