@@ -161,6 +161,7 @@ export interface CommandSpec {
  */
 export type HandlerName =
   | 'read'
+  | 'metaGet'
   | 'refresh'
   | 'write'
   | 'reply'
@@ -582,7 +583,7 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.metaGet]: {
     displayName: 'mg',
     kind: 'read',
-    handler: 'read',
+    handler: 'metaGet',
     op: Op.metaGet,
     keys: 'one',
     permission: 'readOrWrite',

@@ -1,8 +1,9 @@
 import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf, type HandlerName } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { metaGetMustWrite, proposeMetaRead } from '../requests/meta-proposals.ts';
 import { copyArguments, propose, proposeTransaction } from '../requests/proposals.ts';
-import { type ConnectionReplyStatus, clusterTagOf } from '../requests/protocol.ts';
+import { type ConnectionReplyStatus, clusterTagOf, type ReplyContext } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { ClientState } from './client-state.ts';
 
@@ -24,8 +25,11 @@ interface CommandHandler {
    * @param input the buffer that the request's ranges refer to. It is reused after this call, and so is `request`.
    */
   start(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply;
-  /** Applies the result to the connection. It is called again whenever a partly written reply is resumed. */
-  finish(slot: Slot, client: ClientState): EarlyReply;
+  /**
+   * Applies the result to the connection. It may propose a further operation, which the reply then waits for. It is
+   * called again after that result, and whenever a partly written reply is resumed.
+   */
+  finish(slot: Slot, client: ClientState, context: ReplyContext): EarlyReply;
   /** Cleans up after the replica has failed the request. Returns `reads` if it is certain to have changed nothing. */
   fail(slot: Slot, client: ClientState): 'reads' | 'writes';
 }
@@ -38,8 +42,9 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
   none: NO_OP,
   read: READ,
   write: WRITE,
+  metaGet: { ...READ, finish: finishMetaGet },
   // Once in the log, an `mg` with N may create the item, and one with R may win its recache token.
-  refresh: { ...READ, fail: (slot) => (slot.found === null ? 'reads' : 'writes') },
+  refresh: { ...READ, finish: finishMetaGet, fail: failAsWriteIfProposed },
   reply: {
     ...NO_OP,
     start(slot, _client, request) {
@@ -68,8 +73,7 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
       if (slot.code === 'tooManySessions') counters.sessions_refused++;
       return session.finishSessionCommand(slot);
     },
-    // With the verdict `catchUp`, the command runs as a read and is never proposed.
-    fail: (slot) => (slot.ownsReadConfirmation ? 'reads' : 'writes'),
+    fail: failAsWriteIfProposed,
   },
   // `begin` is queued only if the node must catch up to learn whether the cluster supports transactions.
   begin: { ...NO_OP, isBarrier: true, finish: (_slot, { transaction }) => transaction.finishBegin() },
@@ -126,6 +130,16 @@ function startRead(slot: Slot, { pendingReads, replica }: ClientState, request: 
   copyArguments(slot, request, input);
   pendingReads.add(slot, replica);
   return null;
+}
+
+/** Only the item that an `mg` finds tells whether it is a plain read. */
+function finishMetaGet(slot: Slot, _client: ClientState, context: ReplyContext): EarlyReply {
+  if (slot.execution === 'read' && metaGetMustWrite(slot, context)) proposeMetaRead(slot, context.replica);
+  return null;
+}
+
+function failAsWriteIfProposed(slot: Slot): 'reads' | 'writes' {
+  return slot.execution === 'proposed' ? 'writes' : 'reads';
 }
 
 function startWrite(slot: Slot, { session }: ClientState, request: Request, input: Buffer): EarlyReply {

@@ -1,7 +1,6 @@
 import { Op } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { commandKindOf } from '../../requests/commands.ts';
 import { proposeRead } from '../requests/proposals.ts';
 import type { Slot, SlotQueue } from '../requests/slots.ts';
 
@@ -31,6 +30,7 @@ export class PendingReads {
 
   /** Registers the read at the tail of the queue. */
   add(slot: Slot, replica: Replica): void {
+    slot.startRead();
     this.#firstPendingSlot ??= slot;
     if (this.#isConfirmationRequested) return;
     this.#isConfirmationRequested = true;
@@ -44,7 +44,7 @@ export class PendingReads {
   propose(queue: SlotQueue, replica: Replica, hasCapacity: () => boolean): boolean {
     for (let slot = this.#firstPendingSlot; slot !== null; slot = slot.next) {
       this.#firstPendingSlot = slot;
-      if (commandKindOf(slot.command) !== 'read') continue;
+      if (slot.execution !== 'read') continue;
       // Part of its reply may already be written.
       const hasStarted = slot === queue.head && slot.pendingResultCount === 0;
       if (hasStarted || !hasCapacity() || !replica.mayPropose(Op.get) || !proposeRead(slot, replica)) return false;
@@ -53,10 +53,13 @@ export class PendingReads {
     return true;
   }
 
-  /** Passes the outcome of a shared confirmation on to the read at the head of the queue. */
+  /** Passes the outcome of a shared confirmation from its owner to the other reads, as each reaches the head. */
   applyConfirmation(slot: Slot): void {
-    if (slot.ownsReadConfirmation) this.#confirmationFailure = slot.failure;
-    else if (slot.found === null) slot.failure = this.#confirmationFailure;
+    if (slot.ownsReadConfirmation) {
+      this.#confirmationFailure = slot.failure;
+      // The owner may still be proposed. A failure of that write must not spread to the reads after it.
+      slot.ownsReadConfirmation = false;
+    } else if (slot.execution === 'read') slot.failure = this.#confirmationFailure;
   }
 
   /** Must be called for every slot that leaves the queue, read or not, because slots are reused. */

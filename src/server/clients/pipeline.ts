@@ -111,8 +111,8 @@ export class Pipeline implements SlotOwner {
       this.#replyBlockedAtMs = Math.min(this.#replyBlockedAtMs, this.#owner.activeAtMs);
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
       if (!sink.hasCapacity() || scheduler.isPostponed(this.#owner)) return;
-      this.#applyOutcome(slot);
-      if (!this.#owner.protocol.writeReply(slot, context)) return;
+      this.#applyOutcome(slot, context);
+      if (slot.pendingResultCount > 0 || !this.#owner.protocol.writeReply(slot, context)) return;
       countResult(slot, counters);
       this.#recordIfSlow(slot, slot.failure ?? 'completed', this.#owner.activeAtMs);
       this.#client.pendingReads.remove(slot);
@@ -181,7 +181,7 @@ export class Pipeline implements SlotOwner {
     if (isAdmitted(verdict)) {
       if (prefixes.isCounting) prefixes.countWrite(request, input);
       this.#replaceReply(slot, handlerOf(verdict).start(slot, this.#client, request, input));
-    } else if (verdict === 'catchUp') slot.requestReadConfirmation(replica);
+    } else if (verdict === 'catchUp') slot.startCatchUp(replica);
     else this.#reject(slot, verdict, request);
   }
 
@@ -192,9 +192,9 @@ export class Pipeline implements SlotOwner {
   }
 
   /** Applies the outcome of the request at the head of the queue to the connection, before its reply is written. */
-  #applyOutcome(slot: Slot): void {
-    if (commandKindOf(slot.command) === 'read') this.#client.pendingReads.applyConfirmation(slot);
-    if (slot.failure === null) this.#replaceReply(slot, handlerOf(slot.command).finish(slot, this.#client));
+  #applyOutcome(slot: Slot, context: ReplyContext): void {
+    this.#client.pendingReads.applyConfirmation(slot);
+    if (slot.failure === null) this.#replaceReply(slot, handlerOf(slot.command).finish(slot, this.#client, context));
     else this.#fail(slot, slot.failure);
     if (slot === this.#barrierSlot) this.#barrierSlot = null;
   }

@@ -47,8 +47,9 @@ export class ConnectionSession {
 
   /** Applies the result of a `session` command to this connection, and returns the reply. */
   finishSessionCommand(slot: Slot): ConnectionReplyStatus {
-    // The command ran as a read, to catch up. If the cluster turns out to have sessions, the client should retry.
-    if (slot.ownsReadConfirmation) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
+    // If the cluster turns out to have sessions, the client should retry.
+    if (slot.execution === 'catchUp')
+      return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
     // If this node had not applied the level entry yet, even the session's owner was rejected. A retry has an author.
     if (slot.code === 'sessionEnded' && this.#mayLackAuthor && this.#replica.status().level >= AUTHOR_LEVEL)
       return 'retry';
@@ -85,7 +86,7 @@ export class ConnectionSession {
     scratchCommand.begin(op, EMPTY_REPLY, 0, 0);
     scratchCommand.session = position;
     this.#mayLackAuthor = slot.user !== null && !this.#replica.mayPropose(Op.author);
-    slot.pendingResultCount = 1;
+    slot.startProposal();
     this.#replica.propose(scratchCommand, slot);
     return null;
   }

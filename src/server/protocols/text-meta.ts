@@ -1,17 +1,9 @@
 import { casFromHalves, RECACHE_WON_FLAG, STALE_FLAG } from '../../kv/operations/meta.ts';
-import type { Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
-import {
-  encodedKey,
-  type MetaResult,
-  ttlSecondsLeft,
-  writeDebugLine,
-  writeMetaHit,
-  writeMetaStatus,
-} from '../../memcached/items.ts';
+import type { ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
+import { encodedKey, type MetaResult, writeDebugLine, writeMetaHit, writeMetaStatus } from '../../memcached/items.ts';
 import { OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
-import { Command, type ReplyShape } from '../../requests/commands.ts';
-import { recordFetch } from '../requests/fetches.ts';
-import { proposeMetaRead } from '../requests/meta-proposals.ts';
+import type { ReplyShape } from '../../requests/commands.ts';
+import { freshNowMs, itemReadBySlot, recordFetch } from '../requests/fetches.ts';
 import type { ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem, ProtocolData, Slot } from '../requests/slots.ts';
 import { REPLIES_BY_RESULT, SESSION_REFUSALS } from './text-replies.ts';
@@ -46,7 +38,7 @@ export function replyOptionsOf({ protocolData }: Slot): ReplyOptions {
 
 type MetaShape = Extract<ReplyShape, `meta${string}`>;
 
-/** Writes the reply to a meta command. Returns false if it has to wait for a write of its own, or for a time slice. */
+/** Writes the reply to a meta command. Returns false if it has to wait for a time slice. */
 export function writeMetaReply(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   const isWritten = writeReplyForShape(slot, shape, context);
   if (isWritten) context.counters.cmd_meta++;
@@ -56,7 +48,7 @@ export function writeMetaReply(slot: Slot, shape: MetaShape, context: ReplyConte
 function writeReplyForShape(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   switch (shape) {
     case 'metaItem':
-      return slot.found === null ? writeReadReply(slot, context) : writeLoggedMetaGetReply(slot, context);
+      return writeMetaGetReply(slot, context);
     case 'metaDebug':
       return writeDebug(slot, context);
     case 'metaStored':
@@ -74,48 +66,17 @@ function writeReplyForShape(slot: Slot, shape: MetaShape, context: ReplyContext)
   }
 }
 
-/** An `mg` goes through the log if it can win the recache token or creates the item. Otherwise it is a plain read. */
-function writeReadReply(slot: Slot, context: ReplyContext): boolean {
-  const { replica } = context;
-  const item = replica.get(slot.key);
-  if (item === undefined ? slot.meta.has('N') : mayWinRecache(slot, item, context)) {
-    // Any failure from here on belongs to the write, and must not spread to the reads after it.
-    slot.ownsReadConfirmation = false;
-    proposeMetaRead(slot, replica);
-    return false;
-  }
-  if (item === undefined) {
-    writeMiss(slot, context);
-    return true;
-  }
-  if (!context.mayWriteValue(item.valueLength)) return false;
-  const { key } = slot;
-  const result = buildMetaResult(item, null, isKnown(slot, item));
-  const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
-  writeMetaHit(context.output, replyOptionsOf(slot).flags, key, item, result, nowMs);
-  recordFetch(slot, key, item, context);
-  return true;
-}
-
-function mayWinRecache(slot: Slot, item: Item, context: ReplyContext): boolean {
-  if ((item.tokens & RECACHE_WON_FLAG) !== 0 || slot.command === Command.metaPeek) return false;
-  if ((item.tokens & STALE_FLAG) !== 0) return true;
-  if (item.expiresAtMs === Number.POSITIVE_INFINITY || !slot.meta.has('R')) return false;
-  const { recacheSeconds } = slot.meta;
-  return recacheSeconds > 0 && ttlSecondsLeft(item.expiresAtMs, freshNowMs(context)) <= recacheSeconds;
-}
-
-/** Writes what an `mg` found when it was applied from the log. */
-function writeLoggedMetaGetReply(slot: Slot, context: ReplyContext): boolean {
-  const found = slot.found?.[0] ?? null;
-  if (found === null) {
+function writeMetaGetReply(slot: Slot, context: ReplyContext): boolean {
+  const item = itemReadBySlot(slot, context);
+  if (item === null) {
     if (!writeRejection(slot.code, context)) writeMiss(slot, context);
     return true;
   }
-  if (!context.mayWriteValue(found.valueLength)) return false;
-  const result = buildMetaResult(found, slot.detail, isKnown(slot, found));
-  writeMetaHit(context.output, replyOptionsOf(slot).flags, slot.key, found, result, freshNowMs(context));
-  recordFetch(slot, slot.key, found, context);
+  if (!context.mayWriteValue(item.valueLength)) return false;
+  const result = buildMetaResult(item, slot.detail, isKnown(slot, item));
+  const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
+  writeMetaHit(context.output, replyOptionsOf(slot).flags, slot.key, item, result, nowMs);
+  recordFetch(slot, slot.key, item, context);
   return true;
 }
 
@@ -225,9 +186,4 @@ function buildMetaResult(
     won,
     isKnown,
   };
-}
-
-/** Returns the later of cluster time, which stands still without writes, and this node's clock, which may lag. */
-function freshNowMs({ replica, nowMs }: ReplyContext): number {
-  return Math.max(replica.status().clusterTimeMs, nowMs);
 }

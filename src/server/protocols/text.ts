@@ -64,7 +64,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
   switch (shape) {
     case 'values':
     case 'valuesWithCas':
-      return slot.found === null
+      return slot.execution === 'read'
         ? writeReadReply(slot, shape === 'valuesWithCas', context)
         : writeFoundItems(slot, shape === 'valuesWithCas', context);
     case 'status':

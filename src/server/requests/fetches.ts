@@ -9,8 +9,13 @@ import type { FoundItem, Slot } from './slots.ts';
  */
 
 /** Returns the item of a single-key read, or null for a miss. */
-export function itemReadBySlot({ found, key }: Slot, { replica }: ReplyContext): FoundItem | null {
-  return (found === null ? replica.get(key) : found[0]) ?? null;
+export function itemReadBySlot({ execution, found, key }: Slot, { replica }: ReplyContext): FoundItem | null {
+  return (execution === 'read' ? replica.get(key) : found?.[0]) ?? null;
+}
+
+/** Returns the later of cluster time, which stands still without writes, and this node's clock, which may lag. */
+export function freshNowMs({ replica, nowMs }: ReplyContext): number {
+  return Math.max(replica.status().clusterTimeMs, nowMs);
 }
 
 /**

@@ -1,9 +1,18 @@
-import { META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode } from '../../kv/operations/meta.ts';
+import {
+  META_BLOCK_BYTES,
+  MetaBlock,
+  MetaFlag,
+  MetaMode,
+  RECACHE_WON_FLAG,
+  STALE_FLAG,
+} from '../../kv/operations/meta.ts';
 import { isMetaOp, Op, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Command } from '../../requests/commands.ts';
 import type { MetaFlags } from '../../requests/meta-flags.ts';
 import type { Request } from '../../requests/request.ts';
+import { freshNowMs } from './fetches.ts';
+import type { ReplyContext } from './protocol.ts';
 import type { Slot } from './slots.ts';
 
 /** The initial size of the buffer in which a proposal is assembled: meta block, value and key. */
@@ -40,7 +49,7 @@ export function proposeMeta(
   replica: Pick<Replica, 'propose'>,
 ): void {
   copyMetaArgumentsToSlot(slot, parser, input);
-  slot.pendingResultCount = 1;
+  slot.startProposal();
   const { meta, command } = parser;
   const keySource = parser.decodedKey ?? input;
   if (!isMetaOp(op)) {
@@ -60,10 +69,20 @@ export function proposeMeta(
   proposeWithBlock(slot, op, meta, key, value, replica);
 }
 
+/** Whether an `mg` would create its item or might win its recache token, which it can only do through the log. */
+export function metaGetMustWrite({ key, meta }: Slot, context: ReplyContext): boolean {
+  const item = context.replica.get(key);
+  if (item === undefined) return meta.has('N');
+  if ((item.tokens & RECACHE_WON_FLAG) !== 0) return false;
+  if ((item.tokens & STALE_FLAG) !== 0) return true;
+  if (!meta.has('R') || meta.recacheSeconds <= 0) return false;
+  return item.expiresAtMs - freshNowMs(context) <= meta.recacheSeconds * 1000;
+}
+
 /** Proposes an `mg` that started as a read, but has to change its item or take effect in log order. */
 export function proposeMetaRead(slot: Slot, replica: Pick<Replica, 'propose'>): void {
   const { meta } = slot;
-  slot.pendingResultCount++;
+  slot.startProposal();
   slot.found = [];
   slot.reserveValueBytes(slot.key);
   slot.updatesAccessTime = !meta.has('u');

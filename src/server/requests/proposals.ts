@@ -23,7 +23,7 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
     copyArguments(slot, parser, input);
     proposeFetches(slot, op, opTraits(op).hasExptime ? parser.exptimeSeconds : 0, replica);
   } else {
-    slot.pendingResultCount = 1;
+    slot.startProposal();
     replica.propose(buildWriteCommand(op, parser, input), slot);
   }
 }
@@ -31,7 +31,7 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
 /** Proposes a transaction as one write, whose value is the encoded commands. */
 export function proposeTransaction(slot: Slot, { commands, encoded }: TransactionRequest, replica: Proposer): void {
   slot.argument = { kind: 'proposedTransaction', commands };
-  slot.pendingResultCount = 1;
+  slot.startProposal();
   scratchCommand.begin(Op.transaction, encoded, 0, 0).setStorageFields(0, 0, 0, encoded.length);
   replica.propose(scratchCommand.setArg(0, commands.length), slot);
 }
@@ -56,7 +56,7 @@ function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Pro
   do {
     const key = keys === null ? slot.key : keys.next();
     slot.reserveValueBytes(key);
-    slot.pendingResultCount++;
+    slot.startProposal();
     // For a short string, a loop is faster than a call into native code.
     for (let i = 0; i < key.length; i++) keyScratchBuffer[i] = key.charCodeAt(i);
     scratchCommand.begin(op, keyScratchBuffer, 0, key.length);
@@ -73,7 +73,7 @@ export function proposeRead(slot: Slot, replica: Proposer): boolean {
   const { op, isMeta } = commandSpecOf(slot.command);
   if (op === null) return false;
   if (isMeta) {
-    if (slot.found === null) proposeMetaRead(slot, replica);
+    proposeMetaRead(slot, replica);
     return true;
   }
   if (slot.keys !== null && slot.keys.bytes.length > THRESHOLDS.proposedKeyListBytesMax) return false;

@@ -36,6 +36,23 @@ export interface ProtocolData {
   readonly heldBytes: number;
 }
 
+/**
+ * How a request is executed. A slot starts as `local`, and only moves along these arrows:
+ *
+ *   local ─┬─▶ read ─▶ proposed     a write follows the read, or an `mg` has to change its item
+ *          ├─▶ proposed
+ *          └─▶ catchUp
+ */
+type Execution =
+  /** Without the cluster: the request needs no items, or was rejected. */
+  | 'local'
+  /** Against the store, when the slot is at the head of its queue and the leader has confirmed the read. */
+  | 'read'
+  /** Through the log. From here on, a failure does not prove that nothing was changed. */
+  | 'proposed'
+  /** Not at all: the node performs a linearizable read instead, to learn the cluster level. */
+  | 'catchUp';
+
 /** How far a reply got before it had to wait for the client or for the next time slice. */
 type ReplyProgress =
   | { readonly kind: 'values'; readonly keyCount: number; readonly valueBytes: number }
@@ -69,9 +86,10 @@ export class Slot implements WriteCompletion, ReadCompletion {
   readonly trace = new RequestTrace();
 
   // Its execution.
+  #execution: Execution = 'local';
   /** The number of results that the replica still owes. */
   pendingResultCount = 0;
-  /** Whether this request asked the replica to confirm a read. Reads that follow it may share the confirmation. */
+  /** Whether the reads after this one still need the outcome of its confirmation (`PendingReads`). */
   ownsReadConfirmation = false;
   /** Whether the operation updates the access time of its item. */
   updatesAccessTime = false;
@@ -107,6 +125,10 @@ export class Slot implements WriteCompletion, ReadCompletion {
     return this.user === null ? null : this.user.name;
   }
 
+  get execution(): Execution {
+    return this.#execution;
+  }
+
   /** The flags of a meta command. */
   get meta(): MetaFlags {
     return argumentOf(this, 'meta');
@@ -126,6 +148,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.key = '';
     this.keys = null;
     this.argument = null;
+    this.#execution = 'local';
     this.ownsReadConfirmation = false;
     this.updatesAccessTime = false;
     this.failure = null;
@@ -185,11 +208,27 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.chargeMemory(SLOT_OVERHEAD_BYTES - this.heldBytes);
   }
 
+  startRead(): void {
+    this.#execution = 'read';
+  }
+
   /** Asks the replica to confirm a linearizable read (ReadIndex) before this request is answered. */
   requestReadConfirmation(replica: Pick<Replica, 'read'>): void {
     this.ownsReadConfirmation = true;
-    this.pendingResultCount = 1;
+    this.pendingResultCount++;
     replica.read(this);
+  }
+
+  startCatchUp(replica: Pick<Replica, 'read'>): void {
+    this.#execution = 'catchUp';
+    this.pendingResultCount++;
+    replica.read(this);
+  }
+
+  /** Call once for each operation that the request proposes. */
+  startProposal(): void {
+    this.#execution = 'proposed';
+    this.pendingResultCount++;
   }
 
   onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
