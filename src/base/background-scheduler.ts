@@ -117,18 +117,18 @@ export class BackgroundScheduler {
   }
 
   /** Call after each key. Returns false if `job` must yield, in which case it is queued and resumed later. */
-  canProcessKey(job: Job): boolean {
+  continueOrYieldAfterKey(job: Job): boolean {
     this.#processedKeyCount++;
-    return this.#processedKeyCount % KEYS_PER_CLOCK_CHECK !== 0 || this.canContinue(job);
+    return this.#processedKeyCount % KEYS_PER_CLOCK_CHECK !== 0 || this.continueOrYield(job);
   }
 
-  /** Call before writing a value of this size. Returns false if `job` must yield; see `canProcessKey`. */
-  canWriteValue(bytes: number, job: Job): boolean {
-    return bytes < LARGE_VALUE_BYTES || this.canContinue(job);
+  /** Call before writing a value of this size. Returns false if `job` must yield; see `continueOrYieldAfterKey`. */
+  continueOrYieldBeforeValue(bytes: number, job: Job): boolean {
+    return bytes < LARGE_VALUE_BYTES || this.continueOrYield(job);
   }
 
-  /** Call before or after a larger step. Returns false if `job` must yield; see `canProcessKey`. */
-  canContinue(job: Job): boolean {
+  /** Call before or after a larger step. Returns false if `job` must yield; see `continueOrYieldAfterKey`. */
+  continueOrYield(job: Job): boolean {
     if (this.#postponedJobs.consumeAdmission(job)) {
       this.#resumedConnections++;
       return true;

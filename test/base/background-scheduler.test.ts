@@ -14,7 +14,7 @@ function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting =
     let left = count;
     const worker = {
       serve() {
-        while (left > 0 && scheduler.canContinue(worker)) {
+        while (left > 0 && scheduler.continueOrYield(worker)) {
           order.push(name);
           left--;
           time.advance(2);
@@ -55,7 +55,7 @@ describe('background work', () => {
     expect(order.join('')).toBe('aaab');
     scheduler.noteAcceptedConnection();
     await turn();
-    expect(scheduler.canContinue({ serve() {} })).toBe(false);
+    expect(scheduler.continueOrYield({ serve() {} })).toBe(false);
   });
 
   it('runs in steps for internal jobs that wait for a slice', async () => {
@@ -109,8 +109,8 @@ describe('background work', () => {
     const { scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 40; i++) {
-      const reader = { serve: () => void (scheduler.canContinue(reader) && order.push('r')) };
-      expect(scheduler.canContinue(reader)).toBe(false);
+      const reader = { serve: () => void (scheduler.continueOrYield(reader) && order.push('r')) };
+      expect(scheduler.continueOrYield(reader)).toBe(false);
     }
     const iterations: number[] = [];
     for (let done = order.length; order.length < 43; done = order.length) {
@@ -127,7 +127,7 @@ describe('background work', () => {
       order.push('c');
       time.advance(0.5);
     };
-    for (let i = 0; i < 30; i++) expect(scheduler.canContinue({ serve: close })).toBe(false);
+    for (let i = 0; i < 30; i++) expect(scheduler.continueOrYield({ serve: close })).toBe(false);
     const iterations: number[] = [];
     for (let done = order.length; order.length < 33; done = order.length) {
       await turn();

@@ -193,16 +193,16 @@ export class Connection implements ReplyContext, MemoryHolder {
     if (watchers.hasFetchWatchers) watchers.onKeyFetched(key, item, this);
   }
 
-  mayContinue(): boolean {
-    return this.#host.scheduler.canContinue(this);
+  continueOrYield(): boolean {
+    return this.#host.scheduler.continueOrYield(this);
   }
 
-  mayWriteMore(): boolean {
-    return this.#writer.hasCapacity() && this.#host.scheduler.canProcessKey(this);
+  continueOrYieldAfterKey(): boolean {
+    return this.#writer.ensureCapacity() && this.#host.scheduler.continueOrYieldAfterKey(this);
   }
 
-  mayWriteValue(bytes: number): boolean {
-    return this.#host.scheduler.canWriteValue(bytes, this);
+  continueOrYieldBeforeValue(bytes: number): boolean {
+    return this.#host.scheduler.continueOrYieldBeforeValue(bytes, this);
   }
 
   #applyInputEvent(event: InputEvent): void {
@@ -246,7 +246,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Thousands of clients may disconnect at once, so closing their connections is time-sliced. */
   #endInput(): void {
     this.#applyInputEvent('endOfInput');
-    if (this.mayContinue()) this.serveSoon();
+    if (this.continueOrYield()) this.serveSoon();
   }
 
   #handleClose(): void {
@@ -267,7 +267,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.#pipeline.beginPass();
     while (outcome === 'consumed' && input.buffer !== null && parsesRequests(this.#inputState)) {
       const bufferedBytes = input.length;
-      outcome = this.#maySubmit(count + 1) ? this.#submitNext(input.buffer) : 'mustWait';
+      outcome = this.#proceedOrWait(count + 1) ? this.#submitNext(input.buffer) : 'mustWait';
       this.arrivals.consumed(bufferedBytes - input.length);
       if (outcome === 'consumed') count++;
     }
@@ -275,12 +275,15 @@ export class Connection implements ReplyContext, MemoryHolder {
     return count > 0;
   }
 
-  /** Whether limits and fairness allow the request at this position of the pass, counted from 1. */
-  #maySubmit(position: number): boolean {
+  /**
+   * Applies limits and fairness to the request at this position of the pass, counted from 1. Returns false if it has to
+   * wait. The order matters: a connection that is at its own limit must not take a place in the scheduler's queue.
+   */
+  #proceedOrWait(position: number): boolean {
     if (!this.#pipeline.hasCapacity()) return false;
-    if (position === 1 && this.#host.largeWrites.isAdmitted(this)) return this.#writer.hasCapacity();
+    if (position === 1 && this.#host.largeWrites.isAdmitted(this)) return this.#writer.ensureCapacity();
     const isCheap = !this.#reader.isInLargeRequest && position % this.protocol.requestsPerTimeCheck !== 0;
-    return (isCheap || this.mayContinue()) && this.#writer.hasCapacity();
+    return (isCheap || this.continueOrYield()) && this.#writer.ensureCapacity();
   }
 
   #submitNext(buffer: Buffer): 'consumed' | 'mustWait' | 'caughtUp' {
@@ -295,7 +298,7 @@ export class Connection implements ReplyContext, MemoryHolder {
       case 'skipped':
         return 'consumed';
       case 'large':
-        return this.mayContinue() ? 'caughtUp' : 'mustWait';
+        return this.continueOrYield() ? 'caughtUp' : 'mustWait';
       case 'incomplete':
         return 'caughtUp';
     }

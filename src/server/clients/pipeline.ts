@@ -110,7 +110,7 @@ export class Pipeline implements SlotOwner {
     for (let slot = this.#queue.head; slot !== null && slot.pendingResultCount === 0; slot = this.#queue.head) {
       this.#replyBlockedAtMs = Math.min(this.#replyBlockedAtMs, this.#owner.activeAtMs);
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
-      if (!sink.hasCapacity() || scheduler.isPostponed(this.#owner)) return;
+      if (!sink.ensureCapacity() || scheduler.isPostponed(this.#owner)) return;
       this.#applyOutcome(slot, context);
       if (slot.pendingResultCount > 0 || !this.#owner.protocol.writeReply(slot, context)) return;
       countResult(slot, counters);
@@ -148,7 +148,7 @@ export class Pipeline implements SlotOwner {
     const kind = commandKindOf(command);
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
     const isLarge = kind === 'write' && (this.#queue.length + 1) * bytes >= limits.smallWriteBytesMax;
-    if (kind !== 'local' && !largeWrites.maySubmit(this.#owner, isLarge)) return false;
+    if (kind !== 'local' && !largeWrites.admitOrEnqueue(this.#owner, isLarge)) return false;
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     const verdict = admit(command, request, input, this.#client, this.#host);
     if (verdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);

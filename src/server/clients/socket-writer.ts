@@ -44,14 +44,14 @@ export class SocketWriter {
   }
 
   /**
-   * Whether more replies may be written. Flushes the output buffer if it is full. Returns false while the client has
-   * too many unread replies, or when the time slice is used up; the connection is then served again later.
+   * Flushes the output buffer if it is full. Returns false while the client has too many unread replies, or when the
+   * time slice is used up; the connection is then served again later.
    */
-  hasCapacity(): boolean {
+  ensureCapacity(): boolean {
     const { output, scheduler, limits } = this.#host;
     if (output.isFull) {
       this.send();
-      if (!scheduler.canContinue(this.#connection)) return false;
+      if (!scheduler.continueOrYield(this.#connection)) return false;
     }
     return this.#largeValue === null && this.#socket.writableLength <= limits.unsentBytesMax;
   }
@@ -68,7 +68,11 @@ export class SocketWriter {
       this.#setLargeValue(large);
       this.#sendLargeValueChunk(large);
     }
-    while (this.#largeValue !== null && this.#socket.writableLength === 0 && scheduler.canContinue(this.#connection)) {
+    while (
+      this.#largeValue !== null &&
+      this.#socket.writableLength === 0 &&
+      scheduler.continueOrYield(this.#connection)
+    ) {
       this.#sendLargeValueChunk(this.#largeValue);
     }
   }
@@ -110,7 +114,7 @@ export class SocketWriter {
     if (socket.writableLength > 0) {
       socket.write(Buffer.from(output.bufferedBytes()), this.#onWriteComplete);
       output.clear();
-      this.chargeUnsentBytes();
+      this.#setChargedBytes(this.#unsentBytes());
       return;
     }
     // Node.js defers a write's callback with `process.nextTick`, even if the kernel accepts the bytes at once. It
@@ -127,28 +131,29 @@ export class SocketWriter {
     this.#isWaitingForDrain = true;
     this.#unusedBufferBytes = output.underlyingBuffer.length - socket.writableLength;
     output.detachBuffer();
-    this.chargeUnsentBytes();
+    this.#setChargedBytes(this.#unsentBytes());
   }
 
   /** Called when the socket has completed a write. */
   readonly #onWriteComplete = (): void => {
-    if (!this.#isWaitingForDrain || this.chargeUnsentBytes() > 0) return;
+    if (!this.#isWaitingForDrain) return;
+    this.#setChargedBytes(this.#unsentBytes());
+    if (this.#chargedBytes > 0) return;
     this.#isWaitingForDrain = false;
     this.#onDrained();
   };
 
-  /** Charges the unsent bytes to the port's memory, and returns their size. */
-  chargeUnsentBytes(): number {
-    const unread = this.#socket.writableLength;
-    return this.#setChargedBytes(unread === 0 ? 0 : unread + this.#unusedBufferBytes);
+  /** The memory that the socket retains until the kernel has accepted its bytes. */
+  #unsentBytes(): number {
+    const { writableLength } = this.#socket;
+    return writableLength === 0 ? 0 : writableLength + this.#unusedBufferBytes;
   }
 
   /** The memory that closing the connection would free. */
   heldBytes(): number {
     const large = this.#largeValue;
-    if (large === null || this.#host.replica.get(large.key)?.stableValue === large.value)
-      return this.chargeUnsentBytes();
-    return this.chargeUnsentBytes() + this.#chargedLargeValueBytes();
+    const isInStore = large !== null && this.#host.replica.get(large.key)?.stableValue === large.value;
+    return this.#unsentBytes() + (isInStore ? 0 : this.#chargedLargeValueBytes());
   }
 
   /** Half-closes the socket. Node.js destroys it when the client has closed its side, too. */
@@ -179,9 +184,8 @@ export class SocketWriter {
     this.#setLargeValue(null);
   }
 
-  #setChargedBytes(bytes: number): number {
+  #setChargedBytes(bytes: number): void {
     this.#host.memory.add(bytes - this.#chargedBytes);
     this.#chargedBytes = bytes;
-    return bytes;
   }
 }

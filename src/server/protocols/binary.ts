@@ -108,7 +108,18 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'metaNumber':
       writeResult(slot, header, context);
       return true;
-    default:
+    case 'valuesWithCas':
+    case 'metaItem':
+    case 'metaTooLarge':
+    case 'metaDebug':
+    case 'page':
+    case 'subscription':
+    case 'sync':
+    case 'keyDump':
+    case 'mgDump':
+    case 'sizeDump':
+    case 'transaction':
+    case 'none':
       throw new Error(`the binary protocol has no reply of shape ${shape}`);
   }
 }
@@ -117,7 +128,7 @@ function writeReadReply(slot: Slot, header: RequestHeader, context: ReplyContext
   const { output } = context;
   const item = itemReadBySlot(slot, context);
   const returnsValue = header.opcode !== Opcode.touch;
-  if (returnsValue && item !== null && !context.mayWriteValue(item.valueLength)) return false;
+  if (returnsValue && item !== null && !context.continueOrYieldBeforeValue(item.valueLength)) return false;
   if (item === null) writeMiss(output, header, slot.key);
   else writeItem(output, header, slot.key, item, opcodeTraits(header.opcode).showsKey, returnsValue);
   if (returnsValue) recordFetch(slot, slot.key, item, context);

@@ -114,7 +114,19 @@ function writeReply(slot: Slot, context: ReplyContext): boolean {
     case 'metaDeleted':
       writeResult(slot, context);
       return true;
-    default:
+    case 'values':
+    case 'tooLarge':
+    case 'metaItem':
+    case 'metaStored':
+    case 'metaTooLarge':
+    case 'metaNumber':
+    case 'metaDebug':
+    case 'sync':
+    case 'keyDump':
+    case 'mgDump':
+    case 'sizeDump':
+    case 'stats':
+    case 'none':
       throw new Error(`HTTP has no reply of shape ${shape}`);
   }
 }
@@ -168,7 +180,7 @@ function formatHttpDate(nowMs: number): string {
 
 function writeReadReply(slot: Slot, context: ReplyContext): boolean {
   const item = itemReadBySlot(slot, context);
-  if (item !== null && !context.mayWriteValue(item.valueLength)) return false;
+  if (item !== null && !context.continueOrYieldBeforeValue(item.valueLength)) return false;
   if (item === null) writeEncodedResponse(slot, missingItemReply(slot), context);
   else writeItem(slot, item, context);
   recordFetch(slot, slot.key, item, context);

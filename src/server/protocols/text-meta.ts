@@ -72,7 +72,7 @@ function writeMetaGetReply(slot: Slot, context: ReplyContext): boolean {
     if (!writeRejection(slot.code, context)) writeMiss(slot, context);
     return true;
   }
-  if (!context.mayWriteValue(item.valueLength)) return false;
+  if (!context.continueOrYieldBeforeValue(item.valueLength)) return false;
   const result = buildMetaResult(item, slot.detail, isKnown(slot, item));
   const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
   writeMetaHit(context.output, replyOptionsOf(slot).flags, slot.key, item, result, nowMs);

@@ -117,13 +117,13 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
   const { keys, progress } = slot;
   let { keyCount, valueBytes } = progress?.kind === 'values' ? progress : NO_PROGRESS;
   const hasManyKeys = keys !== null && keys.bytes.length >= THRESHOLDS.largeKeyListBytes;
-  if (hasManyKeys && keyCount === 0 && !context.mayContinue()) return false;
+  if (hasManyKeys && keyCount === 0 && !context.continueOrYield()) return false;
   for (;;) {
     const key = keys === null ? slot.key : keys.next();
     const item = replica.get(key) ?? null;
     const itemBytes = item === null ? 0 : item.valueLength;
     const maySuspend = keyCount === 0 ? !hasManyKeys : valueBytes + itemBytes > THRESHOLDS.atomicReadBytesMax;
-    if (!context.mayWriteValue(itemBytes) && maySuspend) {
+    if (!context.continueOrYieldBeforeValue(itemBytes) && maySuspend) {
       keys?.undoNext();
       return saveProgressAndYield(slot, keyCount, valueBytes);
     }
@@ -134,7 +134,7 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
     if (keys === null || keys.isAtEnd) break;
     // A large value, after which nothing may be written until it is sent, always exceeds the byte threshold.
     const isLargeRead = keyCount >= THRESHOLDS.atomicReadKeysMax || valueBytes > THRESHOLDS.atomicReadBytesMax;
-    if (!context.mayWriteMore() && isLargeRead) return saveProgressAndYield(slot, keyCount, valueBytes);
+    if (!context.continueOrYieldAfterKey() && isLargeRead) return saveProgressAndYield(slot, keyCount, valueBytes);
   }
   output.bytes(END);
   return true;
@@ -148,12 +148,13 @@ function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): b
   let keyCount = progress?.kind === 'values' ? progress.keyCount : 0;
   while (keyCount < total) {
     const item = found?.[keyCount] ?? null;
-    if (item !== null && !context.mayWriteValue(item.valueLength)) return saveProgressAndYield(slot, keyCount, 0);
+    if (item !== null && !context.continueOrYieldBeforeValue(item.valueLength))
+      return saveProgressAndYield(slot, keyCount, 0);
     const key = keys === null ? slot.key : keys.next();
     keyCount++;
     if (item !== null) writeValue(output, key, item, withCas);
     recordFetch(slot, key, item, context);
-    if (keyCount < total && !context.mayWriteMore()) return saveProgressAndYield(slot, keyCount, 0);
+    if (keyCount < total && !context.continueOrYieldAfterKey()) return saveProgressAndYield(slot, keyCount, 0);
   }
   output.bytes(END);
   return true;
@@ -180,7 +181,7 @@ function writeDump(slot: Slot, format: DumpFormat, context: ReplyContext): boole
     format.writeItem(context.output, key, item);
     // An item that this format cannot show does not count against the limit.
     if (context.output.length > length) progress.itemCount++;
-    if (!context.mayWriteMore()) return false;
+    if (!context.continueOrYieldAfterKey()) return false;
   }
   context.output.bytes(format.end);
   return true;

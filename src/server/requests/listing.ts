@@ -21,7 +21,7 @@ export function buildListingPage(
   const { store, timeMs } = context.replica.view;
   // A single key is no more work than a `get`.
   if (!listing.isExact) {
-    do if (!context.mayContinue()) return null;
+    do if (!context.continueOrYield()) return null;
     while (!ensureKeyOrder(store, listing));
   }
   const page = createPage(listing, Math.max(timeMs, context.nowMs));
@@ -49,7 +49,7 @@ export function sendPage({ progress }: Slot, context: ReplyContext): boolean {
   if (progress?.kind !== 'page') return false;
   for (const { bytes } of progress.parts.slice(progress.partCount)) {
     // A large part is sent in pieces, and nothing may be written until it is complete.
-    if (progress.partCount > 0 && !context.mayWriteMore()) return false;
+    if (progress.partCount > 0 && !context.continueOrYieldAfterKey()) return false;
     context.output.writeImmutableValue('', bytes);
     progress.partCount++;
   }

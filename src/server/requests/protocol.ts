@@ -124,7 +124,10 @@ export interface ConnectionInfo {
   readonly nowMs: number;
 }
 
-/** The connection, as a reply writer sees it. When a `may…` method returns false, the writer is called again later. */
+/**
+ * The connection, as a reply writer sees it. If a `continueOrYield…` method returns false, it has arranged for the
+ * writer to be called again later.
+ */
 export interface ReplyContext {
   readonly output: Output;
   readonly replica: Replica;
@@ -134,9 +137,9 @@ export interface ReplyContext {
   /** Reports a key that the client has read; `item` is null for a miss. */
   onKeyFetched(key: string, item: FoundItem | null): void;
   /** Call before an expensive step. */
-  mayContinue(): boolean;
-  /** Call after each key of a read. */
-  mayWriteMore(): boolean;
+  continueOrYield(): boolean;
+  /** Call after each key of a read. Also flushes the output if it is full. */
+  continueOrYieldAfterKey(): boolean;
   /** Call before writing a value of this size. */
-  mayWriteValue(bytes: number): boolean;
+  continueOrYieldBeforeValue(bytes: number): boolean;
 }

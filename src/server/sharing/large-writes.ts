@@ -37,8 +37,8 @@ export class LargeWrites {
     this.#isUnderPressure = isUnderPressure;
   }
 
-  /** Whether the connection may submit a request to the replica. If not, it is queued and served again later. */
-  maySubmit(connection: Job, isLarge: boolean): boolean {
+  /** Returns true if the connection may submit a request to the replica. Otherwise queues it, to be served later. */
+  admitOrEnqueue(connection: Job, isLarge: boolean): boolean {
     if (!isLarge && this.#replica.canAcceptWrites()) return true;
     if (this.#queue.consumeAdmission(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
     this.#queue.enqueue(connection);

@@ -2,11 +2,11 @@ import type { KeySelection } from '../../kv/items/mirror-cursor.ts';
 import type { ReplyContext } from '../requests/protocol.ts';
 
 export interface StreamSink {
-  /** Whether the client keeps up. If not, the connection is served again when it has read more. */
-  hasCapacity(): boolean;
+  /** Flushes a full buffer. Returns false if the writer must stop; the connection is then served again later. */
+  ensureCapacity(): boolean;
 }
 
-export type StreamContext = Pick<ReplyContext, 'output' | 'mayContinue'>;
+export type StreamContext = Pick<ReplyContext, 'output' | 'continueOrYield'>;
 
 /**
  * Messages that the node pushes to a client: the log lines of `watch`, or the changes of `follow`. A connection has at

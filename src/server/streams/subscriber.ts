@@ -112,7 +112,7 @@ export class Subscriber {
   #sendParts(sink: StreamSink, context: StreamContext): boolean {
     if (this.#currentUpdate === null) {
       // The initial mirror can be large, so it is time-sliced.
-      if (!sink.hasCapacity() || (!this.isComplete && !context.mayContinue())) return false;
+      if (!sink.ensureCapacity() || (!this.isComplete && !context.continueOrYield())) return false;
       this.#currentUpdate = this.#source.next(this);
       this.#partsSent = 0;
       if (this.#currentUpdate === null) {
@@ -122,11 +122,11 @@ export class Subscriber {
     }
     const step = this.#currentUpdate;
     for (; this.#partsSent < step.parts.length; this.#partsSent++) {
-      if (!sink.hasCapacity()) return false;
+      if (!sink.ensureCapacity()) return false;
       context.output.writeImmutableValue('', (step.parts[this.#partsSent] as PageChunk).bytes);
     }
     // A large part is sent in pieces, and the step must be held until that is done.
-    if (!sink.hasCapacity()) return false;
+    if (!sink.ensureCapacity()) return false;
     this.#currentUpdate = null;
     this.#source.release(step);
     this.isFinished = this.#isFinishing && this.isComplete;

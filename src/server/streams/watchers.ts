@@ -127,7 +127,7 @@ export class Watch implements Stream {
     if (!this.#hasStarted) return false;
     let sent = 0;
     for (const line of this.#lines) {
-      if (!sink.hasCapacity()) break;
+      if (!sink.ensureCapacity()) break;
       output.latin1(line);
       this.#bufferedBytes -= line.length;
       sent++;

@@ -87,11 +87,11 @@ it('checks the password once per request, however it is split and however long i
 
 it('checks the time slice after a few pipelined requests', async () => {
   const { client, replica, host } = connect();
-  const canContinue = vi.spyOn(host.scheduler, 'canContinue').mockReturnValue(false);
+  const continueOrYield = vi.spyOn(host.scheduler, 'continueOrYield').mockReturnValue(false);
   await client.send('GET /items/a HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(100));
   replica.release();
   await turn();
-  expect(canContinue).toHaveBeenCalled();
+  expect(continueOrYield).toHaveBeenCalled();
   expect(client.received.match(/HTTP/g)?.length).toBeLessThan(20);
 });
 

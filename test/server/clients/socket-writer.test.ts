@@ -36,7 +36,7 @@ class SlowReader {
   }
 }
 
-function newHost(canContinue: () => boolean) {
+function newHost(continueOrYield: () => boolean) {
   return {
     clock: systemClock,
     limits: DEFAULT_CLIENT_LIMITS,
@@ -44,7 +44,7 @@ function newHost(canContinue: () => boolean) {
     counters: newCounters(),
     memory: new PortMemory(1e9, systemClock, [], () => {}),
     replica: new FakeReplica(),
-    scheduler: { canContinue } as unknown as BackgroundScheduler,
+    scheduler: { continueOrYield } as unknown as BackgroundScheduler,
   };
 }
 
@@ -67,7 +67,7 @@ function serveInTurns(seed: number) {
     const { letter, reader, writer } = client;
     if (random.below(2) === 0) reader.read();
     if (writer.isMidValue) writer.send();
-    while (random.below(4) > 0 && writer.hasCapacity()) {
+    while (random.below(4) > 0 && writer.ensureCapacity()) {
       const reply = letter.repeat(random.below(random.below(2) === 0 ? 3000 : 400_000));
       output.writeImmutableValue('', Buffer.from(reply));
       client.sent += reply;

@@ -230,7 +230,7 @@ describe('the buffer of a watcher', () => {
   const taken = (watch: Watch, most = 9) => {
     const output = new Output();
     let left = most;
-    watch.sendNext({ hasCapacity: () => left-- > 0 }, { output });
+    watch.sendNext({ ensureCapacity: () => left-- > 0 }, { output });
     return output.bufferedBytes().toString();
   };
 

@@ -17,7 +17,7 @@ function createWriters(writes: Readonly<Record<string, number>>) {
     let left = count;
     const writer = {
       serve() {
-        while (left > 0 && largeWrites.maySubmit(writer, true)) {
+        while (left > 0 && largeWrites.admitOrEnqueue(writer, true)) {
           largeWrites.onWriteProposed(BYTES);
           order.push(name);
           left--;
@@ -71,8 +71,8 @@ describe('large writes', () => {
     if (a === undefined || b === undefined) throw new Error('two writers');
     a.serve();
     expect([largeWrites.isWaiting(a), largeWrites.isWaiting(b)]).toEqual([true, false]);
-    expect(largeWrites.maySubmit(b, false)).toBe(true);
-    expect(largeWrites.maySubmit(b, true)).toBe(false);
+    expect(largeWrites.admitOrEnqueue(b, false)).toBe(true);
+    expect(largeWrites.admitOrEnqueue(b, true)).toBe(false);
     expect(largeWrites.isWaiting(b)).toBe(true);
   });
 
@@ -89,7 +89,7 @@ describe('large writes', () => {
     if (a === undefined || b === undefined) throw new Error('two writers');
     replica.setAccepting(false);
     a.serve();
-    expect([order.length, largeWrites.maySubmit(b, false)]).toEqual([0, false]);
+    expect([order.length, largeWrites.admitOrEnqueue(b, false)]).toEqual([0, false]);
     replica.setAccepting(true);
     replica.setAccepting(false);
     await turn();
