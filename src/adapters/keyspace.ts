@@ -9,6 +9,7 @@ import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
+import { runMultiStep } from '../client/multi-step.ts';
 import { clientPrefixOf, listEntries, listKeys, renewItem } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
@@ -102,13 +103,15 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     async clear(namePrefix, filter) {
       const { head, isTruncated } = keyPrefixOf(namePrefix);
       if (filter === undefined && !isTruncated) return void (await client.deleteAll(head));
-      const batch: string[] = [];
-      const flush = () => Promise.all(batch.splice(0).map((key) => client.delete(key)));
-      for await (const { key, name } of keysAndNames(namePrefix)) {
-        if (filter?.(name) ?? true) batch.push(key);
-        if (batch.length === DELETE_BATCH_KEYS) await flush();
-      }
-      await flush();
+      await runMultiStep(async (track) => {
+        const batch: string[] = [];
+        const flush = () => Promise.all(batch.splice(0).map((key) => track(client.delete(key))));
+        for await (const { key, name } of keysAndNames(namePrefix)) {
+          if (filter?.(name) ?? true) batch.push(key);
+          if (batch.length === DELETE_BATCH_KEYS) await flush();
+        }
+        await flush();
+      });
     },
     async follow(onChange, signal) {
       const subscription = await client.follow(keyPrefixOf('').head, { signal });

@@ -7,6 +7,7 @@
  *   %/users::42   Keyv 5 with `useKeyPrefix: false`, which leaves the namespace to the store
  */
 import type { Client, Item } from '../client/main.ts';
+import { allWrites, runMultiStep } from '../client/multi-step.ts';
 import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
 
 export interface NamespaceLayout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
@@ -74,11 +75,17 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: ()
     async set(key, value, options) {
       const own = managedLayoutOf(key);
       if (own === null) return items.set(key, value, options);
-      const [old] = await Promise.all([items.get(key), own.set(key, value, options)]);
-      // The old item would reappear when the new one expires.
-      if (old !== null) await items.delete(key);
+      await runMultiStep(async (track) => {
+        const [old] = await Promise.all([items.get(key), track(own.set(key, value, options))]);
+        // The old item would reappear when the new one expires.
+        if (old !== null) await items.delete(key);
+      });
     },
-    delete: async (key) => (await Promise.all([items.delete(key), managedLayoutOf(key)?.delete(key)])).includes(true),
+    async delete(key) {
+      const own = managedLayoutOf(key);
+      if (own === null) return items.delete(key);
+      return (await allWrites([items.delete(key), own.delete(key)])).includes(true);
+    },
     async *entries(namespace) {
       if (!namespace) {
         for await (const entry of items.entries('')) if (noNamespaceAffectsAll || hasNoNamespace(entry[0])) yield entry;
@@ -91,7 +98,7 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: ()
     async clear() {
       const { namespace } = usage();
       if (!namespace) return items.clear('', noNamespaceAffectsAll ? undefined : hasNoNamespace);
-      await Promise.all([items.clear(`${namespace}:`), managedLayout(namespace).clear()]);
+      await allWrites([items.clear(`${namespace}:`), managedLayout(namespace).clear()]);
     },
   };
 }

@@ -7,6 +7,7 @@ import type { KeyvStoreAdapter } from 'keyv';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
+import { allWrites } from '../client/multi-step.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
 
@@ -64,10 +65,15 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
       report(error);
       return fallback;
     });
-  const callEach = <Input, Result>(inputs: Input[], call: (input: Input) => Promise<Result>, fallback: Result) =>
+  const readEach = <Result>(keys: string[], read: (key: string) => Promise<Result>, fallback: Result) =>
     orFallback(
-      Promise.all(inputs.map((input) => call(input))),
-      inputs.map(() => fallback),
+      Promise.all(keys.map((key) => read(key))),
+      keys.map(() => fallback),
+    );
+  const writeEach = <Input>(inputs: Input[], write: (input: Input) => Promise<boolean>) =>
+    orFallback(
+      allWrites(inputs.map((input) => write(input))),
+      inputs.map(() => false),
     );
   const get = async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined;
   const has = async (key: string) => isLive(await layout.get(key));
@@ -96,13 +102,13 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
         return undefined;
       }
     },
-    getMany: async <Value>(keys: string[]) => callEach(keys, get<Value>, undefined),
+    getMany: async <Value>(keys: string[]) => readEach(keys, get<Value>, undefined),
     set: (key, value, ttl) => orFallback(set({ key, value, ttl }), false),
     has: (key) => orFallback(has(key), false),
-    hasMany: async (keys) => callEach(keys, has, false),
+    hasMany: async (keys) => readEach(keys, has, false),
     delete: (key) => orFallback(layout.delete(key), false),
     async deleteMany(keys) {
-      const results = await callEach(keys, layout.delete, false);
+      const results = await writeEach(keys, layout.delete);
       // Keyv 5, which always assigns `namespace`, expects one result. Keyv 6 expects one per key.
       return !namespace && 'namespace' in store ? results.includes(true) : (results as unknown as boolean);
     },
@@ -111,7 +117,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
       for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
     },
   };
-  if (namespace) claimNamespace(store, namespace, async (entries) => callEach(entries, set, false));
+  if (namespace) claimNamespace(store, namespace, async (entries) => writeEach(entries, set));
   return store;
 }
 

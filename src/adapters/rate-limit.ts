@@ -5,6 +5,7 @@
 import type { Store } from 'express-rate-limit';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
+import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
 /** The default of express-rate-limit. */
@@ -42,9 +43,9 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): S
     windows.set(key, window);
     return window;
   };
-  const countHit = async (key: string): Promise<Window> => {
+  const countHit = async (key: string, track: TrackWrite): Promise<Window> => {
     const cached = windows.get(key);
-    const counted = client.incr(key, 1, windowTtl).then(Number);
+    const counted = track(client.incr(key, 1, windowTtl)).then(Number);
     if (cached === undefined || cached.resetMs - TTL_ROUNDING_MS <= Date.now()) {
       const [hits, resetMs] = await Promise.all([counted, readResetTime(key)]);
       return remember(key, { hits, resetMs });
@@ -68,7 +69,7 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): S
       return item === null ? undefined : { totalHits: Number(item.value), resetTime: new Date(resetTimeOf(item)) };
     },
     async increment(key) {
-      const { hits, resetMs } = await countHit(items.keyOf(key));
+      const { hits, resetMs } = await runMultiStep((track) => countHit(items.keyOf(key), track));
       return { totalHits: hits, resetTime: new Date(resetMs) };
     },
     async decrement(key) {

@@ -1,9 +1,9 @@
 /** Listings by prefix. Keys are sent and received in base64, because other clients may store keys with any bytes. */
 import { isUtf8 } from 'node:buffer';
-import { RaftkvError } from '../base/errors.ts';
 import type { Item, IterateOptions, ListOptions } from './api.ts';
 import { checkListedKey, checkOptions, checkPrefix, type OptionRules, TEXT_RULE } from './arguments.ts';
 import { itemFromMetaFlags, joinWithCrlf, parseMetaFlags } from './items.ts';
+import { runMultiStep } from './multi-step.ts';
 import type { Sender } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
@@ -48,15 +48,6 @@ export function parseListedItem({ line, values }: Reply): ListedItem {
   return { key: words.get('k') ?? '', metaFlags: words, value: values.get('') ?? Buffer.alloc(0) };
 }
 
-function reportsNoChange(error: unknown): error is RaftkvError {
-  return error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'REQUEST_REFUSED');
-}
-
-function partlyDeletedError(count: number, cause: RaftkvError): RaftkvError {
-  const message = `stopped after deleting ${count} of the items, because a request failed (${cause.message})`;
-  return new RaftkvError('OUTCOME_UNKNOWN', message, 'Call deleteAll again to delete the rest.', cause);
-}
-
 export class Listings {
   readonly #sender: Sender;
   readonly #keyPrefix: string;
@@ -90,18 +81,14 @@ export class Listings {
   /** Returns how many items were deleted. The prefix must not be empty, which guards against deleting everything. */
   async deleteAll(prefix: string, deleteItem: (item: ListedItem) => Promise<boolean>): Promise<number> {
     checkListedKey(prefix);
-    let count = 0;
-    try {
+    return runMultiStep(async (track) => {
+      let count = 0;
       for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY)) {
-        const results = await Promise.allSettled(page.map(deleteItem));
-        count += results.filter((result) => result.status === 'fulfilled' && result.value).length;
-        const errors = results.flatMap((result) => (result.status === 'rejected' ? [result.reason] : []));
-        if (errors.length > 0) throw errors.find((error) => !reportsNoChange(error)) ?? errors[0];
+        const results = await Promise.all(page.map((item) => track(deleteItem(item))));
+        count += results.filter((wasDeleted) => wasDeleted).length;
       }
-    } catch (error) {
-      throw count > 0 && reportsNoChange(error) ? partlyDeletedError(count, error) : error;
-    }
-    return count;
+      return count;
+    });
   }
 
   async *#fetchPages(
