@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
+import { type Cluster, showLogOfFailure, startCluster, untilNoneRemain } from '../support/cluster.ts';
 import { startNoisyClients, untilConnectionsAtMost } from '../support/noisy-clients.ts';
 import { probe } from '../support/probe.ts';
 
@@ -25,7 +25,7 @@ it.each([
   const noisy = startNoisyClients(cluster.node(1));
   onTestFinished(() => noisy.stop());
   await noisy.run('10,000 idle connections');
-  await until('all connections to be accepted', async () => (await connections()) >= CLIENTS || undefined);
+  await untilNoneRemain('all connections to be accepted', async () => CLIENTS - (await connections()));
   await probe({ ports: [cluster.node(1).clientPort], requestsAfter: 10 }, async () => {
     await noisy[disconnect]();
     await untilConnectionsAtMost(cluster, 1, 1);

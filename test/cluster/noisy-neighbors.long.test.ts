@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
+import { type Cluster, showLogOfFailure, startCluster, untilNoneRemain } from '../support/cluster.ts';
 import { type NoisyClients, startNoisyClients, storeItems, untilConnectionsAtMost } from '../support/noisy-clients.ts';
 import { CARELESS_MIX } from '../support/noisy-workloads.ts';
 import { probe } from '../support/probe.ts';
@@ -24,7 +24,7 @@ afterAll(async () => {
 });
 
 const untilAtLeast = (metric: string, count: number) =>
-  until(`${metric} to reach ${count}`, async () => (await cluster.metric(1, metric)) >= count || undefined);
+  untilNoneRemain(`${metric} to reach ${count}`, async () => count - (await cluster.metric(1, metric)));
 
 async function expectServedDuring(work: () => Promise<void>): Promise<void> {
   const ports = [cluster.node(1).clientPort];

@@ -391,6 +391,21 @@ export async function until<T>(what: string, ask: () => Promise<T | undefined>, 
   }
 }
 
+/**
+ * Resolves when `remaining` returns 0 or less. The deadline applies to each decrease, because the total time for
+ * thousands of steps depends on the machine. For example, Node.js accepts one connection per event loop iteration.
+ */
+export async function untilNoneRemain(what: string, remaining: () => Promise<number>): Promise<void> {
+  for (let left = await remaining(); left > 0; ) {
+    const before = left;
+    await new Promise((resolve) => setTimeout(resolve, ASK_AGAIN_MS));
+    left = await until(`${what} (${before} to go)`, async () => {
+      const now = await remaining();
+      return now < before ? now : undefined;
+    });
+  }
+}
+
 /** When a suspended host resumes, it wakes every process, including stopped ones. */
 function isAwake(pid: number): boolean {
   const file = `/proc/${pid}/stat`;

@@ -2,7 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setPriority } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { type Cluster, until } from './cluster.ts';
+import { type Cluster, untilNoneRemain } from './cluster.ts';
 import type { Order } from './noisy-clients-process.ts';
 import { LARGE_VALUE_BYTES, type WorkloadName } from './noisy-workloads.ts';
 import { fill } from './stored-data.ts';
@@ -52,6 +52,6 @@ export async function storeItems(port: number, smallItems: number): Promise<void
 
 /** Resolves once the node has at most `count` client connections. */
 export async function untilConnectionsAtMost(cluster: Cluster, id: number, count: number): Promise<void> {
-  const isReached = async () => (await cluster.metric(id, 'raftkv_client_connections')) <= count || undefined;
-  await until(`node ${id} to have at most ${count} connections`, isReached);
+  const excess = async () => (await cluster.metric(id, 'raftkv_client_connections')) - count;
+  await untilNoneRemain(`node ${id} to have at most ${count} connections`, excess);
 }
