@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { WORKLOADS, type Workload, type WorkloadName } from './noisy-workloads.ts';
 
@@ -27,6 +28,16 @@ function open(port: number): Promise<Socket> {
   });
 }
 
+/**
+ * `connect` succeeds before the node accepts the connection. If the listen backlog overflows, the kernel drops
+ * connections without telling an idle client. They are accepted in order, so one more that the node closes proves that
+ * the backlog has drained.
+ */
+async function untilAccepted(port: number): Promise<void> {
+  const socket = await open(port);
+  await once(socket.resume().end(), 'close');
+}
+
 async function openMany(port: number, count: number, use: (socket: Socket) => void): Promise<void> {
   const openOne = async () => {
     const socket = await open(port);
@@ -35,6 +46,7 @@ async function openMany(port: number, count: number, use: (socket: Socket) => vo
   };
   for (let left = count; left > 0; left -= CONNECTS_AT_ONCE) {
     await Promise.all(Array.from({ length: Math.min(CONNECTS_AT_ONCE, left) }, openOne));
+    if (left > CONNECTS_AT_ONCE) await untilAccepted(port);
   }
 }
 
