@@ -44,10 +44,9 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'reader-wins-token',
     fault: "lets a user with read access win a stale item's token",
-    file: 'server/protocols/text-meta.ts',
-    within: 'mayWinRecache',
-    find: '|| slot.command === Command.metaPeek',
-    replace: '',
+    file: 'requests/commands.ts',
+    find: "[Command.metaPeek]: { displayName: 'mg', kind: 'read', handler: 'read',",
+    replace: "[Command.metaPeek]: { displayName: 'mg', kind: 'read', handler: 'metaGet',",
     test: ISOLATION,
   },
   {
