@@ -38,7 +38,8 @@ const ESCAPE = '\u001b';
 
 /** Returns a function that pretty-prints a JSON log line. Imports pino-pretty lazily because it is slow to load. */
 export async function createPretty(useColors: boolean): Promise<(line: string) => string> {
-  const { prettyFactory } = await import('pino-pretty');
+  // In the ES module bundle, a lazily imported CommonJS package has only a default export.
+  const { prettyFactory } = (await import('pino-pretty')).default;
   const pretty = prettyFactory({ ...PRETTY_OPTIONS, colorize: useColors });
   // Keep ESC, which here only starts color codes, but escape the other control characters that JSON lets through.
   return (line) =>
