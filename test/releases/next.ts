@@ -15,7 +15,7 @@ import { changed, root } from '../sim/mutants/patched.ts';
  */
 export const NEXT_VERSION = 7;
 /** The output of `raftkv --version`. */
-const PROGRAM_VERSION = '0.4.0';
+const PROGRAM_VERSION = '0.5.0';
 
 const version: readonly Change[] = [
   {
