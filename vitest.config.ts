@@ -13,6 +13,7 @@ const PROCESSES = [
   'test/cli/main.test.ts',
   'test/cli/commands/node.test.ts',
   'test/cluster/crashes.test.ts',
+  'test/cluster/quick-start.test.ts',
   'test/cluster/spawn.test.ts',
   'test/library/cluster.test.ts',
   'test/released/cluster.test.ts',

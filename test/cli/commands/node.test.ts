@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,11 +7,9 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { bundleProgram } from '../../support/bundle.ts';
+import { HAS_TERMINAL } from '../../support/terminal.ts';
 import { createQueue, fakeConfig, type Queue } from '../fake-cluster.ts';
 
-/** util-linux's `script` runs a command in a pseudoterminal, which closes when `script` exits. */
-const HAS_TERMINAL = spawnSync('script', ['--quiet', '--command', 'true', '/dev/null']).status === 0;
-if (!HAS_TERMINAL) console.warn('skipped: nodes that lose their terminal (there is no program script)');
 const PATIENCE = { timeout: 60_000, interval: 50 };
 
 let folder: string;

@@ -1,0 +1,92 @@
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import type { Config } from '../../src/config/schema.ts';
+import { reservePorts } from '../../src/library/ports.ts';
+import { until } from '../support/cluster.ts';
+import { HAS_TERMINAL, type Program, startInTerminal } from '../support/terminal.ts';
+import { converse } from '../support/text-client.ts';
+
+/** The README's quick start as a new user types it: `npm start` in a terminal, which runs the built command. */
+
+const root = resolve(import.meta.dirname, '../..');
+
+/** Copies the repository's cluster.json to a temporary directory, with free ports. */
+async function copyConfig(): Promise<{ file: string; clientPorts: number[] }> {
+  const original = readFileSync(join(root, 'cluster.json'), 'utf8');
+  const port = /(?<=Port": )\d+/g;
+  const { ports, release } = await reservePorts([...original.matchAll(port)].length);
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-quick-start-'));
+  onTestFinished(() => {
+    release();
+    rmSync(folder, { recursive: true, maxRetries: 5 });
+  });
+  const unused = [...ports];
+  const text = original.replace(port, () => `${unused.shift()}`);
+  const file = join(folder, 'cluster.json');
+  writeFileSync(file, text);
+  const { nodes }: Config = JSON.parse(text);
+  return { file, clientPorts: nodes.map(({ clientPort }) => clientPort) };
+}
+
+async function npmStart(file: string): Promise<Program> {
+  const terminal = startInTerminal(['npm', 'start', '--', '--config', file], { cwd: root });
+  onTestFinished(terminal.close);
+  await terminal.waitFor(/Cluster demo is serving[\s\S]*\| nc .*\n/);
+  return terminal;
+}
+
+/** The ids of the processes that have `file` on their command line. */
+function processesUsing(file: string): number[] {
+  const usesFile = (pid: number) => {
+    try {
+      return readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(file);
+    } catch {
+      // The process has exited meanwhile.
+      return false;
+    }
+  };
+  return readdirSync('/proc').map(Number).filter(Number.isInteger).filter(usesFile);
+}
+
+/** Waits for nodes that are still starting: the banner needs only a majority, and a killed node has to restart. */
+function readFromAll(ports: readonly number[]): Promise<string[]> {
+  const read = (port: number) => converse(port, 'get a b c\r\n').catch(() => undefined);
+  return Promise.all(ports.map((port) => until(`port ${port} to open`, () => read(port))));
+}
+
+async function pressCtrlC(terminal: Program, file: string): Promise<void> {
+  terminal.interrupt();
+  await terminal.waitFor(/all nodes stopped *\n/);
+  await terminal.exited();
+  expect(processesUsing(file)).toEqual([]);
+}
+
+it.skipIf(!HAS_TERMINAL)('npm start serves, survives a killed leader, stops on Ctrl-C and keeps the data', async () => {
+  const { file, clientPorts } = await copyConfig();
+  const [one = 0, two = 0, three = 0] = clientPorts;
+  const terminal = await npmStart(file);
+  expect(await readFromAll(clientPorts)).toEqual(['END\r\n', 'END\r\n', 'END\r\n']);
+
+  expect(await converse(one, 'set a 0 0 5\r\nhello\r\nset b 0 0 1\r\nx\r\n')).toBe('STORED\r\nSTORED\r\n');
+  expect(await converse(two, 'get a\r\n')).toBe('VALUE a 0 5\r\nhello\r\nEND\r\n');
+  const unique = /^VALUE a 0 5 (\d+)/.exec(await converse(three, 'gets a\r\n'))?.[1];
+  expect(await converse(three, `cas a 0 0 5 ${unique}\r\nworld\r\n`)).toBe('STORED\r\n');
+  expect(await converse(one, `cas a 0 0 5 ${unique}\r\nstale\r\n`)).toBe('EXISTS\r\n');
+  expect(await converse(two, 'delete b\r\n')).toBe('DELETED\r\n');
+
+  const leader = /^ +(\d) .* leads/m.exec(terminal.output())?.[1];
+  const pid = Number(new RegExp(`node ${leader} started.*nodePid\\D+(\\d+)`).exec(terminal.output())?.[1]);
+  expect(processesUsing(file), terminal.output()).toContain(pid);
+  process.kill(pid, 'SIGKILL');
+  await terminal.waitFor(/SIGKILL/);
+  expect(await converse(leader === '1' ? two : one, 'set c 0 0 5\r\nlater\r\n')).toBe('STORED\r\n');
+  const items = 'VALUE a 0 5\r\nworld\r\nVALUE c 0 5\r\nlater\r\nEND\r\n';
+  expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
+  await pressCtrlC(terminal, file);
+
+  const restarted = await npmStart(file);
+  expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
+  await pressCtrlC(restarted, file);
+});
