@@ -7,8 +7,9 @@ import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { describeLiveLockHolder } from '../../offline/directory.ts';
 import { describeCluster, pageAddress, type SpawnedCluster } from '../spawner/spawned-cluster.ts';
-import { jsonFormat, type LineFormat, prettyFormat, startSpawner } from '../spawner/spawner.ts';
+import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from '../spawner/spawner.ts';
 import { type ChildId, childName } from '../spawner/supervisor.ts';
+import { TerminalLog } from '../spawner/terminal-log.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
@@ -34,7 +35,11 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   const onTerminal = process.stdout.isTTY === true;
   const format = onTerminal ? await terminalFormat(config) : jsonFormat;
   const { write } = createOutput();
-  const ownOutput = { write: (line: string) => write(format(line.trimEnd(), { nodeId: 0, stream: 'stdout' })) };
+  const show = (line: string, source: LineSource) => write(format(line, source));
+  const isVerbose = (): boolean => logger.isLevelEnabled('debug');
+  const terminalLog = onTerminal ? new TerminalLog({ clock: systemClock, isVerbose, show }) : null;
+  const onLine = terminalLog?.write.bind(terminalLog) ?? show;
+  const ownOutput = { write: (line: string) => onLine(line.trimEnd(), { nodeId: 0, stream: 'stdout' }) };
   const logger = createLogger(config.logLevel, {}, ownOutput);
   for (const warning of warnings) logger.warn({}, warning);
 
@@ -53,8 +58,9 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
       id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
     clock: systemClock,
     logger,
-    onLine: (line, source) => write(format(line, source)),
+    onLine,
     onServing(view) {
+      terminalLog?.enter('serving');
       if (onTerminal) write(describeCluster(config, view, options.config));
       else logger.info(servingFields(config, view), 'the cluster is serving');
     },
@@ -72,7 +78,10 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
       return;
     }
     stopping = true;
-    logger.info({ reason }, 'stopping all nodes; repeat the signal to kill them');
+    terminalLog?.enter('stopping');
+    // The terminal has echoed ^C without a line break.
+    if (onTerminal && reason === 'SIGINT') write('\n');
+    logger.info({ reason }, `stopping all nodes; ${onTerminal ? 'press Ctrl-C' : 'repeat the signal'} to kill them`);
     const clean = await spawner.stop();
     logger.info({}, clean ? 'all nodes stopped' : 'all nodes stopped, but not all of them cleanly');
     process.exit(clean ? EXIT_OK : EXIT_FAILURE);

@@ -1,6 +1,7 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import { shellQuote } from '../../base/errors.ts';
+import { printable } from '../../base/logger.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { formatTable } from '../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
@@ -12,7 +13,7 @@ import type { Supervisor } from './supervisor.ts';
 /** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
 const STRAGGLER_WAIT_MS_MAX = 1_500;
 
-export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership'>;
+export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid'>;
 
 /** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
 export class SpawnedCluster {
@@ -36,6 +37,10 @@ export class SpawnedCluster {
 
   stateOf(nodeId: number): Supervisor['state'] {
     return this.#nodes.get(nodeId)?.state ?? 'down';
+  }
+
+  pidOf(nodeId: number): number | undefined {
+    return this.#nodes.get(nodeId)?.pid;
   }
 
   close(): void {
@@ -67,20 +72,34 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   const hasHttp = config.nodes.some(({ httpPort }) => httpPort !== undefined);
   const rows = config.nodes.map((node) => [
     String(node.id),
+    String(view.pidOf(node.id) ?? '-'),
     hostAndPort(node.host, node.clientPort),
     String(node.peerPort),
     String(node.adminPort),
     ...(hasHttp ? [String(node.httpPort ?? '')] : []),
     node.id === leader ? 'leads' : view.stateOf(node.id) === 'serving' ? 'follows' : view.stateOf(node.id),
   ]);
-  const table = formatTable([['node', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
+  const table = formatTable([['node', 'pid', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
   // The netcat example does not work with TLS or passwords.
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   const option = `--config ${shellQuote(file)}`;
   const tryIt = isOpen && node !== undefined ? sampleLine(node) : `raftkv cli set a hello ${option}`;
   const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
-  return `\nCluster ${config.cluster} is serving.\n\n${indent(table)}\n\nWatch it: ${watchIt}\n\nTry it:\n\n${indent(tryIt)}\n\n`;
+  return `
+Cluster ${config.cluster} is serving.
+
+${indent(table)}
+
+Config:   ${printable(file)}
+Data:     ${printable(config.dataDir)}
+Watch it: ${watchIt}
+Try it:
+${indent(tryIt)}
+
+Press Ctrl-C to stop. The data is kept.
+
+`;
 }
 
 /** Returns the URL of a serving node's live page, or null if there is none or it requires a client certificate. */

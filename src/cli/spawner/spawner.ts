@@ -144,6 +144,6 @@ export function prettyFormat(pretty: (line: string) => string, prefix: (nodeId: 
   };
 }
 
-function isLogLine(line: string): boolean {
+export function isLogLine(line: string): boolean {
   return line.startsWith('{"level":') && line.endsWith('}');
 }

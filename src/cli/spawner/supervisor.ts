@@ -78,6 +78,11 @@ export class Supervisor {
     return isServing ? 'serving' : 'waiting';
   }
 
+  /** Undefined while no process is running. */
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
   /** The leader and term as reported by this node. The leader is 0 if there is none. */
   get leadership(): Pick<ReportedNodeState, 'leader' | 'term'> {
     return this.#reportedState;

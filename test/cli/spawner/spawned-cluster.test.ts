@@ -10,12 +10,12 @@ function createView(nodeCount: number) {
   const view = new SpawnedCluster(nodes, clock, () => announcements++);
   const become = (state: SpawnedNode['state'], ...ids: number[]) => {
     for (const id of ids) {
-      nodes.set(id, { state, leadership: { leader: 0, term: 0 } });
+      nodes.set(id, { state, pid: state === 'down' ? undefined : 700 + id, leadership: { leader: 0, term: 0 } });
       view.checkServing();
     }
   };
   const follow = (id: number, leader: number, term: number) =>
-    nodes.set(id, { state: 'serving', leadership: { leader, term } });
+    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term } });
   become('starting', ...config.nodes.map(({ id }) => id));
   return { view, clock, config, become, follow, announced: () => announcements };
 }
@@ -67,7 +67,7 @@ describe('SpawnedCluster', () => {
 });
 
 describe('the cluster summary', () => {
-  it('shows the ports, the leader, missing nodes and a sample command', () => {
+  it('shows the process ids, the ports, the leader, missing nodes and a sample command', () => {
     const { view, config, become, follow } = createView(3);
     become('down', 1);
     become('serving', 2);
@@ -75,16 +75,18 @@ describe('the cluster summary', () => {
     expect(describeCluster(config, view, 'cluster.json')).toBe(`
 Cluster fake is serving.
 
-  node  clients          peers  admin
-  1     127.0.0.1:11001  12001  13001  down
-  2     127.0.0.1:11002  12002  13002  follows
-  3     127.0.0.1:11003  12003  13003  leads
+  node  pid  clients          peers  admin
+  1     -    127.0.0.1:11001  12001  13001  down
+  2     702  127.0.0.1:11002  12002  13002  follows
+  3     703  127.0.0.1:11003  12003  13003  leads
 
+Config:   cluster.json
+Data:     ${config.dataDir}
 Watch it: http://127.0.0.1:13002/
-
 Try it:
-
   printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002
+
+Press Ctrl-C to stop. The data is kept.
 
 `);
   });
@@ -96,8 +98,8 @@ Try it:
     const nodes = first && second ? [{ ...first, httpPort: 15001 }, second] : [];
     const lines = describeCluster({ ...config, nodes }, view, 'cluster.json').split('\n');
     expect(lines.slice(3, 5)).toEqual([
-      '  node  clients          peers  admin  http',
-      '  1     127.0.0.1:11001  12001  13001  15001  follows',
+      '  node  pid  clients          peers  admin  http',
+      '  1     701  127.0.0.1:11001  12001  13001  15001  follows',
     ]);
   });
 
