@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline/promises';
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { loadConfig, nodeDirectory, toMemberRecord } from '../../config/load.ts';
@@ -12,6 +11,7 @@ import { recoverState } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
 import { requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
+import { promptForLine } from '../terminal/prompt.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
 /**
@@ -86,9 +86,8 @@ async function describeRecoveryPlan(config: Config, id: number, directory: strin
 async function promptForConfirmation(): Promise<void> {
   if (process.stdin.isTTY !== true)
     throw new UsageError('stdin is not a terminal, so confirmation is not possible: pass --yes');
-  const prompt = createInterface({ input: process.stdin, output: process.stdout });
-  const answer = await prompt.question('Type "yes" to continue: ').finally(() => prompt.close());
-  if (answer.trim() !== 'yes') throw new UsageError('nothing was changed');
+  const answer = await promptForLine('Type "yes" to continue: ');
+  if (answer?.trim() !== 'yes') throw new UsageError('nothing was changed');
 }
 
 /** Returns the settings for bootstrapping a cluster with a new cluster id on this node. */

@@ -2,6 +2,7 @@ import type { ClusterView } from '../../server/feed/types.ts';
 import { loadOperatorAccess, unreachableError } from '../admin/admin-client.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../admin/feed-client.ts';
+import { canRedraw, widthOf } from '../terminal/capabilities.ts';
 import { print } from '../terminal/output.ts';
 import { addSamples, NO_SAMPLES } from '../top/metrics.ts';
 import { renderScreen, type ScreenState, UNLIMITED_SIZE } from '../top/screen.ts';
@@ -9,7 +10,7 @@ import { openTerminal } from '../top/terminal.ts';
 
 /**
  * `raftkv top`: a live view of the cluster, redrawn whenever a node sends an update. On a terminal it runs full screen
- * until `q` is pressed. With `--once` or redirected output, it prints a single table after about a second.
+ * until `q` is pressed. With `--once`, redirected output or TERM=dumb, it prints one table after about a second.
  */
 export interface TopOptions {
   readonly config: string;
@@ -21,7 +22,7 @@ export async function topCommand({ config: file, once }: TopOptions): Promise<vo
   const config = loadClientConfig(file);
   const access = await loadOperatorAccess(config);
   const subscribe = (signal: AbortSignal) => subscribeToFeed(access, config.nodes, signal);
-  const isInteractive = process.stdin.isTTY === true && process.stdout.isTTY === true;
+  const isInteractive = process.stdin.isTTY === true && canRedraw(process.stdout);
   if (once || !isInteractive) await printTable(subscribe);
   else await showScreen(subscribe);
 }
@@ -48,7 +49,7 @@ async function printTable(subscribe: Subscribe): Promise<void> {
       samples = addSamples(samples, event.view);
       firstAtMs ??= event.view.atMs;
       if (event.view.atMs - firstAtMs < RATE_INTERVAL_MS) continue;
-      const size = { ...UNLIMITED_SIZE, columns: process.stdout.columns ?? UNLIMITED_SIZE.columns };
+      const size = { ...UNLIMITED_SIZE, columns: widthOf(process.stdout) };
       const lines = renderScreen({ view: event.view, samples, selectedId: null, feedError: '' }, size);
       print(`${lines.map(({ text }) => text).join('\n')}\n`);
       return;

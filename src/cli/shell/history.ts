@@ -7,24 +7,30 @@ import { dirname, join } from 'node:path';
 /** The number of lines kept from earlier sessions. */
 const HISTORY_LINES_MAX = 1_000;
 
-/** Returns the history file's path, following the XDG Base Directory Specification. */
-export function historyFile(environment: NodeJS.ProcessEnv): string {
+/** Returns the history file's path by the XDG Base Directory Specification, or null without a home directory. */
+export function historyFile(environment: NodeJS.ProcessEnv): string | null {
   const folder = environment['XDG_STATE_HOME'] ?? '';
-  return join(folder === '' ? join(homedir(), '.local/state') : folder, 'raftkv', 'history');
+  try {
+    return join(folder === '' ? join(homedir(), '.local/state') : folder, 'raftkv', 'history');
+  } catch {
+    // HOME is unset and the user id has no account.
+    return null;
+  }
 }
 
 /**
  * Loads the history. New lines are appended immediately, because several shells may run at once. Lines that start with
  * a space are not saved. History is best effort: a container, for example, may have no home directory.
  */
-export function openHistory(file: string) {
+export function openHistory(file: string | null) {
+  if (file === null) return { lines: [], add(_line: string) {} };
   let lines: string[] = [];
   try {
     const all = readFileSync(file, 'utf8').split('\n').slice(0, -1);
     lines = all.slice(-HISTORY_LINES_MAX);
     if (all.length > 2 * HISTORY_LINES_MAX) writeFileSync(file, `${lines.join('\n')}\n`);
   } catch {
-    // There is no cluster id yet.
+    // There is no history yet.
   }
   return {
     /** Newest first, as node:readline expects. */

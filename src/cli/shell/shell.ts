@@ -1,5 +1,5 @@
-import { createInterface } from 'node:readline/promises';
-import { describeError, EXIT_FAILURE, EXIT_OK, print, printError } from '../terminal/output.ts';
+import { describeError, EXIT_FAILURE, EXIT_OK, printError } from '../terminal/output.ts';
+import { openLineEditor, promptStreams } from '../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { parseRequest, readWords, type StoreRequest } from './words.ts';
@@ -32,19 +32,12 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
 }
 
 /** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
-export async function runShell(
-  context: ShellContext,
-  terminal: { readonly input: NodeJS.ReadableStream; readonly output: NodeJS.WritableStream } = {
-    input: process.stdin,
-    output: process.stdout,
-  },
-): Promise<number> {
+export async function runShell(context: ShellContext, terminal = promptStreams()): Promise<number> {
   const history = openHistory(historyFile(process.env));
   /** The lines entered so far of a command with an unclosed quote. */
   let pendingInput = '';
-  const shell = createInterface({
+  const shell = openLineEditor({
     ...terminal,
-    terminal: true,
     history: history.lines,
     completer: (line: string) => completeLine(line, context.keys),
   });
@@ -59,7 +52,7 @@ export async function runShell(
       running.abort();
       return;
     }
-    print(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
+    terminal.output.write(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
     pendingInput = '';
     // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
@@ -69,7 +62,7 @@ export async function runShell(
   shell.once('close', () => {
     isClosed = true;
   });
-  print('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
+  terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
   prompt();
   for await (const line of shell) {
     history.add(line);
@@ -87,7 +80,7 @@ export async function runShell(
     if (!isClosed) prompt();
   }
   // Ctrl-D leaves the cursor on the prompt line.
-  print('\n');
+  terminal.output.write('\n');
   return EXIT_OK;
 }
 

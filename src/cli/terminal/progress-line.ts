@@ -1,4 +1,5 @@
 import { printable } from '../../base/logger.ts';
+import { canRedraw, type OutputStream, widthOf } from './capabilities.ts';
 
 /**
  * Progress output. On a terminal, a single line is updated in place. Otherwise, each phase prints a new line, which is
@@ -36,23 +37,32 @@ export function createDelayedProgressLine(): ProgressLine {
   };
 }
 
-export function createProgressLine(
-  stream: Pick<NodeJS.WriteStream, 'write'> & { readonly isTTY?: boolean },
-): ProgressLine {
+export function createProgressLine(stream: Pick<NodeJS.WriteStream, 'write'> & OutputStream): ProgressLine {
+  const isInPlace = canRedraw(stream);
   let shownName = '';
   let shownAtMs = 0;
   return {
     show(name, text) {
       const nowMs = performance.now();
-      const repeatMs = stream.isTTY === true ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
+      const repeatMs = isInPlace ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
       if (name === shownName && nowMs - shownAtMs < repeatMs) return;
-      stream.write(stream.isTTY === true ? `${CLEAR_LINE}${printable(text)}` : `${printable(text)}\n`);
+      stream.write(isInPlace ? `${CLEAR_LINE}${fitInRow(printable(text), widthOf(stream))}` : `${printable(text)}\n`);
       shownName = name;
       shownAtMs = nowMs;
     },
     end() {
-      if (stream.isTTY === true && shownName !== '') stream.write(CLEAR_LINE);
+      if (isInPlace && shownName !== '') stream.write(CLEAR_LINE);
       shownName = '';
     },
   };
+}
+
+/**
+ * Shortens `text` so that it does not wrap, because only its last row could be erased. It keeps both ends, which hold
+ * the phase and the numbers. The last column stays empty, since some terminals wrap as soon as it is written.
+ */
+function fitInRow(text: string, columns: number): string {
+  if (text.length < columns) return text;
+  const endLength = Math.max(0, Math.floor(columns / 2) - 1);
+  return `${text.slice(0, endLength)}…${text.slice(text.length - endLength)}`;
 }

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { moveSelection, topCommand } from '../../../src/cli/commands/top.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { viewAfter } from '../top/views.ts';
@@ -25,7 +25,21 @@ function configWith(adminPort: number): string {
 }
 
 describe('raftkv top', () => {
-  it('prints one table with rates if the output is not a terminal', async () => {
+  it.each([
+    { output: 'a pipe', isTTY: false, columns: undefined, term: 'xterm', once: false },
+    { output: 'a dumb terminal', isTTY: true, columns: 200, term: 'dumb', once: false },
+    { output: 'a terminal without a size, with --once', isTTY: true, columns: 0, term: 'xterm', once: true },
+  ])('prints one table with rates to $output', async ({ isTTY, columns, term, once }) => {
+    const { stdin, stdout } = process;
+    const [input, output] = [{ isTTY: stdin.isTTY }, { isTTY: stdout.isTTY, columns: stdout.columns }];
+    onTestFinished(() => {
+      Object.assign(stdin, input);
+      Object.assign(stdout, output);
+      vi.unstubAllEnvs();
+    });
+    stdin.isTTY = true;
+    Object.assign(stdout, { isTTY, columns });
+    vi.stubEnv('TERM', term);
     const operations = { get: 0, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 };
     const views = [viewAfter(0), viewAfter(0.1), viewAfter(1, { 3: { operations: { ...operations, get: 77 } } })];
     const server = createServer((_, response) => {
@@ -38,7 +52,7 @@ describe('raftkv top', () => {
       printed += text;
       return true;
     });
-    await topCommand({ config: configWith((server.address() as AddressInfo).port), once: true });
+    await topCommand({ config: configWith((server.address() as AddressInfo).port), once });
     await new Promise((closed) => server.close(closed));
     expect(printed).toMatch(
       /^demo, seen by node 2: Node 1 is the leader\.\n.*\n\nnode .*\n.*\n.*\n {2}3 {3}follower .* 77 .*\n$/,

@@ -1,5 +1,6 @@
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { syncBuiltinESMExports } from 'node:module';
+import os, { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -33,7 +34,7 @@ describe('the interactive shell', () => {
   it('discards the line on Ctrl-C, continues an open quote on the next line, and exits on Ctrl-D', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftkv-shell-'));
     vi.stubEnv('XDG_STATE_HOME', folder);
-    vi.spyOn(process.stdout, 'write').mockReturnValue(true);
+    const printed = vi.spyOn(process.stdout, 'write').mockReturnValue(true);
     onTestFinished(() => {
       vi.unstubAllEnvs();
       rmSync(folder, { recursive: true });
@@ -66,6 +67,8 @@ describe('the interactive shell', () => {
       await turn();
     }
     expect(await ended).toBe(0);
+    // Stdout may be redirected, and is only for results.
+    expect(printed).not.toHaveBeenCalled();
     expect(words).toEqual([['get', 'a'], ['set', 'n', 'two\nlines'], ['watch'], ['get', 'b']]);
     expect(openHistory(historyFile(process.env)).lines[0]).toBe('get b');
   });
@@ -87,7 +90,7 @@ describe('the history', () => {
   it('persists across sessions, newest first, readable only by its owner', () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftkv-history-'));
     onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = historyFile({ XDG_STATE_HOME: folder });
+    const file = historyFile({ XDG_STATE_HOME: folder }) ?? '';
     const first = openHistory(file);
     expect(first.lines).toEqual([]);
     for (const line of ['get a', '', ' set password x', 'get b']) first.add(line);
@@ -96,6 +99,19 @@ describe('the history', () => {
     for (let i = 0; i < 2500; i++) first.add(`get ${i}`);
     expect(openHistory(file).lines.slice(0, 2)).toEqual(['get 2499', 'get 2498']);
     expect(readFileSync(file, 'utf8').split('\n')).toHaveLength(1001);
+  });
+
+  it('is not kept for a user id without an account', () => {
+    const homedir = vi.spyOn(os, 'homedir').mockImplementation(() => {
+      throw new Error('uv_os_homedir returned ENOENT');
+    });
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      homedir.mockRestore();
+      syncBuiltinESMExports();
+    });
+    expect(historyFile({})).toBeNull();
+    expect(openHistory(null).lines).toEqual([]);
   });
 
   it('is empty if there is no home directory', () => {

@@ -1,0 +1,32 @@
+import { createInterface, type Interface, type ReadLineOptions } from 'node:readline/promises';
+
+/** Reads lines that the user types in a terminal. */
+
+export interface PromptStreams {
+  readonly input: NodeJS.ReadableStream;
+  readonly output: NodeJS.WritableStream;
+}
+
+/** If stdout is redirected, prompts and typed text go to stderr, so that they stay visible and out of the results. */
+export function promptStreams(): PromptStreams {
+  return { input: process.stdin, output: process.stdout.isTTY ? process.stdout : process.stderr };
+}
+
+export function openLineEditor(options: ReadLineOptions): Interface {
+  const editor = createInterface({ ...options, terminal: true });
+  // After Ctrl-Z and `fg`, node:readline pauses the input, and the process would exit with nothing left to wait for.
+  editor.on('SIGCONT', () => editor.resume());
+  return editor;
+}
+
+/** Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. */
+export async function promptForLine(prompt: string, streams = promptStreams()): Promise<string | null> {
+  const editor = openLineEditor({ ...streams, prompt });
+  editor.prompt();
+  for await (const line of editor) {
+    editor.close();
+    return line;
+  }
+  streams.output.write('\n');
+  return null;
+}
