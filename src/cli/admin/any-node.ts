@@ -1,14 +1,13 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
-import { keyText, rethrowWithRemedy } from '../terminal/output.ts';
-import { connectServer, type ServerAccess, type TextConnection } from './text-connection.ts';
+import { keyText } from '../terminal/output.ts';
+import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */
 
 /** How long a frozen node may delay a command. Long enough to verify the cluster of an older node. */
 const CONNECT_TIMEOUT_MS = 5_000;
-const LOGIN_REMEDY = 'Set RAFTKV_AUTH_FILE to a file containing one line, user:password.';
 
 /**
  * Calls `use` with a connection to one node after another, until a call does not fail with PEER_UNREACHABLE.
@@ -35,7 +34,7 @@ export async function withAnyNode<T>(
   throw new RaftkvError(
     'PEER_UNREACHABLE',
     `no node could complete the request:\n${failures.join('\n')}`,
-    'Run `raftkv status` to see which nodes are up and ready.',
+    NODE_REMEDIES.connection,
   );
 }
 
@@ -44,7 +43,7 @@ export async function connectNode(node: ServerAccess): Promise<TextConnection> {
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
   try {
-    return await connectServer(node, timeout.signal).catch(rethrowWithRemedy('ACCESS_REFUSED', LOGIN_REMEDY));
+    return await connectServer(node, timeout.signal);
   } catch (error) {
     if (!timeout.signal.aborted) throw error;
     const endpoint = hostAndPort(node.address.host, node.address.port);

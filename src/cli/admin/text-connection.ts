@@ -43,9 +43,22 @@ export interface TextConnection {
 
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_TIMEOUT_MS = 15_000;
-const PROTOCOL_REMEDY =
-  'The server must be memcached or raftkv and accept the text protocol, which rules out SASL (-S). ' +
-  'If it uses TLS, pass --from-tls with its CA file.';
+
+export const NODE_REMEDIES = {
+  connection: 'Run `raftkv status` to see which nodes are up and ready.',
+  login: 'Set RAFTKV_AUTH_FILE to a file containing one line, user:password.',
+};
+const COPY_SOURCE_REMEDIES = {
+  connection:
+    'The server must be memcached or raftkv and accept the text protocol, which rules out SASL (-S). ' +
+    'If it uses TLS, pass --from-tls with its CA file.',
+  login: 'Pass --from-auth-file with a file containing one line, user:password.',
+};
+
+/** The `--from` options apply only to a server named on the command line, not to a configured node. */
+function remediesFor({ verify }: ServerAccess): typeof NODE_REMEDIES {
+  return verify === undefined ? COPY_SOURCE_REMEDIES : NODE_REMEDIES;
+}
 
 /**
  * Connects, logs in if the server requires it, and runs the cluster check if `access` has one.
@@ -83,7 +96,9 @@ export function loginRequest(login: string): string {
   return `set ${LOGIN_KEY} 0 0 ${token.length}\r\n${token}\r\n`;
 }
 
-async function logInIfRequired(server: TextConnection, { address, login }: ServerAccess): Promise<void> {
+async function logInIfRequired(server: TextConnection, access: ServerAccess): Promise<void> {
+  const { address, login } = access;
+  const loginError = (message: string) => new RaftkvError('ACCESS_REFUSED', message, remediesFor(access).login);
   if (!(await requestLine(server, loginProbe(login))).startsWith(LOGIN_REQUIRED)) return;
   const endpoint = hostAndPort(address.host, address.port);
   if (login === null) throw loginError(`${endpoint} requires a login`);
@@ -126,7 +141,10 @@ export function serverNameOf({ host }: NodeAddress): Pick<ConnectionOptions, 'se
   return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
 }
 
-function openConnection({ address, tls }: ServerAccess): TextConnection {
+function openConnection(access: ServerAccess): TextConnection {
+  const { address, tls } = access;
+  const remedy = remediesFor(access).connection;
+  const protocolError = (message: string) => new RaftkvError('MESSAGE_INVALID', message, remedy);
   const endpoint = hostAndPort(address.host, address.port);
   let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
   let failure: unknown = null;
@@ -161,7 +179,7 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
     closeReason = error.message.trim();
   });
   socket.on('close', () => {
-    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, PROTOCOL_REMEDY);
+    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy);
     pending?.reject(failure);
     pending = null;
   });
@@ -179,13 +197,4 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
     disableIdleTimeout: () => void socket.setTimeout(0),
     close: () => socket.destroy(),
   };
-}
-
-function protocolError(message: string): RaftkvError {
-  return new RaftkvError('MESSAGE_INVALID', message, PROTOCOL_REMEDY);
-}
-
-function loginError(message: string): RaftkvError {
-  const remedy = 'Pass --from-auth-file with a file containing one line, user:password.';
-  return new RaftkvError('ACCESS_REFUSED', message, remedy);
 }

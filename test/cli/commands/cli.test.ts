@@ -43,6 +43,19 @@ describe('raftkv cli', () => {
   });
 });
 
+describe('raftkv cli keys', () => {
+  it('suggests `raftkv status` if the cluster is down', async () => {
+    const { code, stderr } = await runCommandInProcess([
+      'cli',
+      'keys',
+      '--config',
+      await writeConfig(await closedPort(1)),
+    ]);
+    expect([code, stderr]).toEqual([1, expect.stringContaining('Run `raftkv status`')]);
+    expect(stderr).not.toContain('--from');
+  });
+});
+
 describe('a raftkv cli transaction', () => {
   /** Runs the lines as standard input, and returns the keys in the store afterward. */
   async function run(...lines: string[]) {
