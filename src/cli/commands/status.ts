@@ -17,7 +17,8 @@ import {
   requireStatusAccess,
   type StatusTarget,
 } from '../admin/node-status.ts';
-import { EXIT_FAILURE, EXIT_OK, formatTable, jsonText, print } from '../terminal/output.ts';
+import { fitLine, fitTable } from '../terminal/fit.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
 
 /**
  * `raftkv status`: shows the state that each node reports. It covers the nodes in `cluster.json`, plus any other
@@ -282,7 +283,9 @@ function describeAsTable(overview: ClusterOverview): string {
     ...findAccessDifferences(reports).map((difference) => `Warning: ${difference}.`),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
-  return `${formatTable([TABLE_HEADER, ...rows])}\n\n${lines.join('\n')}\n`;
+  // A pipe has no width, so scripts always get one row per node.
+  const width = process.stdout.columns || Number.POSITIVE_INFINITY;
+  return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n`;
 }
 
 function nodeTableRow({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { statusCommand } from '../../../src/cli/commands/status.ts';
 import { closedPort } from '../../support/closed-port.ts';
 
@@ -94,6 +94,20 @@ async function status(
 }
 
 describe('raftkv status', () => {
+  it.each([80, 40])('fits a terminal of %i columns without omitting anything', async (width) => {
+    const reason = 'waiting for a snapshot from the leader, which has already discarded the missing log entries';
+    const bodies = [answer(1, 3, 2, { ready: false, reason }), answer(2, 3, 2), null];
+    const piped = await status(bodies);
+    const { columns } = process.stdout;
+    onTestFinished(() => {
+      process.stdout.columns = columns;
+    });
+    process.stdout.columns = width;
+    const { output } = await status(bodies);
+    expect(output.split('\n').filter((line) => line.length > width)).toEqual([]);
+    expect(new Set(output.split(/\s+/))).toEqual(new Set(piped.output.split(/\s+/)));
+  });
+
   it('shows every node, and succeeds if a majority agrees on a leader', async () => {
     const { code, output } = await status([answer(1, 3, 2), answer(2, 3, 2), null]);
     expect(code).toBe(0);
