@@ -135,7 +135,7 @@ function withAddressOptions(command: Command): Command {
 /** Defines `raftkv copy`. */
 export function addCopyCommand(program: Command): void {
   withConfigOption(program.command('copy'))
-    .summary('import items from memcached or another raftkv cluster')
+    .summary('import items from memcached or another cluster')
     .description(
       'Copies all items from a running server into the cluster, preserving their flags and remaining TTL. It is safe to run ' +
         'repeatedly: it copies new and changed items, and keeps items that clients have written to the cluster.',
@@ -258,7 +258,7 @@ function addSnapshotCommands(program: Command): void {
 
 function addRecoverCommand(program: Command): void {
   withConfigOption(program.command('recover'))
-    .summary('recover from one node after permanently losing the majority')
+    .summary('rebuild from one node after losing the majority')
     .description(
       "Creates a new single-node cluster from one node's data. Acknowledged writes may be lost. Use it only if a majority of " +
         'the nodes is permanently lost and there is no better backup. The node must be stopped; its old files are kept.',

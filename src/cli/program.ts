@@ -16,6 +16,7 @@ import { addSlowlogCommands } from './definitions/slowlog.ts';
 import { addUndoCommands } from './definitions/undo.ts';
 import { addUsageCommands } from './definitions/usage.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
+import { groupCommands } from './help/groups.ts';
 import { withNodeCommand } from './node-usage.ts';
 import { newProgram } from './run.ts';
 import { type Command, lazyAction } from './terminal/command.ts';
@@ -44,9 +45,9 @@ const CERTIFICATE_DAYS_DEFAULT = 365;
 /** Creates the `raftkv` command with all of its subcommands. */
 export function createProgram(): Command {
   const program = newProgram().examples(`
-  $ raftkv spawn                                   start a cluster on this machine
-  $ raftkv status                                  show the state of the cluster
-  $ raftkv cli set a hello                         read and write items
+  $ raftkv spawn              start a cluster on this machine
+  $ raftkv status             show the state of the cluster
+  $ raftkv cli set a hello    read and write items
 
 Exit codes: 0 success, 1 failure, 2 usage error`);
   addSpawnCommand(program);
@@ -66,6 +67,7 @@ Exit codes: 0 success, 1 failure, 2 usage error`);
   addPermissionsCommands(program);
   addOfflineCommands(program);
   addHelpCommands(program);
+  groupCommands(program);
   return program;
 }
 
@@ -75,7 +77,8 @@ function addSpawnCommand(program: Command): void {
     .description(
       'Starts one process per node of the cluster, shows their logs, restarts a node that crashes, and stops them all ' +
         'on Ctrl-C. A second Ctrl-C kills them. If there is no cluster.json, it creates a three-node cluster on ' +
-        '127.0.0.1, with its data and its configuration in raftkv-data.',
+        '127.0.0.1, with its data and its configuration in raftkv-data. In a terminal, it omits routine log lines ' +
+        'unless the log level is debug or the start takes more than 5 seconds.',
     )
     .examples(`
   $ raftkv spawn

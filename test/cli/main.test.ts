@@ -74,6 +74,13 @@ it("loads a node's program without locale data", async () => {
 });
 
 describe('the help', () => {
+  it('lists every command under a task, starting with those for a new user', async () => {
+    const { stdout } = await runCommandInProcess(['--help']);
+    expect(stdout).toMatch(/for command\n\nGet started:\n {2}spawn /);
+    expect(stdout).not.toContain('Commands:');
+    expect(stdout.split('\n').filter((line) => line.length > 80)).toEqual([]);
+  });
+
   it.each([
     [[], ['spawn', 'node', 'status', 'Exit codes: 0 success, 1 failure, 2 usage error']],
     [['spawn'], ['--config', '--data-dir', '--log-level', '$ raftkv spawn --config examples/five-nodes.json']],
