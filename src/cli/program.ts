@@ -78,7 +78,7 @@ function addSpawnCommand(program: Command): void {
       'Starts one process per node of the cluster, shows their logs, restarts a node that crashes, and stops them all ' +
         'on Ctrl-C. A second Ctrl-C kills them. If there is no cluster.json, it creates a three-node cluster on ' +
         '127.0.0.1, with its data and its configuration in raftkv-data. In a terminal, it omits routine log lines ' +
-        'unless the log level is debug or the start takes more than 5 seconds.',
+        'unless the log level is debug or the start takes more than 10 seconds.',
     )
     .examples(`
   $ raftkv spawn

@@ -12,7 +12,7 @@ import { type ChildId, childName } from '../spawner/supervisor.ts';
 import { TerminalLog } from '../spawner/terminal-log.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../terminal/options.ts';
-import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, pluralize } from '../terminal/output.ts';
 import { installSignalHandlers } from '../terminal/signals.ts';
 import { createLocalCluster, ignoreInGit } from './init.ts';
 
@@ -51,6 +51,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   ignoreInGit(config.dataDir);
   if (config.archive !== undefined) ignoreInGit(config.archive.dir);
 
+  if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
   const spawner = startSpawner({
     config,
     script,

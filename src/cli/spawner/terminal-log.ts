@@ -12,8 +12,8 @@ import { isLogLine, type LineSource } from './spawner.ts';
  */
 type Phase = 'starting' | 'slow' | 'serving' | 'stopping';
 
-/** Longer than a healthy start takes, and about as long as a user waits at a silent terminal. */
-const QUIET_START_MS_MAX = 5_000;
+/** Longer than a healthy start takes on a busy machine, and about as long as a user waits without news. */
+const QUIET_START_MS_MAX = 10_000;
 /** Bounds memory use. A healthy start logs about ten lines per node. */
 const HELD_LINES_MAX = 1_000;
 
