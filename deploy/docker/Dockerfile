@@ -16,7 +16,8 @@ COPY src src
 # The Raft lessons are built from these transcripts.
 COPY test/raft/transcripts test/raft/transcripts
 COPY scripts/build.js scripts/bundle.js scripts/page.js scripts/prune-types.js scripts/
-RUN npm run build && npm prune --omit=dev --ignore-scripts
+# --include=prod replaces the include=dev of .npmrc, which would override --omit.
+RUN npm run build && npm prune --omit=dev --include=prod --ignore-scripts
 
 FROM ${NODE_IMAGE}
 WORKDIR /opt/raftkv
