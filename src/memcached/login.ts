@@ -14,9 +14,10 @@ import {
   VERSION_TEXT,
 } from './binary-packets.ts';
 import type { BinaryParser } from './binary-parser.ts';
+import { LOGIN_HELP } from './help.ts';
 import { LINE_BYTES_MAX, type RequestParser } from './parser.ts';
 import { AUTHENTICATION_FAILURE, BAD_TERMINATION, BAD_TOKEN_FORMAT, STORED, UNAUTHENTICATED } from './replies.ts';
-import { readUint32, skipPlus, startsWith } from './tokens.ts';
+import { readUint32, skipPlus } from './tokens.ts';
 
 /** The limits for the entries of `authFile`, which also bound the length of a login token. */
 export const USER_BYTES_MAX = 256;
@@ -82,7 +83,7 @@ abstract class LoginParser<Parser extends Request, User> {
 
 /**
  * The text protocol's login, as with memcached's -Y option: a `set` of any key whose value is `<user> <password>`. The
- * password is everything after the first space. All other requests are rejected.
+ * password is everything after the first space. `help` explains this, and all other requests are rejected.
  */
 export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
   readonly successReply = STORED;
@@ -112,10 +113,8 @@ export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
     const { tokens } = parser;
     const next = tokens.split(buffer, start, end);
     if (next === -1) return end - start > LINE_BYTES_MAX ? this.replyWith('hangUp', EMPTY_REPLY, end - start) : 0;
-    const last = tokens.count - 1;
-    if (last >= 0 && startsWith(buffer, tokens.start(last), tokens.end(last), 'HTTP/')) {
-      return this.replyWith('hangUp', EMPTY_REPLY, next - start);
-    }
+    if (parser.isHttpLine(buffer)) return this.replyWith('hangUp', EMPTY_REPLY, next - start);
+    if (tokens.count > 0 && tokens.is(0, buffer, 'help')) return this.replyWith('refused', LOGIN_HELP, next - start);
     const isSet = tokens.count >= 5 && tokens.is(0, buffer, 'set');
     const bytes = isSet ? readUint32(buffer, skipPlus(buffer, tokens.start(4)), tokens.end(4)) : -1;
     if (bytes < 0) return this.replyWith('refused', UNAUTHENTICATED, next - start);

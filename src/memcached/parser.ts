@@ -1,6 +1,7 @@
 import type { SessionRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request } from '../requests/request.ts';
+import { HELP } from './help.ts';
 import { readListing } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
@@ -148,6 +149,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'list')) return readListing(this, Command.list, 'A', buffer, consumed);
         if (tokens.is(0, buffer, 'gats')) return this.#parseGetAndTouch(Command.gats, buffer, consumed);
         if (tokens.is(0, buffer, 'quit')) return this.complete(Command.quit, consumed);
+        if (tokens.is(0, buffer, 'help') && !this.isHttpLine(buffer)) return this.replyWith(HELP, consumed);
         break;
       case 5:
         if (tokens.is(0, buffer, 'touch')) return this.#parseTouch(buffer, consumed);
@@ -187,10 +189,8 @@ export class RequestParser extends TextRequest {
   }
 
   #rejectUnknownCommand(buffer: Buffer, consumed: number): number {
-    const last = this.tokens.count - 1;
-    if (last === -1) return this.replyWith(BAD_LINE, consumed);
-    const http = startsWith(buffer, this.tokens.start(last), this.tokens.end(last), 'HTTP/');
-    return http ? this.#closeConnection(consumed) : this.replyWith(ERROR, consumed);
+    if (this.tokens.count === 0) return this.replyWith(BAD_LINE, consumed);
+    return this.isHttpLine(buffer) ? this.#closeConnection(consumed) : this.replyWith(ERROR, consumed);
   }
 
   #parseGet(command: Command, buffer: Buffer, consumed: number): number {

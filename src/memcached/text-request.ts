@@ -2,7 +2,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, Request, SKIP_CRLF_OR_LF } from '../requests/request.ts';
 import { BAD_DATA_CHUNK } from './replies.ts';
-import { areAllFieldsWithinLimit, readSeconds, Tokens, Uint64Field } from './tokens.ts';
+import { areAllFieldsWithinLimit, readSeconds, startsWith, Tokens, Uint64Field } from './tokens.ts';
 
 /**
  * The largest value length that memcached accepts in a command line: with its line end it fits a signed 32-bit number.
@@ -47,6 +47,12 @@ export abstract class TextRequest extends Request {
     this.argHigh = this.#scratchUint64.high;
     this.argLow = this.#scratchUint64.low;
     return valid;
+  }
+
+  /** Whether the line starts an HTTP request, whose body must never run as commands: any web page can send one. */
+  isHttpLine(buffer: Buffer): boolean {
+    const last = this.tokens.count - 1;
+    return last >= 0 && startsWith(buffer, this.tokens.start(last), this.tokens.end(last), 'HTTP/');
   }
 
   readNoreply(buffer: Buffer): void {

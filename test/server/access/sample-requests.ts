@@ -40,7 +40,7 @@ const meta = (verb: string, key: string, flags: string, block = '') => [
  * requests of a new command.
  */
 export const TEXT_REQUESTS: Readonly<Record<keyof typeof Command, (target: Target) => readonly string[]>> = {
-  reply: () => ['version', 'verbosity 1', 'lru_crawler crawl all', 'stats cachedump 2 0', 'nonsense'],
+  reply: () => ['version', 'help', 'verbosity 1', 'lru_crawler crawl all', 'stats cachedump 2 0', 'nonsense'],
   set: ({ key }) => storage('set', `${key} 0 0 1`),
   add: ({ key }) => storage('add', `${key} 0 0 1`),
   replace: ({ key }) => storage('replace', `${key} 0 0 1`),
