@@ -8,11 +8,13 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
- * Runs the examples in README.md and docs/ whose fence is marked ```console played or ```js played. Each page gets a
- * cluster and a working directory of its own, and its examples run in order. To run one page, pass its name to `-t`.
+ * Runs the examples in README.md and docs/ whose fence is marked `console`, `js` or `memcached`, and `played`. Each
+ * page gets a cluster and a working directory of its own, and its examples run in order. To run one page, pass its name
+ * to `-t`.
  *
  * - A line that starts with `$ ` runs in a terminal. The lines below it are the expected output, ignoring numbers,
  *   digests and node roles. A command without expected output only has to succeed.
+ * - In a memcached exchange, lines that start with `> ` are sent to node 1. The others must match the replies exactly.
  * - In JavaScript, a `// …` comment after an awaited or printed value is the expected value. An example that does not
  *   declare `store` is given a connected client.
  */
@@ -30,7 +32,7 @@ interface Example {
 
 function examplesOn(page: string): Example[] {
   const text = readFileSync(join(root, page), 'utf8');
-  return [...text.matchAll(/^```(console|js) played\n([\s\S]*?)^```$/gm)].map(
+  return [...text.matchAll(/^```(console|js|memcached) played\n([\s\S]*?)^```$/gm)].map(
     ({ 1: kind = '', 2: body = '', index }) => ({
       line: text.slice(0, index).split('\n').length,
       kind,
@@ -69,9 +71,11 @@ for (const page of pages) {
     });
 
     for (const { line, kind, text } of examplesOn(page)) {
+      // The CAS values in an exchange depend on the terminal commands before it.
       const isRunnable = kind === 'js' || hasTerminal;
       it.skipIf(!isRunnable)(`the example at line ${line} works as shown`, async () => {
         if (kind === 'js') await runProgram(withPorts(text));
+        else if (kind === 'memcached') await exchange(text);
         else for (const { command, shown } of commandsIn(text)) await type(withPorts(command), shown);
       });
     }
@@ -104,6 +108,15 @@ async function type(command: string, shown: string): Promise<void> {
   const env = { ...process.env, RAFTKV_CONFIG: cluster.file, COLUMNS: '200' };
   const { stdout } = await run('script', ['-qec', `bash ${file}`, '/dev/null'], { cwd: folder, env });
   if (shown !== '') expect(shapeOf(stdout), command).toBe(shapeOf(shown));
+}
+
+async function exchange(text: string): Promise<void> {
+  const lines = text.trimEnd().split('\n');
+  const isTyped = (line: string) => line.startsWith('> ');
+  const client = await cluster.connect(1);
+  for (const line of lines.filter(isTyped)) client.send(`${line.slice(2)}\r\n`);
+  client.end();
+  expect((await client.rest()).trimEnd().split('\r\n')).toEqual(lines.filter((line) => !isTyped(line)));
 }
 
 /** Returns the final terminal output without its variable parts. A line may be overwritten several times. */
