@@ -17,6 +17,7 @@ import {
   requireStatusAccess,
   type StatusTarget,
 } from '../admin/node-status.ts';
+import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
 
@@ -284,7 +285,7 @@ function describeAsTable(overview: ClusterOverview): string {
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
   // A pipe has no width, so scripts always get one row per node.
-  const width = process.stdout.columns || Number.POSITIVE_INFINITY;
+  const width = widthOf(process.stdout);
   return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n`;
 }
 

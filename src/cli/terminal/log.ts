@@ -58,7 +58,7 @@ type Sink = (text: string) => boolean;
 /**
  * Creates a log destination that passes each JSON line through `format` and writes it to stdout. It never throws or
  * blocks: if the disk is full, the pipe is closed or the reader has stalled, lines are dropped. Once writing works
- * again, it first logs how many lines were dropped.
+ * again, it first logs how many lines were dropped. The exception is a terminal paused with Ctrl-S, which blocks.
  */
 export function createOutput(format = (line: string) => line, sink: Sink = createStdoutSink()): DestinationStream {
   let dropped = 0;
@@ -113,7 +113,9 @@ const PRETTY_OPTIONS = {
   ignore: 'node',
   singleLine: true,
   // A message may contain text from a peer, so escape it to prevent forged log lines. Fields are printed as JSON.
-  messageFormat: (log: Record<string, unknown>, messageKey: string) => printable(String(log[messageKey] ?? '')),
+  // The indented list in an error's message is joined into one line.
+  messageFormat: (log: Record<string, unknown>, messageKey: string) =>
+    printable(String(log[messageKey] ?? '').replaceAll('\n  ', '  ')),
 } as const;
 
 /** Whether to use color on a stream: only on a terminal, and subject to NO_COLOR and FORCE_COLOR. */
