@@ -10,6 +10,7 @@ const LONG = ['test/**/*.long.test.ts'];
 
 /** Tests that run raftkv as a process, and check that it starts, survives a crash and stays backward compatible. */
 const PROCESSES = [
+  'test/bundle.test.ts',
   'test/cli/main.test.ts',
   'test/cli/commands/node.test.ts',
   'test/cluster/crashes.test.ts',

@@ -1,16 +1,18 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Config } from '../../src/config/schema.ts';
 import { reservePorts } from '../../src/library/ports.ts';
 import { until } from '../support/cluster.ts';
-import { HAS_TERMINAL, type Program, startInTerminal } from '../support/terminal.ts';
+import { COLUMNS, HAS_TERMINAL, type Program, startInTerminal } from '../support/terminal.ts';
 import { converse } from '../support/text-client.ts';
 
 /** The README's quick start as a new user types it: `npm start` in a terminal, which runs the built command. */
 
 const root = resolve(import.meta.dirname, '../..');
+/** If the cluster takes this long to start, `spawn` shows the log without waiting for the banner. */
+const SLOW_START_MS = 5_000;
 
 /** Copies the repository's cluster.json to a temporary directory, with free ports. */
 async function copyConfig(): Promise<{ file: string; clientPorts: number[] }> {
@@ -31,9 +33,15 @@ async function copyConfig(): Promise<{ file: string; clientPorts: number[] }> {
 }
 
 async function npmStart(file: string): Promise<Program> {
+  const startedMs = performance.now();
   const terminal = startInTerminal(['npm', 'start', '--', '--config', file], { cwd: root });
   onTestFinished(terminal.close);
-  await terminal.waitFor(/Cluster demo is serving[\s\S]*\| nc .*\n/);
+  const [, before = '', banner = ''] = await terminal.waitFor(/^(.*)(Cluster demo is serving.*Ctrl-C to stop.*?\n)/s);
+  // Only npm's own lines and warnings, which depend on the machine, may precede the banner.
+  if (performance.now() - startedMs < SLOW_START_MS) expect(before.replace(/^(> |.*\bWARN\b).*/gm, '').trim()).toBe('');
+  // The length of the temporary directory's path also depends on the machine.
+  const lines = banner.replaceAll(dirname(file), '.').split('\n');
+  expect(lines.filter((line) => line.length > COLUMNS)).toEqual([]);
   return terminal;
 }
 
@@ -76,11 +84,10 @@ it.skipIf(!HAS_TERMINAL)('npm start serves, survives a killed leader, stops on C
   expect(await converse(one, `cas a 0 0 5 ${unique}\r\nstale\r\n`)).toBe('EXISTS\r\n');
   expect(await converse(two, 'delete b\r\n')).toBe('DELETED\r\n');
 
-  const leader = /^ +(\d) .* leads/m.exec(terminal.output())?.[1];
-  const pid = Number(new RegExp(`node ${leader} started.*nodePid\\D+(\\d+)`).exec(terminal.output())?.[1]);
-  expect(processesUsing(file), terminal.output()).toContain(pid);
-  process.kill(pid, 'SIGKILL');
-  await terminal.waitFor(/SIGKILL/);
+  const [, leader, pid] = /^ +(\d) +(\d+) .* leads$/m.exec(terminal.output()) ?? [];
+  expect(processesUsing(file), terminal.output()).toContain(Number(pid));
+  process.kill(Number(pid), 'SIGKILL');
+  await terminal.waitFor(new RegExp(`SIGKILL[^]*node ${leader} started`));
   expect(await converse(leader === '1' ? two : one, 'set c 0 0 5\r\nlater\r\n')).toBe('STORED\r\n');
   const items = 'VALUE a 0 5\r\nworld\r\nVALUE c 0 5\r\nlater\r\nEND\r\n';
   expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
