@@ -11,6 +11,7 @@ import { until } from './cluster.ts';
 export const COLUMNS = 80;
 const ROWS = 24;
 const CTRL_C = '\x03';
+const CTRL_D = '\x04';
 /** Expires only if the program hangs, however busy the machine is. */
 const WAIT_MS_MAX = 60_000;
 
@@ -37,6 +38,8 @@ export interface Program {
   waitFor(pattern: RegExp): Promise<RegExpExecArray>;
   /** Presses Ctrl-C. */
   interrupt(): void;
+  /** Presses Ctrl-D, or closes the pipe. */
+  endInput(): void;
   /** The exit code, or the name of the signal that ended the program. */
   exited(): Promise<number | string>;
   /** Terminates the program if it is still running. */
@@ -46,7 +49,11 @@ export interface Program {
 export function startInTerminal(argv: readonly string[], { cwd, env }: ProgramOptions): Program {
   const command = `stty cols ${COLUMNS} rows ${ROWS} && exec ${argv.map(shellQuote).join(' ')}`;
   const child = spawn('script', scriptArguments(command), { cwd, env: userEnvironment(env) });
-  return observe(child, argv, { interrupt: () => child.stdin.write(CTRL_C), terminate: () => child.kill() });
+  return observe(child, argv, {
+    interrupt: () => child.stdin.write(CTRL_C),
+    endInput: () => child.stdin.write(CTRL_D),
+    terminate: () => child.kill(),
+  });
 }
 
 export function startPiped(argv: readonly string[], { cwd, env }: ProgramOptions): Program {
@@ -54,7 +61,11 @@ export function startPiped(argv: readonly string[], { cwd, env }: ProgramOptions
   // As in a shell, the program gets its own process group, and signals go to the whole group.
   const child = spawn(program, args, { cwd, env: userEnvironment(env), detached: true });
   const signal = (name: NodeJS.Signals) => child.pid !== undefined && process.kill(-child.pid, name);
-  return observe(child, argv, { interrupt: () => signal('SIGINT'), terminate: () => signal('SIGTERM') });
+  return observe(child, argv, {
+    interrupt: () => signal('SIGINT'),
+    endInput: () => child.stdin.end(),
+    terminate: () => signal('SIGTERM'),
+  });
 }
 
 /** Omits the test runner's variables, such as `CI`, `NO_COLOR` and `NODE_PATH`, which change how programs behave. */
@@ -67,7 +78,7 @@ function userEnvironment(overrides: NodeJS.ProcessEnv = {}): NodeJS.ProcessEnv {
 function observe(
   child: ChildProcessWithoutNullStreams,
   argv: readonly string[],
-  { interrupt, terminate }: Record<'interrupt' | 'terminate', () => void>,
+  { interrupt, endInput, terminate }: Record<'interrupt' | 'endInput' | 'terminate', () => void>,
 ): Program {
   let raw = '';
   let matchedUpTo = 0;
@@ -98,6 +109,7 @@ function observe(
         return match ?? undefined;
       }),
     interrupt,
+    endInput,
     exited,
     async close() {
       if (child.exitCode === null && child.signalCode === null) terminate();
