@@ -30,14 +30,20 @@ export interface Change {
    * older than the history has the id `INDEX.flush`, after the entry at which it fired.
    */
   readonly id: string;
+  /** The log entry at which the change took effect. */
+  readonly index: number;
   /** The cluster time at which the change took effect, rounded up to whole milliseconds. */
   readonly timeMs: number;
   /** Null if the log does not record an author. */
   readonly user: string | null;
+  /** The id of the client session that sent the command. Null if it had none, and for a delayed flush. */
+  readonly session: number | null;
   readonly kind: 'command' | 'transaction' | 'flush';
   /** Valid only during the listener's call, because a flush reads its items from the store. Empty for some flushes. */
   readonly items: Iterable<ItemChange>;
 }
+
+type Origin = Pick<Change, 'user' | 'session'>;
 
 const ID = /^([1-9]\d{0,14})\.(?:0|[1-9]\d{0,9}|flush)$/;
 
@@ -90,7 +96,7 @@ export class ChangeTracer implements ResultSink {
   #index = 0;
   #position = 0;
   /** The command being executed, with the earlier state of the items that it may change. */
-  #running: { kind: Change['kind']; user: string | null; items: Omit<ItemChange, 'after'>[] } | null = null;
+  #running: { kind: Change['kind']; origin: Origin; items: Omit<ItemChange, 'after'>[] } | null = null;
   /** The id of the command that scheduled the pending delayed flush; null if it precedes the base snapshot. */
   #flushId: string | null = null;
 
@@ -106,26 +112,30 @@ export class ChangeTracer implements ResultSink {
     const timeMs = timeOf(entry);
     // A delayed flush fires before the commands of the first entry that reaches its time.
     if (timeMs >= this.#machine.flushAtMs)
-      this.#reportFlush(this.#flushId ?? `${entry.index}.flush`, this.#machine.flushAuthor, timeMs);
+      this.#reportFlush(
+        this.#flushId ?? `${entry.index}.flush`,
+        { user: this.#machine.flushAuthor, session: null },
+        timeMs,
+      );
     applyEntry(this.#machine, entry, this);
   }
 
   #beforeCommand(command: Readonly<CommandReader>, payload: Buffer): void {
-    const user = command.author.name;
+    const origin = { user: command.author.name, session: command.sessionId || null };
     if (command.op === Op.flushAll) {
       const { timeMs } = this.#machine;
       this.#flushId = this.#id();
       if (command.argAsNumber() === 0 || exptimeToExpiryMs(command.argAsNumber(), timeMs) <= timeMs)
-        this.#reportFlush(this.#flushId, user, timeMs);
+        this.#reportFlush(this.#flushId, origin, timeMs);
     } else if (command.op === Op.transaction) {
       const items = [];
       for (let at = command.valueStart; at < command.valueStart + command.valueLength; ) {
         at = this.#transactionReader.read(payload, at);
         items.push(...this.#capture(this.#transactionReader, payload));
       }
-      this.#running = { kind: 'transaction', user, items };
+      this.#running = { kind: 'transaction', origin, items };
     } else {
-      this.#running = { kind: 'command', user, items: this.#capture(command, payload) };
+      this.#running = { kind: 'command', origin, items: this.#capture(command, payload) };
     }
   }
 
@@ -137,9 +147,16 @@ export class ChangeTracer implements ResultSink {
       const items = running.items
         .map(({ key, operation, before }) => ({ key, operation, before, after: copyOf(this.#machine.get(key)) }))
         .filter(({ before, after }) => !isSame(before, after));
-      const { kind, user } = running;
+      const { kind, origin } = running;
       if (items.length > 0)
-        this.#onChange({ id: this.#id(), timeMs: Math.ceil(this.#machine.timeMs), user, kind, items });
+        this.#onChange({
+          id: this.#id(),
+          timeMs: Math.ceil(this.#machine.timeMs),
+          index: this.#index,
+          ...origin,
+          kind,
+          items,
+        });
     }
     this.#position = position + 1;
   }
@@ -151,7 +168,7 @@ export class ChangeTracer implements ResultSink {
     return [{ key, operation, before: copyOf(this.#machine.get(key)) }];
   }
 
-  #reportFlush(id: string, user: string | null, timeMs: number): void {
+  #reportFlush(id: string, origin: Origin, timeMs: number): void {
     const machine = this.#machine;
     const items = {
       *[Symbol.iterator](): Iterator<ItemChange> {
@@ -159,7 +176,7 @@ export class ChangeTracer implements ResultSink {
           if (item.expiresAtMs > timeMs) yield { key, operation: 'flush_all', before: copyOf(item), after: null };
       },
     };
-    this.#onChange({ id, timeMs: Math.ceil(timeMs), user, kind: 'flush', items });
+    this.#onChange({ id, timeMs: Math.ceil(timeMs), index: this.#index, ...origin, kind: 'flush', items });
   }
 
   #id(): string {

@@ -11,16 +11,22 @@ export interface Selection {
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
   readonly user?: string | undefined;
+  readonly sessions?: readonly number[] | undefined;
+  /** The last log entry whose changes are selected. */
+  readonly lastIndex?: number | undefined;
   readonly key?: string | undefined;
   readonly prefix?: string | undefined;
 }
 
 /** Checks all conditions except those on keys. */
-export function selectsChange({ ids, sinceMs = 0, untilMs, user }: Selection, change: Change): boolean {
+export function selectsChange(selection: Selection, change: Change): boolean {
+  const { ids, sinceMs = 0, untilMs, user, sessions, lastIndex } = selection;
   return (
     change.timeMs >= sinceMs &&
     (untilMs === undefined || change.timeMs <= untilMs) &&
     (user === undefined || change.user === user) &&
+    (sessions === undefined || (change.session !== null && sessions.includes(change.session))) &&
+    (lastIndex === undefined || change.index <= lastIndex) &&
     (ids === undefined || ids.includes(change.id))
   );
 }

@@ -23,6 +23,8 @@ export interface Plan {
   readonly changes: number;
   /** The times of the first and the last selected change; null if there is none. */
   readonly span: { readonly firstMs: number; readonly lastMs: number } | null;
+  /** The last log entry that the plan has seen, and its cluster time. */
+  readonly present: { readonly index: number; readonly timeMs: number };
   readonly groups: readonly Group[];
   readonly conflicts: readonly Conflict[];
   /** The keys of groups that cannot be written atomically. */
@@ -192,7 +194,8 @@ function buildPlan(tracker: KeyTracker, machine: StateMachine, nowMs: number, op
     }
   }
   const { changes, span } = tracker;
-  return { changes, span, groups, conflicts, skipped, ...counts, flushAtMs: machine.flushAtMs };
+  const present = { index: machine.appliedIndex, timeMs: Math.ceil(machine.timeMs) };
+  return { changes, span, present, groups, conflicts, skipped, ...counts, flushAtMs: machine.flushAtMs };
 }
 
 function writeFor({ key, target }: TrackedKey, item: Item | undefined, nowMs: number, values: SpillFile): Write {
