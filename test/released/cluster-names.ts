@@ -17,7 +17,7 @@ export async function namesOfCluster(cluster: Cluster): Promise<Names> {
   await useRoutes(session, follower);
   await useCommands(session);
   await Promise.all([
-    session.run('bench --json --seconds 1 --warmup 0 --connections 1 --keys 10 --rate 50 --mix get=1,set=1'),
+    useBench(session),
     // An event that reports writes.
     session.event(follower),
   ]);
@@ -45,11 +45,14 @@ const WRITES = [
   'delete a\r\n',
   'ms a 1\r\n1\r\n',
   'ma a\r\n',
-  'mg b N30\r\n',
+  'mg b N86400\r\n',
   'md a\r\n',
-  'flush_all 1000\r\n',
+  'flush_all 86400\r\n',
   'begin\r\ncheck none 0\r\nset c 0 0 1\r\n1\r\ncommit\r\n',
   'session\r\n1 incr c 1\r\nsession end\r\n',
+  'set c 0 0 1 keepold\r\n1\r\n',
+  'set c 0 keep 1\r\n1\r\n',
+  'cas c 0 keep 1 1\r\n1\r\n',
 ];
 
 async function write(cluster: Cluster, id: number): Promise<void> {
@@ -100,6 +103,14 @@ async function useCommands(session: Session): Promise<void> {
   await session.exitCode('member remove 4');
 }
 
+async function useBench(session: Session): Promise<void> {
+  const command = 'bench --json --seconds 1 --warmup 0 --connections 1 --keys 10 --rate 50 --mix get=1,set=1';
+  await session.run(command);
+  // The list of warnings has elements only on a busy machine.
+  const { 'warnings[]': _, ...facts } = session.names[`raftkv ${command}`] ?? {};
+  session.names[`raftkv ${command}`] = facts;
+}
+
 async function examineStopped(session: Session, id: number): Promise<void> {
   const { cluster } = session;
   const paths = {
@@ -123,6 +134,9 @@ async function examineStopped(session: Session, id: number): Promise<void> {
 
 async function useClient(session: Session): Promise<void> {
   await session.run('cli --json set a 1 --ttl 100');
+  // Released lists name the command above, but on a busy machine its item would expire before the last read.
+  await session.run('cli --json set a 1 --ttl 86400');
+  await session.run('cli --json set a 1 --keep-ttl');
   await session.run('cli --json get a');
   await session.run('cli --json get a none');
   await session.run('cli --json add a 1');

@@ -6,6 +6,7 @@ import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from 
 import { namesOfCluster } from './cluster-names.ts';
 import { HTTP_ORIGIN } from './http-names.ts';
 import { lostSinceReleases, releases } from './releases.ts';
+import { namesOfTools } from './tool-names.ts';
 
 /**
  * Like `names.test.ts`, but for what operators see of a cluster and what applications import from the built package.
@@ -25,6 +26,10 @@ afterAll(() => cluster?.stop());
 
 it('every released name that cluster operators use still exists', async () => {
   expect(lostSinceReleases('cluster', await namesOfCluster(cluster))).toEqual([]);
+});
+
+it('every released name of permissions, archives, undo, exports and diagnostics still exists', async () => {
+  expect(lostSinceReleases('tools', await namesOfTools())).toEqual([]);
 });
 
 it.each(releases)('an application that uses every export of %s still compiles', (release) => {

@@ -24,7 +24,9 @@ try {
   rmSync(copy, { recursive: true, force: true });
   mkdirSync(copy);
   for (const name of readdirSync(import.meta.dirname)) {
-    if (name.endsWith('.ts')) cpSync(join(import.meta.dirname, name), join(copy, name));
+    // The long tests record nothing, and fail without the directories of earlier releases.
+    if (name.endsWith('.ts') && !name.endsWith('.long.test.ts'))
+      cpSync(join(import.meta.dirname, name), join(copy, name));
   }
   const env = { ...process.env, [FOLDER_VARIABLE]: target };
   execFileSync('npx', ['vitest', 'run', 'test/released'], { cwd: project, env, stdio: 'inherit' });
@@ -41,8 +43,12 @@ function unusedNames(types: string, program: string): string[] {
   const read = (file: string) => readFileSync(join(types, file), 'utf8');
   const files = readdirSync(types, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.d.ts'));
   const text = files.map(read).join('\n');
-  const { exports }: { exports: Record<string, { types?: string }> } = JSON.parse(read('../../package.json'));
-  const entryFiles = Object.values(exports).flatMap((entry) => (entry.types ? [join('../..', entry.types)] : []));
+  const { exports }: { exports: Record<string, { types?: { default: string } }> } = JSON.parse(
+    read('../../package.json'),
+  );
+  const entryFiles = Object.values(exports).flatMap((entry) =>
+    entry.types ? [join('../..', entry.types.default)] : [],
+  );
   const entries = entryFiles.map((file) => withReexports(types, file)).join('\n');
   const lists = Array.from(entries.matchAll(/^export (?:type )?\{([^}]*)\}/gm), ([, list = '']) => list);
   const declarations = entries.matchAll(

@@ -15,12 +15,15 @@ import { namesOfSettings } from './setting-names.ts';
  * cluster or a compiler.
  */
 
-const SCHEMA = resolve(import.meta.dirname, '../../cluster.schema.json');
+const readSchema = (file: string) => JSON.parse(readFileSync(resolve(import.meta.dirname, '../..', file), 'utf8'));
 
 describe('every released name still exists', () => {
-  it('on the command line, in cluster.json and in the environment', () => {
-    const settings = namesOfSettings(JSON.parse(readFileSync(SCHEMA, 'utf8')), ENV_VARIABLES);
-    const names = { ...namesOfCommands(createProgram()), 'cluster.json': settings };
+  it('on the command line, in the configuration files and in the environment', () => {
+    const names = {
+      ...namesOfCommands(createProgram()),
+      'cluster.json': namesOfSettings(readSchema('cluster.schema.json'), ENV_VARIABLES),
+      'permissions.json': namesOfSettings(readSchema('permissions.schema.json'), []),
+    };
     expect(lostSinceReleases('commands', names)).toEqual([]);
   });
 

@@ -174,6 +174,16 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'begin\r\nappend a 0 0 1\r\n1\r\ncommit',
   'begin\r\ndelete a\r\nabort\r\nget a',
   'commit',
+
+  'set kept 0 60 1 keepold\r\n1\r\nmg kept t v',
+  `set kept 0 0 2000 keepold\r\n${'x'.repeat(2000)}\r\nmg kept t v`,
+  'set kept 0 0 1 keepttl\r\n2\r\nmg kept t v',
+  'set kept 0 keep 1\r\n3\r\nmg kept t v',
+  'ms kept 1 E30 T90\r\n4\r\ncas kept 0 keep 1 30\r\n5\r\nmg kept t v',
+  'ms kept 1 E31 T90\r\n6\r\ncas kept 0 0 1 31 keepttl\r\n7\r\nmg kept t v',
+  'list lamp:green e',
+  'follow lamp:green e',
+  'mn login',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */
@@ -183,6 +193,7 @@ export const TEXT_LOGINS: readonly string[] = [
   'set x 0 0 9\r\nada wrong',
   'set x 0 0 3\r\nada',
   'set x 0 0 10\r\nada secrets',
+  'mn login',
 ];
 
 export interface BinaryRequest {

@@ -7,7 +7,10 @@ import { lostNames, type Names } from './names.ts';
  */
 
 /** Identifies a file in a release's directory. */
-type Part = 'commands' | 'protocol' | 'cluster';
+type Part = 'commands' | 'protocol' | 'cluster' | 'tools';
+
+/** These releases had none of the features in `tools.json`. */
+const WITHOUT_TOOLS = ['06fd9c8', '8078beaf'];
 
 /** A name that was wrong in a release and has since been corrected. An application that relied on it was wrong too. */
 interface Correction {
@@ -37,6 +40,7 @@ export function lostSinceReleases(part: Part, today: Names): string[] {
   const folder = process.env[FOLDER_VARIABLE];
   if (folder !== undefined) writeFileSync(join(folder, `${part}.json`), JSON.stringify(today));
   const lost = releases.flatMap((release) => {
+    if (part === 'tools' && WITHOUT_TOOLS.includes(release)) return [];
     const file = join(import.meta.dirname, release, `${part}.json`);
     return lostNames(release, JSON.parse(readFileSync(file, 'utf8')), today);
   });

@@ -12,8 +12,11 @@ type Paths = Readonly<Record<string, string>>;
 export class Session {
   readonly names: Record<string, Facts> = {};
   readonly cluster: Cluster;
+  readonly #login: Readonly<Record<string, string>>;
 
-  constructor(cluster: Cluster) {
+  /** @param login the headers that the admin port requires */
+  constructor(cluster: Cluster, login: Readonly<Record<string, string>> = {}) {
+    this.#login = login;
     this.cluster = cluster;
   }
 
@@ -37,26 +40,31 @@ export class Session {
     this.names[`raftkv ${command}${when}`] = codesOf(await this.cluster.command(...command.split(' ')));
   }
 
-  async get(path: string, node: number, when = ''): Promise<void> {
-    this.names[`GET ${path}${when}`] = await namesInResponse(await this.#fetch(path, node));
+  async get(path: string, node: number, when = '', isWanted = (_name: string) => true): Promise<void> {
+    const facts = Object.entries(await namesInResponse(await this.fetch(path, node)));
+    this.names[`GET ${path}${when}`] = Object.fromEntries(facts.filter(([name]) => isWanted(name)));
   }
 
   async post(path: string, change: object, node: number, when = ''): Promise<void> {
     const body = JSON.stringify(change);
-    const response = await this.#fetch(path, node, { method: 'POST', body, headers: JSON_HEADERS });
+    const response = await this.fetch(path, node, {
+      method: 'POST',
+      body,
+      headers: { ...this.#login, ...JSON_HEADERS },
+    });
     this.names[`POST ${path} ${body}${when}`] = await namesInResponse(response);
   }
 
   /** Records the first complete event. Some fields are measured, or occur, only while a client is watching. */
   async event(node: number): Promise<void> {
-    const response = await this.#fetch('/events', node);
+    const response = await this.fetch('/events', node);
     const writer = await this.cluster.connect(node);
     let text = '';
     for await (const part of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
       await writer.set('watched', 'x');
       text += part;
       const events = text.matchAll(/^event: cluster\ndata: (.+)$/gm);
-      const whole = Array.from(events, ([, json = '']) => JSON.parse(json)).find(isWhole);
+      const whole = Array.from(events, ([, json = '']) => withoutTimingEffects(JSON.parse(json))).find(isWhole);
       if (whole === undefined) continue;
       this.names['GET /events'] = namesInJson(whole);
       return;
@@ -64,12 +72,12 @@ export class Session {
   }
 
   async metrics(node: number): Promise<void> {
-    this.names['GET /metrics'] = namesInMetrics(await (await this.#fetch('/metrics', node)).text());
+    this.names['GET /metrics'] = namesInMetrics(await (await this.fetch('/metrics', node)).text());
   }
 
-  #fetch(path: string, id: number, init: RequestInit = {}): Promise<Response> {
+  fetch(path: string, id: number, init: RequestInit = {}): Promise<Response> {
     const { host, adminPort } = this.cluster.node(id);
-    return fetch(`http://${host}:${adminPort}${path}`, { redirect: 'manual', ...init });
+    return fetch(`http://${host}:${adminPort}${path}`, { redirect: 'manual', headers: this.#login, ...init });
   }
 }
 
@@ -95,16 +103,32 @@ const JSON_HEADERS = { 'content-type': 'application/json' };
 const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|x-raftkv-.+)$/;
 
 export async function namesInResponse(response: Response): Promise<Facts> {
-  const text = await response.text();
   const type = response.headers.get('content-type') ?? '';
+  // Other bodies have no names, and that of `GET /log` never ends.
+  const json = type.startsWith('application/json') ? await response.text() : await response.body?.cancel();
   return {
     'status code': [`${response.status}`],
     ...Object.fromEntries(
       [...response.headers.keys()].filter((name) => HEADERS.test(name)).map((name) => [`header ${name}`, []]),
     ),
     'header content-type': [type],
-    ...(type.startsWith('application/json') && text !== '' && namesInJson(JSON.parse(text))),
+    ...(json ? namesInJson(JSON.parse(json)) : {}),
   };
+}
+
+/** Removes what only a busy machine causes: elections without a winner, stalls and leadership transfers. */
+function withoutTimingEffects(view: ClusterView): ClusterView {
+  const hasWinner = ({ leader }: { readonly leader: number | null }) => leader !== null;
+  const nodes = view.nodes.map(({ sample, ...node }) => ({
+    ...node,
+    sample: sample && {
+      ...sample,
+      elections: sample.elections.filter(hasWinner),
+      electionSteps: sample.electionSteps?.filter(hasWinner),
+      incidents: sample.incidents?.filter(({ kind }) => kind !== 'stall' && kind !== 'transfer'),
+    },
+  }));
+  return { ...view, nodes };
 }
 
 function isWhole({ nodes }: ClusterView): boolean {
@@ -118,7 +142,7 @@ function isWhole({ nodes }: ClusterView): boolean {
 }
 
 /** The type and the labels of each metric. Those without `raftkv_` describe any process of Node.js. */
-function namesInMetrics(text: string): Facts {
+export function namesInMetrics(text: string): Facts {
   const types = text.matchAll(/^# TYPE (raftkv_\w+) (\w+)$/gm);
   return Object.fromEntries(
     Array.from(types, ([, name = '', type = '']) => {

@@ -1,6 +1,6 @@
 import { type Facts, rangeFact } from './names.ts';
 
-/** The subset of JSON Schema that cluster.schema.json uses. */
+/** The subset of JSON Schema that cluster.schema.json and permissions.schema.json use. */
 export interface Schema {
   readonly type?: string;
   readonly default?: unknown;
@@ -12,6 +12,7 @@ export interface Schema {
   readonly multipleOf?: number;
   readonly items?: Schema;
   readonly properties?: Readonly<Record<string, Schema>>;
+  readonly additionalProperties?: Schema | boolean;
   readonly required?: readonly string[];
 }
 
@@ -21,7 +22,7 @@ interface Variable {
   readonly path: readonly string[];
 }
 
-/** Returns the fields of cluster.json, such as `limits.itemBytesMax`. */
+/** Returns the fields of a configuration file, such as `limits.itemBytesMax`. */
 export function namesOfSettings(schema: Schema, variables: readonly Variable[]): Facts {
   const variableOf = (field: string) => variables.filter(({ path }) => path.join('.') === field);
   return Object.fromEntries(
@@ -33,11 +34,12 @@ export function namesOfSettings(schema: Schema, variables: readonly Variable[]):
 }
 
 function partsOf(schema: Schema, path: string): [field: string, part: Schema][] {
-  const { items, properties = {} } = schema;
+  const { items, properties = {}, additionalProperties } = schema;
   const prefix = path === '' ? '' : `${path}.`;
   return [
     [path, schema],
     ...(items === undefined ? [] : partsOf(items, `${path}[]`)),
+    ...(typeof additionalProperties === 'object' ? partsOf(additionalProperties, `${prefix}*`) : []),
     ...Object.entries(properties).flatMap(([name, part]) => partsOf(part, prefix + name)),
   ];
 }
