@@ -16,23 +16,27 @@ import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 
 /**
- * Tests upgrades with real binaries, as described in docs/guides/upgrading.md, between the first release, the previous
- * one, the current one and the next one.
+ * Tests upgrades with real binaries, as described in docs/guides/upgrading.md, between the earlier releases, the
+ * current one and the next one.
  *
  * `RAFTKV_RUNS=10` repeats the upgrades that are visible to applications, each time with a new cluster, to measure the
  * pauses that they see.
  */
 const runs = Array.from({ length: Number(process.env['RAFTKV_RUNS'] ?? 1) }, (_, i) => i + 1);
 const ALL = [1, 2, 3];
-/** Three builds take minutes on a busy machine. */
+/** Four builds take minutes on a busy machine. */
 const BUILDS_MS_MAX = 600_000;
 
 /** 0.1.0. */
 const FIRST_COMMIT = '06fd9c8';
 /** 0.2.0, and the highest cluster level that it supports. */
-const PREVIOUS = { commit: '8078beaf', level: 5 };
+const SECOND = { release: 'second', commit: '8078beaf', level: 5 } as const;
+/** 0.3.0. */
+const PREVIOUS = { release: 'previous', commit: '3b77787d', level: 6 } as const;
+/** The releases whose peer protocol version is still supported. */
+const ROLLING = [SECOND, PREVIOUS];
 
-type Release = 'first' | 'previous' | 'this' | 'next';
+type Release = 'first' | 'second' | 'previous' | 'this' | 'next';
 
 let folder: string;
 let cluster: Cluster;
@@ -46,7 +50,7 @@ beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-releases-'));
   await Promise.all([
     buildCommit(FIRST_COMMIT, join(folder, 'first')),
-    buildCommit(PREVIOUS.commit, join(folder, 'previous')),
+    ...ROLLING.map(({ release, commit }) => buildCommit(commit, join(folder, release))),
     buildNextRelease(join(folder, 'next')),
   ]);
 }, BUILDS_MS_MAX);
@@ -158,41 +162,39 @@ async function expectEveryWriteOnce(running: Writers): Promise<void> {
   expect(ofLibrary.flatMap(({ unknown }) => unknown)).toEqual([]);
 }
 
-it.each(runs)(
-  'a cluster on the previous release is upgraded node by node, rolled back, and upgraded permanently (run %i)',
-  async () => {
-    await startAll('previous');
-    await untilLevel(PREVIOUS.level);
-    const library = pathToFileURL(join(folder, 'previous/dist/library.js')).href;
+it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
+  'a cluster on $commit is upgraded node by node, rolled back, and upgraded permanently (run $run)',
+  async ({ release, level }) => {
+    await startAll(release);
+    await untilLevel(level);
+    const library = pathToFileURL(join(folder, release, 'dist/library.js')).href;
     const released: { connect: typeof connect } = await import(library);
     writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true });
     await upgrade('this');
-    await upgrade('previous');
-    await untilLevel(PREVIOUS.level);
+    await upgrade(release);
+    await untilLevel(level);
     await upgrade('this');
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
     await untilLevel(highestSupportedLevel());
+    // A release that adds no level can always be rolled back.
+    const canRollBack = highestSupportedLevel() === level;
+    if (canRollBack) await upgrade(release);
     await expectEveryWriteOnce(writers);
     await allWell();
-    // A release that adds no level can always be rolled back.
-    if (highestSupportedLevel() === PREVIOUS.level) return;
+    if (canRollBack) return;
     await cluster.kill(3, 'SIGTERM');
-    await expectRefusal(
-      3,
-      'previous',
-      `is of level ${highestSupportedLevel()}; this program knows levels up to ${PREVIOUS.level}`,
-    );
+    await expectRefusal(3, release, `levels up to ${level}`);
   },
 );
 
 it('a cluster with logins can be rolled back until the level rises, and then records authors and protects sessions', async () => {
-  await startAll('previous', true);
-  await untilLevel(PREVIOUS.level);
+  await startAll('second', true);
+  await untilLevel(SECOND.level);
   appendFileSync(join(cluster.folder, 'passwords'), 'eve:other\n');
   const pem = (name: string) => readFileSync(join(cluster.folder, 'certs', name));
   const tls = { ca: pem('ca.crt'), cert: pem('client.crt'), key: pem('client.key') };
   const released: { connect: typeof connect } = await import(
-    pathToFileURL(join(folder, 'previous/dist/library.js')).href
+    pathToFileURL(join(folder, 'second/dist/library.js')).href
   );
   const access = { tls, user: USER, password: PASSWORD };
   writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, access });
@@ -201,7 +203,7 @@ it('a cluster with logins can be rolled back until the level rises, and then rec
 
   await upgrade('this');
   expect((await cluster.command('status')).stdout).toContain('client sessions are unprotected');
-  await upgrade('previous', [1]);
+  await upgrade('second', [1]);
   await upgrade('this', [1]);
   expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
   await untilLevel(highestSupportedLevel());
