@@ -56,6 +56,8 @@ export class Archiver {
   /** The most recent writer. It is kept after a failure, so that the metrics still describe the archive. */
   #writer: ArchiveWriter | null = null;
   #isWriterOpen = false;
+  /** Whether a node's log is known to continue the archive. Until then, equal indexes prove nothing. */
+  #isStreaming = false;
   #commitIndex = 0;
   /** A commit index that is not archived yet, and when the leader reported it. */
   #pending: { readonly index: number; readonly atMs: number } | null = null;
@@ -141,11 +143,13 @@ export class Archiver {
         onGap: () => this.#gaps++,
         onFrame: (node) => {
           this.#diskRetryMs = RETRY_MS;
+          this.#isStreaming = true;
           this.#updateLag();
           return maintenance.step(node);
         },
       });
     } finally {
+      this.#isStreaming = false;
       this.#baseNotBeforeMs = await maintenance.stop();
     }
   }
@@ -177,7 +181,7 @@ export class Archiver {
     const isReliable = survey.nodes.some(({ isLeader, lastLogIndex }) => isLeader && lastLogIndex >= archivedIndex);
     if (isReliable && survey.clusterId === this.#writer?.cluster.clusterId)
       this.#pending ??= { index: this.#commitIndex, atMs };
-    this.#updateLag();
+    if (this.#isStreaming) this.#updateLag();
     return survey;
   }
 

@@ -1,6 +1,8 @@
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger } from '../base/logger.ts';
+import { compareWithCluster, streamAfter } from './continuity.ts';
+import { EMPTY_BASE } from './files.ts';
 import { commitIndexOf, type Source, SourceError, type SourceNode, type Survey } from './source.ts';
 import type { ArchiveWriter } from './writer.ts';
 
@@ -23,7 +25,7 @@ export interface CopierOptions {
 /**
  * Copies the cluster's log into a writer from one node at a time, and fails over when a node fails or falls behind.
  * Resolves when the signal is aborted or the cluster id has changed.
- * @throws RaftkvError PEER_UNREACHABLE once every node has failed in a row; errors from the writer
+ * @throws RaftkvError PEER_UNREACHABLE once every node has failed in a row, or DIVERGED; errors from the writer
  */
 export async function copyLog(options: CopierOptions): Promise<void> {
   const { source, writer, signal } = options;
@@ -34,7 +36,7 @@ export async function copyLog(options: CopierOptions): Promise<void> {
     const supported = survey.nodes.filter(({ id }) => failures.get(id)?.isUnsupported !== true);
     const { nodes, needsBase } = chooseNodes(supported, writer.position?.index ?? null);
     const node = nodes.find(({ id }) => !failures.has(id));
-    if (node === undefined) throw noSourceError(survey, failures, writer);
+    if (node === undefined) throw await noSourceError(survey, failures, writer);
     const before = writer.position;
     try {
       if (needsBase) await startFromBase(node, options);
@@ -80,7 +82,7 @@ function chooseNodes(all: readonly SourceNode[], index: number | null) {
 }
 
 /** A node that still has the first entry can rebuild every state, even if it also has a snapshot. */
-function baseIndexOf({ firstLogIndex, snapshotIndex }: SourceNode): number {
+export function baseIndexOf({ firstLogIndex, snapshotIndex }: SourceNode): number {
   return firstLogIndex === 1 ? 0 : snapshotIndex;
 }
 
@@ -100,7 +102,8 @@ async function startFromBase(node: SourceNode, { writer, logger, signal, onGap }
 /** Resolves when the signal is aborted or the cluster id has changed. */
 async function streamFrom(node: SourceNode, options: CopierOptions): Promise<void> {
   const { writer, logger } = options;
-  const fromIndex = (writer.position?.index ?? 0) + 1;
+  const position = writer.position ?? EMPTY_BASE.position;
+  const fromIndex = position.index + 1;
   const stream = new AbortController();
   const abort = () => stream.abort();
   options.signal.addEventListener('abort', abort);
@@ -108,7 +111,7 @@ async function streamFrom(node: SourceNode, options: CopierOptions): Promise<voi
   let isConnected = false;
   try {
     options.signal.throwIfAborted();
-    for await (const { entries, timeMs } of node.streamLog(fromIndex, stream.signal)) {
+    for await (const { entries, timeMs } of streamAfter(node, position, stream.signal)) {
       if (!isConnected) logger.info({ node: node.id, fromIndex }, `archiving the log from node ${node.id}`);
       isConnected = true;
       if (entries.length > 0) await writer.append(entries, timeMs);
@@ -151,7 +154,9 @@ function watchProgress(nodeId: number, { source, writer, clock }: CopierOptions,
   };
 }
 
-function noSourceError(survey: Survey, failures: ReadonlyMap<number, SourceError>, writer: ArchiveWriter): RaftkvError {
+async function noSourceError(survey: Survey, failures: ReadonlyMap<number, SourceError>, writer: ArchiveWriter) {
+  const comparison = writer.position && (await compareWithCluster(survey, writer.position));
+  if (comparison?.kind === 'diverged') return comparison.error;
   const index = writer.position?.index ?? 0;
   const lines = survey.nodes.map(({ id, appliedIndex }) => {
     const reason =

@@ -13,9 +13,13 @@ export interface Survey {
   readonly nodes: readonly SourceNode[];
   /** One line for each of the other nodes, with the reason. */
   readonly failures: readonly string[];
+  /** Whether nodes are running, but all of them rejected the login or its grants. */
+  readonly isDenied: boolean;
+  /** The leader's wall clock, rounded down to seconds; 0 if no leader responded. */
+  readonly leaderTimeMs: number;
 }
 
-export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [] };
+export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [], isDenied: false, leaderTimeMs: 0 };
 
 /** A node as of a survey. Its methods reject with `SourceError` for any failure of the node or the network. */
 export interface SourceNode {

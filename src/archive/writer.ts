@@ -3,6 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { type Disk, type DiskFile, writeFully } from '../storage/disk/disk.ts';
 import { PendingFile } from '../storage/snapshots/writer.ts';
 import { type Catalog, chainsOf, readCatalog } from './catalog.ts';
+import { divergedError } from './continuity.ts';
 import { advance, digestsConflict, type Position } from './entries.ts';
 import { type BaseFile, EMPTY_BASE, inspectBase, type LogFile } from './files.ts';
 import { type ClusterIdentity, compress, encodeBlock, encodeLogHeader, encodeTrailer, seedOf } from './log-format.ts';
@@ -295,12 +296,4 @@ export class ArchiveWriter {
     this.#open = null;
     await open?.handle.close();
   }
-}
-
-function divergedError(problem: string): RaftkvError {
-  return new RaftkvError(
-    'DIVERGED',
-    `the node's log does not continue the archive: ${problem}`,
-    "Run `raftkv check`. If the nodes' disks were rolled back, move the archive's folder aside to start a new one.",
-  );
 }

@@ -3,7 +3,7 @@ import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../src/archive/archiver.ts';
 import { chainsOf, problemsOf } from '../../src/archive/catalog.ts';
 import { isBaseDue, oldestBaseToKeep } from '../../src/archive/retention.ts';
-import { SourceError, type SourceNode } from '../../src/archive/source.ts';
+import { NO_SURVEY, SourceError, type SourceNode } from '../../src/archive/source.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { until } from '../support/cluster.ts';
@@ -54,7 +54,7 @@ function sourceNode(node: FakeNode, id: number): SourceNode {
 function start(nodes: FakeNode[], disk = new MemoryDisk()) {
   const cluster = { nodes, clusterId: CLUSTER_ID };
   const survey = async () => ({
-    ...{ clusterId: cluster.clusterId, failures: [] },
+    ...{ ...NO_SURVEY, clusterId: cluster.clusterId },
     nodes: cluster.nodes.map((node, i) => sourceNode(node, i + 1)),
   });
   const warn = vi.fn();
@@ -107,14 +107,20 @@ describe('the archiver', () => {
     expect(problemsOf(await catalogOf(first.disk, 'full'))).toEqual([]);
   });
 
-  it('rejects entries that do not continue the digest chain, and its lag grows', async () => {
+  it.each([
+    ['shorter', { lastIndex: 5 }, 'it ends at entry 5, but the archive reaches entry 10'],
+    ['equally long', { lastIndex: 10 }, 'entry 10 differs'],
+    ['longer', { lastIndex: 20 }, 'entry 10 differs'],
+    ['compacted', { lastIndex: 20, snapshotIndex: 10 }, 'entry 11 does not match the digest of entry 10'],
+  ])('reports a rolled-back cluster whose log is %s, and its lag grows', async (_, log, problem) => {
     const first = start([{ lastIndex: 10 }]);
     await first.reach(10);
     await first.stop();
-    const forked = { lastIndex: 20, isLeader: true, from: await record('f'.repeat(32)) };
+    const forked = { ...log, isLeader: true, from: await record('f'.repeat(32)) };
     const { archiver, warn, eventually, bounds } = start([forked], first.disk);
     await eventually(() => archiver.status().lagMs > 5_000 && warn.mock.calls.length > 0);
-    expect(warn.mock.calls[0]?.[1]).toContain('entry 11 does not match the digest of entry 10');
+    expect(warn.mock.calls[0]?.[1]).toContain(problem);
+    expect(warn.mock.calls[0]?.[0]).toMatchObject({ code: 'DIVERGED' });
     expect(await bounds()).toEqual([[0, 10]]);
   });
 

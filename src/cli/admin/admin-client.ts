@@ -151,9 +151,10 @@ export async function requestAdminJson(
   access: OperatorAccess,
   node: AdminAddress,
   { path, post, msMax }: JsonRequest,
-): Promise<{ readonly status: number; readonly body: unknown }> {
+): Promise<{ readonly status: number; readonly body: unknown; readonly serverTimeMs: number }> {
   const response = await requestAdmin(access, node, { path, post, signal: AbortSignal.timeout(msMax) });
-  return { status: response.statusCode ?? 0, body: await readJson(response) };
+  const serverTimeMs = Date.parse(response.headers.date ?? '') || 0;
+  return { status: response.statusCode ?? 0, body: await readJson(response), serverTimeMs };
 }
 
 /** Checks that a response body has the given fields, since an unrelated server could be listening on the port. */

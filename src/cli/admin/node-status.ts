@@ -27,6 +27,8 @@ export interface NodeReport {
   readonly failure: string;
   /** Set if the node responded, but denied access. */
   readonly isDenied?: boolean;
+  /** The node's wall clock, from the `Date` header of its response. */
+  readonly serverTimeMs?: number;
 }
 
 export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
@@ -37,21 +39,27 @@ export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusT
 export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
   const failed = (failure: string): NodeReport => ({ node, response: null, failure });
   try {
-    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_TIMEOUT_MS });
+    const request = { path: '/status', msMax: RESPONSE_TIMEOUT_MS };
+    const { status, body, serverTimeMs } = await requestAdminJson(access, node, request);
     if (status !== 200 && isFailureBody(body)) return { ...failed(body.error), isDenied: isDenial(status) };
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
       return failed('the server is not a raftkv node');
     if (body.cluster !== access.cluster || body.nodeId !== node.id)
       return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
-    return { node, response: body, failure: '' };
+    return { node, response: body, failure: '', serverTimeMs };
   } catch (error) {
     return failed(explainFailure(error, RESPONSE_TIMEOUT_MS));
   }
 }
 
-/** @throws RaftkvError ACCESS_REFUSED if nodes are running, but none of them lets this user see its status */
+/** Whether nodes are running, but none of them lets this user see its status. */
+export function isStatusDenied(reports: readonly NodeReport[]): boolean {
+  return reports.every(({ response }) => response === null) && reports.some(({ isDenied }) => isDenied);
+}
+
+/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied` */
 export function requireStatusAccess(reports: readonly NodeReport[]): void {
-  if (reports.some(({ response }) => response !== null) || !reports.some(({ isDenied }) => isDenied)) return;
+  if (!isStatusDenied(reports)) return;
   throw accessDeniedError(reports.map(({ node, failure }) => formatNodeFailure(node, failure)));
 }
 

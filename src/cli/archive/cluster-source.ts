@@ -13,7 +13,13 @@ import {
   requestAdmin,
 } from '../admin/admin-client.ts';
 import { createIdleTimeout } from '../admin/idle-timeout.ts';
-import { fetchAllStatuses, mainClusterId, type NodeReport, type StatusTarget } from '../admin/node-status.ts';
+import {
+  fetchAllStatuses,
+  isStatusDenied,
+  mainClusterId,
+  type NodeReport,
+  type StatusTarget,
+} from '../admin/node-status.ts';
 
 /** Reads a cluster's log and snapshots through the nodes' admin ports. */
 
@@ -66,13 +72,15 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
   const clusterId = mainClusterId(reports);
   const nodes: SourceNode[] = [];
   const failures: string[] = [];
-  for (const { node, response, failure } of reports) {
+  let leaderTimeMs = 0;
+  for (const { node, response, failure, serverTimeMs = 0 } of reports) {
     const replica = response?.replica;
     if (!replica || replica.clusterId === '' || replica.clusterId !== clusterId) {
       const reason = replica?.clusterId ? `it has the cluster id ${replica.clusterId}` : 'it is starting or empty';
       failures.push(formatNodeFailure(node, failure || reason));
       continue;
     }
+    if (replica.role === 'leader') leaderTimeMs = serverTimeMs;
     const { commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex } = replica;
     const get = (path: string, signal: AbortSignal, idleMsMax: number, firstMsMax = idleMsMax) =>
       download({ access, node, clusterId, path, signal, idleMsMax, firstMsMax });
@@ -87,7 +95,7 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
           : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
     });
   }
-  return { clusterId, nodes, failures };
+  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), leaderTimeMs };
 }
 
 interface Download {
