@@ -8,7 +8,6 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { createProgram } from '../../src/cli/program.ts';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { until } from '../support/cluster.ts';
-import { installPackages } from '../support/install-packages.ts';
 import { HAS_TERMINAL, type Program, startInTerminal, startPiped } from '../support/terminal.ts';
 
 /**
@@ -268,7 +267,10 @@ beforeAll(async () => {
   project = mkdtempSync(join(tmpdir(), 'raftkv-installed-'));
   const pack = ['pack', '--ignore-scripts', '--silent', '--pack-destination', project];
   const { stdout } = await promisify(execFile)('npm', pack, { cwd: root });
-  expect(await installPackages(project, [`./${stdout.trim()}`]), 'the tarball installs').toBe(true);
+  writeFileSync(join(project, 'package.json'), '{}');
+  // Without --legacy-peer-deps, npm 11 needs a registry to look up the optional peer dependencies.
+  const install = ['install', '--offline', '--legacy-peer-deps', '--no-audit', '--no-fund', `./${stdout.trim()}`];
+  await promisify(execFile)('npm', install, { cwd: project });
 });
 afterAll(() => rmSync(project, { recursive: true, maxRetries: 5 }));
 
