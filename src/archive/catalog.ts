@@ -161,6 +161,21 @@ export function problemsOf(catalog: Catalog): string[] {
   return problems;
 }
 
+/** The last entry that the file names show to have been archived, whether or not it can be restored. */
+export function lastNamedIndex({ names }: Catalog): number {
+  const files = names.filter(({ kind }) => kind !== 'gap');
+  return files.reduce((index, { kind, last }) => Math.max(index, kind === 'open' ? last - 1 : last), 0);
+}
+
+/** Whether the archiver has pruned any of the catalog's files from `folder` since the catalog was read. */
+export async function wasPruned(disk: Disk, folder: string, { names }: Catalog): Promise<boolean> {
+  const present = new Set(await disk.list(folder));
+  const startIndex = [...present].map(parseFileName).findLast((name) => name?.kind === 'start')?.first ?? 0;
+  return names.some(
+    ({ name, kind, last }) => (kind === 'log' ? last <= startIndex : last < startIndex) && !present.has(name),
+  );
+}
+
 export function bytesOf({ bases, logs }: Pick<Catalog, 'bases' | 'logs'>): number {
   return [...bases, ...logs].reduce((sum, { bytes }) => sum + bytes, 0);
 }

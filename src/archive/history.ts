@@ -42,7 +42,7 @@ export class ArchiveHistory implements History {
     let problem = 'the archive has no base snapshot for that moment';
     for (const base of chain?.bases.filter(isNotLater).reverse() ?? []) {
       problem = await this.#verify(base);
-      if (problem === '') return { snapshotFile: base.path, entries: () => this.#entries(base, chain?.logs ?? []) };
+      if (problem === '') return { snapshotFile: base.path, entries: () => this.entriesAfter(base, chain?.logs ?? []) };
       damaged.push(base);
     }
     throw damagedError(problem, { ...this.#catalog, bases: this.#catalog.bases.filter((b) => !damaged.includes(b)) });
@@ -58,7 +58,8 @@ export class ArchiveHistory implements History {
     }
   }
 
-  async *#entries(base: BaseFile, logs: readonly LogFile[]): AsyncGenerator<Entry> {
+  /** Yields the entries of a chain's `logs` that follow `base`, without reading the base itself. */
+  async *entriesAfter(base: BaseFile, logs: readonly LogFile[]): AsyncGenerator<Entry> {
     let position = base.position;
     for (const log of logs) {
       if (log.end.index <= position.index) continue;
@@ -109,7 +110,7 @@ function skipEntries(run: Buffer, count: number): Buffer {
   return run.subarray(offset);
 }
 
-function damagedError(problem: string, usable: Catalog): RaftkvError {
+export function damagedError(problem: string, usable: Catalog): RaftkvError {
   const ranges = chainsOf(usable).map((chain) => describeRange(rangeOf(chain)));
   return new RaftkvError(
     'ARCHIVE_DAMAGED',

@@ -1,10 +1,10 @@
-import { RaftkvError } from '../base/errors.ts';
+import { isError, RaftkvError } from '../base/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Entry } from '../raft/state/types.ts';
 import { replay } from '../replay/replay.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
 import { fileDisk } from '../storage/disk/disk.ts';
-import { type Catalog, type Chain, chainsOf } from './catalog.ts';
+import { type Catalog, type Chain, chainsOf, isMissingFile } from './catalog.ts';
 import type { BaseFile } from './files.ts';
 import { ArchiveHistory } from './history.ts';
 
@@ -55,7 +55,8 @@ export async function verifyByReplay(
     try {
       return (await replay(history, { index: lastIndex }, options)).stateMachine.hash();
     } catch (error) {
-      if (!(error instanceof RaftkvError) || error.code === 'FORMAT_UNSUPPORTED') throw error;
+      const isProblem = error instanceof RaftkvError ? error.code !== 'FORMAT_UNSUPPORTED' : isMissingFile(error);
+      if (!isProblem || !isError(error)) throw error;
       result.problems.push(`entries ${base.position.index + 1} to ${lastIndex} cannot be replayed: ${error.message}`);
       return null;
     }

@@ -1,3 +1,4 @@
+import { offlineOption } from './definitions/archive.ts';
 import { type Command, lazyAction } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
 import { archiveOption, atOption } from './undo/options.ts';
@@ -224,12 +225,13 @@ function addSnapshotCommands(program: Command): void {
       ]),
     )
     .addOption(archiveOption())
+    .addOption(offlineOption())
     .examples(`
   $ raftkv snapshot save backup-$(date +%F).snapshot
   $ raftkv snapshot save - | gzip > backup.gz
   $ raftkv snapshot save --stale rescue.snapshot       after losing the majority
   $ raftkv snapshot save --at 10m before.snapshot      the state of ten minutes ago
-  $ raftkv snapshot save --at latest --archive archive last.snapshot`)
+  $ raftkv snapshot save --at latest --archive /mnt/copy --offline last.snapshot`)
     .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotSaveCommand));
 
   withConfigOption(snapshot.command('restore'))

@@ -15,7 +15,7 @@ const CHUNK_BYTES = 256 * 1024;
  */
 export async function writeBackup(
   path: string,
-  { clusterName, clusterId }: History,
+  { clusterName, clusterId }: Pick<History, 'clusterName' | 'clusterId'>,
   replayed: Replayed,
   defaultVoters: readonly NodeId[],
 ): Promise<void> {

@@ -116,10 +116,11 @@ function brokenLogError(problem: string): RaftkvError {
 export function requireRange(history: History, moment: Moment): RestorableRange {
   const range = rangeAt(history, moment);
   if (range !== undefined) return range;
+  const isAfterEnd = 'timeMs' in moment && moment.timeMs > (history.ranges.at(-1)?.lastTimeMs ?? moment.timeMs);
   throw new RaftkvError(
     'HISTORY_UNAVAILABLE',
     `${formatMoment(moment)} is outside the restorable range`,
-    rangesRemedy(history),
+    `${rangesRemedy(history)}${isAfterEnd ? ' With --at, `latest` selects its end.' : ''}`,
   );
 }
 

@@ -1,24 +1,43 @@
 import { existsSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { type Catalog, chainsOf, readCatalog } from '../../archive/catalog.ts';
+import { type Catalog, readCatalog } from '../../archive/catalog.ts';
+import type { Depth } from '../../archive/files.ts';
+import { ArchiveHistory, describeRange } from '../../archive/history.ts';
 import { isClusterId } from '../../archive/names.ts';
-import { RaftkvError } from '../../base/errors.ts';
+import { startAtRestore } from '../../archive/restored-start.ts';
+import { isError, RaftkvError, shellQuote } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
+import type { History } from '../../replay/history.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import type { Command } from '../terminal/command.ts';
-import { UsageError } from '../terminal/output.ts';
+import { printError, UsageError } from '../terminal/output.ts';
 
 /** Finds the archive that a command's options refer to. */
 
 export interface ArchiveFolder {
-  readonly clusterId: string;
   readonly path: string;
+  readonly catalog: Catalog;
+  /** What this folder can restore on its own. */
+  readonly history: History;
 }
 
 export interface ArchiveOptions {
   readonly config: string;
   readonly archive?: string;
+  readonly offline?: boolean;
+}
+
+export const MISSING_ARCHIVE_REMEDY =
+  'Check that `raftkv archive run` is running. If it writes elsewhere, as the services in deploy/ do through ' +
+  'RAFTKV_ARCHIVE_DIR, set archive.dir to that directory or pass --archive.';
+
+/** The archiver prunes once per base, so a reader that is overtaken this often is too slow ever to finish. */
+export const PRUNED_ATTEMPTS_MAX = 3;
+
+/** Turns a command's options into those of `openHistory`. */
+export function historyOptionsOf(options: ArchiveOptions, command: Command) {
+  return { config: loadOptionalConfig(options, command), archive: options.archive, offline: options.offline };
 }
 
 /**
@@ -37,13 +56,52 @@ export function requireArchiveDirectory(config: Config | null, option: string | 
   throw new UsageError('no archive is configured: pass --archive DIRECTORY, or set archive.dir in the configuration');
 }
 
-/** Lists the folders of an archive directory. `directory` may also be the folder of a single cluster id. */
-export async function listFolders(directory: string): Promise<ArchiveFolder[]> {
-  const name = basename(directory);
-  if (isClusterId(name) && statSync(directory, { throwIfNoEntry: false }))
-    return [{ clusterId: name, path: directory }];
-  const names = await fileDisk.list(directory);
-  return names.filter(isClusterId).map((clusterId) => ({ clusterId, path: join(directory, clusterId) }));
+/** A folder is named after its cluster id. One that was set aside after a rollback has a suffix, such as `.old`. */
+function clusterIdOf(path: string): string {
+  return basename(path).split('.', 1)[0] ?? '';
+}
+
+/** Whether this is the folder that the archiver of that cluster id writes to. */
+export function isFolderOf({ path }: Pick<ArchiveFolder, 'path'>, clusterId: string): boolean {
+  return basename(path) === clusterId;
+}
+
+/** Lists the folders of an archive directory. `directory` may also be a single folder. */
+export async function listFolders(directory: string): Promise<string[]> {
+  const isFolder = (path: string) =>
+    isClusterId(clusterIdOf(path)) && statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+  if (isFolder(directory)) return [directory];
+  return (await fileDisk.list(directory)).map((name) => join(directory, name)).filter(isFolder);
+}
+
+/** @throws RaftkvError FORMAT_UNSUPPORTED; I/O errors */
+export async function readFolder(path: string, depth: Depth): Promise<ArchiveFolder> {
+  const catalog = await readCatalog(fileDisk, path, clusterIdOf(path), depth === 'full' ? 0 : undefined);
+  return { path, catalog, history: new ArchiveHistory(fileDisk, await startAtRestore(fileDisk, catalog)) };
+}
+
+export function endTimeOf({ history }: Pick<ArchiveFolder, 'history'>): number {
+  return history.ranges.at(-1)?.lastTimeMs ?? -1;
+}
+
+/** Reads the folders of the named cluster, in the order in which they ended. `foreign` has those of other names. */
+export async function readFolders(directory: string, clusterName: string | undefined, runningId: string) {
+  const paths = await listFolders(directory);
+  const runningPath = paths.find((path) => isFolderOf({ path }, runningId));
+  const all: ArchiveFolder[] = [];
+  for (const path of paths) {
+    try {
+      all.push(await readFolder(path, 'quick'));
+    } catch (error) {
+      // An unreadable earlier folder must not block access to the running cluster's.
+      if (runningPath === undefined || path === runningPath || !isError(error)) throw error;
+      printError(`Warning: ${path} cannot be read: ${error.message}.`);
+    }
+  }
+  const folders = all
+    .filter(({ catalog }) => clusterName === undefined || [clusterName, ''].includes(catalog.clusterName))
+    .sort((a, b) => endTimeOf(a) - endTimeOf(b));
+  return { folders, foreign: all.filter((each) => !folders.includes(each)) };
 }
 
 /**
@@ -54,26 +112,29 @@ export async function chooseFolder(
   directory: string,
   clusterName: string | undefined,
   runningId: string,
-): Promise<{ readonly folder: ArchiveFolder; readonly catalog: Catalog }> {
-  const folders = await listFolders(directory);
-  const running = folders.find(({ clusterId }) => clusterId === runningId);
-  const found = [];
-  for (const folder of running ? [running] : folders)
-    found.push({ folder, catalog: await readCatalog(fileDisk, folder.path, folder.clusterId) });
-  const lastTimeMs = ({ catalog }: { readonly catalog: Catalog }) => chainsOf(catalog).at(-1)?.end.timeMs ?? -1;
-  const [best] = found
-    .filter(({ catalog }) => clusterName === undefined || [clusterName, ''].includes(catalog.clusterName))
-    .sort((a, b) => lastTimeMs(b) - lastTimeMs(a));
-  if (best !== undefined) return best;
-  if (found[0] === undefined)
-    throw new RaftkvError(
-      'FILE_MISSING',
-      `${directory} contains no archive`,
-      'Check the path, or start `raftkv archive run`.',
-    );
+): Promise<{ readonly current: ArchiveFolder; readonly folders: readonly ArchiveFolder[] }> {
+  const { folders, foreign } = await readFolders(directory, clusterName, runningId);
+  const current = folders.find((each) => isFolderOf(each, runningId)) ?? folders.at(-1);
+  if (current !== undefined) return { current, folders };
+  if (foreign[0] === undefined)
+    throw new RaftkvError('FILE_MISSING', `${directory} contains no archive`, MISSING_ARCHIVE_REMEDY);
   throw new RaftkvError(
     'WRONG_CLUSTER',
-    `${directory} is the archive of cluster "${found[0].catalog.clusterName}", not of "${clusterName}"`,
+    `${directory} is the archive of cluster "${foreign[0].catalog.clusterName}", not of "${clusterName}"`,
     'Check --archive and --config.',
+  );
+}
+
+export function describeOtherFolder({ path, history: { ranges } }: ArchiveFolder): string {
+  if (ranges.length === 0) return `Not included: ${path}, in which nothing is restorable.`;
+  const reach = ranges.map(describeRange).join(', and ');
+  return `Not included: another history, ${reach}. To read it, use --archive ${shellQuote(path)}`;
+}
+
+export function prunedError(path: string): RaftkvError {
+  return new RaftkvError(
+    'HISTORY_UNAVAILABLE',
+    `the archiver pruned the oldest files of ${path} while they were being read`,
+    'Run the command again. To keep more history, raise archive.bytesMax or archive.keepDays.',
   );
 }

@@ -1,16 +1,31 @@
 import { resolve } from 'node:path';
-import { type Catalog, mergeCatalogs, problemsOf } from '../../archive/catalog.ts';
+import { type Catalog, chainsOf, mergeCatalogs, problemsOf, rangeOf } from '../../archive/catalog.ts';
 import { ArchiveHistory, describeRange } from '../../archive/history.ts';
-import { unreachableSourceError } from '../../archive/log-copier.ts';
-import { NO_SURVEY, type Source, type Survey } from '../../archive/source.ts';
+import { baseIndexOf } from '../../archive/log-copier.ts';
+import { startAtRestore } from '../../archive/restored-start.ts';
+import { NO_SURVEY } from '../../archive/source.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
-import type { History } from '../../replay/history.ts';
+import { type History, rangeAt } from '../../replay/history.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
-import { loadOperatorAccess } from '../admin/admin-client.ts';
 import { printError } from '../terminal/output.ts';
-import { createClusterSource } from './cluster-source.ts';
-import { chooseFolder, listFolders } from './locate.ts';
+import {
+  type ArchiveFolder,
+  chooseFolder,
+  describeOtherFolder,
+  isFolderOf,
+  MISSING_ARCHIVE_REMEDY,
+  readFolders,
+  requireArchiveDirectory,
+} from './locate.ts';
+import {
+  compareHistories,
+  describeNoNode,
+  hasLeader,
+  noNodeError,
+  type RunningCluster,
+  surveyCluster,
+} from './running-cluster.ts';
 import { downloadRecent } from './temporary.ts';
 
 export interface HistoryOptions {
@@ -18,89 +33,158 @@ export interface HistoryOptions {
   readonly config: Config | null;
   /** The `--archive` option: an archive directory, or one cluster id's folder in it. Defaults to `archive.dir`. */
   readonly archive?: string | undefined;
+  /** Read the archive alone, even if the cluster is running. */
+  readonly offline?: boolean | undefined;
+  /** The only moment that the caller needs. A time may be in the folder of an earlier cluster id. */
+  readonly at?: number | 'latest';
   /** Fail unless the history is that of the running cluster and reaches the present, as `undo` needs. */
   readonly requirePresent?: boolean;
-  /** Receives notes for the user, such as how far back a temporary archive reaches. Defaults to standard error. */
+  /** Receives the description of the source, and warnings. Defaults to standard error. */
   readonly onNote?: (note: string) => void;
 }
 
 export interface OpenHistory {
   readonly history: History;
+  /** Null if the history comes from the nodes alone. */
+  readonly folder: ArchiveFolder | null;
+  /** The archive's folders that are not part of this history. */
+  readonly otherFolders: readonly ArchiveFolder[];
   /** Whether the last range includes every write that was acknowledged before the call. */
   readonly reachesPresent: boolean;
   /** Removes the temporary files. The history cannot be read afterward. */
   close(): void;
 }
 
-/**
- * Opens a cluster's history. It reads the archive if there is one, and downloads whatever the running cluster has
- * beyond it into a temporary directory. Without an archive, that is everything that the nodes still have.
- * @throws RaftkvError PEER_UNREACHABLE, QUORUM_LOST, WRONG_CLUSTER, FILE_MISSING, FORMAT_UNSUPPORTED, DISK_FULL
- */
-export async function openHistory(options: HistoryOptions): Promise<OpenHistory> {
-  const { config, requirePresent = false, onNote = printError } = options;
-  const startedAtMs = Date.now();
-  const source = config && (await connectSource(config, options));
-  const survey = (await source?.survey()) ?? NO_SURVEY;
-  const archived = await readArchive(options, survey.clusterId, onNote);
-  for (const problem of archived ? problemsOf(archived) : []) onNote(`Warning: ${problem}.`);
-  const archiveOnly = (error: unknown): OpenHistory => {
-    if (archived === null || requirePresent || !(error instanceof RaftkvError)) throw error;
-    if (config !== null) onNote(`Using only the archive, because ${error.message.split(':\n', 1)[0]}.`);
-    return { history: new ArchiveHistory(fileDisk, archived), reachesPresent: false, close() {} };
-  };
-  if (config === null || source === null || survey.clusterId === '')
-    return archiveOnly(unreachableSourceError(survey.failures));
-  if (archived !== null && archived.clusterId !== survey.clusterId)
-    return archiveOnly(otherClusterError(archived, survey));
-  const hasLeader = survey.nodes.some(({ isLeader }) => isLeader);
-  if (requirePresent && !hasLeader) throw noLeaderError();
-  try {
-    const recent = await downloadRecent(source, survey, config.cluster, archived);
-    const catalog = archived === null ? recent.catalog : mergeCatalogs(archived, recent.catalog);
-    const history = new ArchiveHistory(fileDisk, catalog, hasLeader ? startedAtMs : 0);
-    const range = history.ranges.at(-1);
-    if (archived === null && range !== undefined)
-      onNote(`There is no archive. The nodes' own files reach ${describeRange(range)}.`);
-    return { history, reachesPresent: hasLeader, close: recent.remove };
-  } catch (error) {
-    return archiveOnly(error);
-  }
+interface Opened extends Omit<OpenHistory, 'otherFolders'> {
+  readonly description: string;
 }
 
-/** Returns null if the operator's credentials are unavailable and the archive can do without them. */
-async function connectSource(config: Config, { archive, requirePresent }: HistoryOptions): Promise<Source | null> {
+/**
+ * Opens a cluster's history, and names its source. It reads the archive if there is one, and downloads whatever else
+ * the running cluster has into a temporary directory.
+ * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, QUORUM_LOST, WRONG_CLUSTER, DIVERGED, FILE_MISSING,
+ *   FORMAT_UNSUPPORTED, DISK_FULL; UsageError
+ */
+export async function openHistory(options: HistoryOptions): Promise<OpenHistory> {
+  const { at, onNote = printError } = options;
+  const startedAtMs = Date.now();
+  const cluster = await connect(options, onNote);
+  const { folders, current } = await readArchive(options, cluster?.survey.clusterId ?? '', onNote);
+  // After a rollback, two folders span the same time. Clients were using the one that ended first.
+  const covering = typeof at === 'number' ? folders.find((each) => covers(each, at)) : undefined;
+  const folder = covering ?? current;
+  for (const problem of folder ? problemsOf(folder.catalog) : []) onNote(`Warning: ${problem}.`);
+  const { description, ...opened } =
+    folder !== null && (covering !== undefined || cluster === null)
+      ? openFolder(folder)
+      : await openWithNodes(cluster, folder, options, startedAtMs).catch((error: unknown) =>
+          fallBackToFolder(error, folder, cluster, options),
+        );
+  const otherFolders = folders.filter((each) => each !== folder);
+  onNote(`Source: cluster id ${opened.history.clusterId}, from ${description}.`);
+  for (const other of otherFolders) onNote(describeOtherFolder(other));
+  return { ...opened, otherFolders };
+}
+
+function covers({ history }: ArchiveFolder, timeMs: number): boolean {
+  return rangeAt(history, { timeMs }) !== undefined;
+}
+
+function openFolder(folder: ArchiveFolder): Opened {
+  const description = `${folder.path} alone, without the live nodes`;
+  return { history: folder.history, folder, description, reachesPresent: false, close() {} };
+}
+
+async function openWithNodes(
+  cluster: RunningCluster | null,
+  folder: ArchiveFolder | null,
+  { at, requirePresent }: HistoryOptions,
+  startedAtMs: number,
+): Promise<Opened> {
+  if (cluster === null || cluster.survey.clusterId === '') throw noNodeError(cluster?.survey ?? NO_SURVEY);
+  const { source, survey, config } = cluster;
+  if (folder !== null && !isFolderOf(folder, survey.clusterId)) throw otherClusterError(folder, survey.clusterId);
+  const reachesPresent = hasLeader(survey);
+  if (requirePresent && !reachesPresent) throw noLeaderError();
+  const comparison = folder && (await compareHistories(cluster, folder.catalog));
+  if (comparison?.kind === 'diverged') throw comparison.error;
+  const continued = folder === null || shouldLookBack(cluster, folder, at) ? null : folder.catalog;
+  const recent = await downloadRecent(source, survey, config.cluster, continued);
+  const merged = folder === null ? recent.catalog : mergeCatalogs(folder.catalog, recent.catalog);
+  const completeUntilMs = reachesPresent ? startedAtMs : 0;
+  // An undo concerns only the writes that this cluster has, and it has none from between a backup and its restore.
+  const catalog = requirePresent ? merged : await startAtRestore(fileDisk, merged, completeUntilMs);
+  const history = new ArchiveHistory(fileDisk, catalog, completeUntilMs);
+  const description = describeSources(folder, catalog);
+  return { history, folder, description, reachesPresent, close: recent.remove };
+}
+
+/** Whether a node still has entries from before the archive's newest range, and the caller may need them. */
+function shouldLookBack({ survey }: RunningCluster, { history }: ArchiveFolder, at: HistoryOptions['at']): boolean {
+  const range = history.ranges.at(-1);
+  if (range === undefined || at === 'latest' || (at !== undefined && at >= range.firstTimeMs)) return false;
+  return survey.nodes.some((node) => node.appliedIndex > 0 && baseIndexOf(node) < range.firstIndex);
+}
+
+function describeSources(folder: ArchiveFolder | null, catalog: Catalog): string {
+  if (folder === null) {
+    const reach = chainsOf(catalog).map((chain) => describeRange(rangeOf(chain)));
+    return `the live nodes alone, without an archive. Their files reach ${reach.join(', and ')}`;
+  }
+  const entries = folder.history.ranges.map(({ firstIndex, lastIndex }) => `entries ${firstIndex} to ${lastIndex}`);
+  return `${folder.path} (${entries.join(', ') || 'nothing is restorable'}) and the live nodes`;
+}
+
+/** Rethrows `error` unless the archive alone can answer the caller. */
+function fallBackToFolder(
+  error: unknown,
+  folder: ArchiveFolder | null,
+  cluster: RunningCluster | null,
+  { at, requirePresent, onNote = printError }: HistoryOptions,
+): Opened {
+  if (folder === null || requirePresent || !(error instanceof RaftkvError)) throw error;
+  if (error.code === 'DIVERGED' && at !== undefined) {
+    const choices = `To read ${folder.path} alone, add --offline. For the cluster's current state, omit --at.`;
+    throw new RaftkvError('DIVERGED', error.message, `${choices} ${error.remedy}`);
+  }
+  const reason = cluster?.survey.clusterId === '' ? describeNoNode(cluster.survey) : error.message.split(':\n', 1)[0];
+  onNote(`Using only the archive, because ${reason}.`);
+  return openFolder(folder);
+}
+
+/** Returns null if the cluster is not to be contacted, or the archive has to do without the operator's credentials. */
+async function connect(options: HistoryOptions, onNote: (note: string) => void): Promise<RunningCluster | null> {
+  const { config, archive, offline, requirePresent } = options;
+  if (config === null || offline) return null;
   try {
-    const access = await loadOperatorAccess(config);
-    return createClusterSource(config, () => access);
+    return await surveyCluster(config);
   } catch (error) {
-    if (requirePresent === true || (archive ?? config.archive) === undefined) throw error;
+    if (requirePresent || (archive ?? config.archive) === undefined || !(error instanceof Error)) throw error;
+    onNote(`Using only the archive, because ${error.message}.`);
     return null;
   }
 }
 
 async function readArchive(
-  { config, archive }: HistoryOptions,
+  { config, archive, offline }: HistoryOptions,
   runningId: string,
   onNote: (note: string) => void,
-): Promise<Catalog | null> {
-  const directory = archive === undefined ? config?.archive?.dir : resolve(archive);
-  if (directory === undefined) return null;
-  if (archive === undefined) {
-    // The configured archive may be on another machine, or may not have this cluster id yet.
-    const folders = await listFolders(directory);
-    if (!folders.some(({ clusterId }) => runningId === '' || clusterId === runningId)) {
-      for (const { path } of folders) onNote(`${path} has an earlier cluster id. To read it, pass it to --archive.`);
-      return null;
-    }
-  }
-  return (await chooseFolder(directory, config?.cluster, runningId)).catalog;
+): Promise<{ readonly folders: readonly ArchiveFolder[]; readonly current: ArchiveFolder | null }> {
+  if (archive !== undefined || offline)
+    return chooseFolder(requireArchiveDirectory(config, archive), config?.cluster, runningId);
+  if (config?.archive === undefined) return { folders: [], current: null };
+  // The configured archive may be on another machine, or may not have this cluster id yet.
+  const directory = resolve(config.archive.dir);
+  const { folders } = await readFolders(directory, config.cluster, runningId);
+  if (folders.length === 0)
+    onNote(`Warning: ${directory} (archive.dir) contains no archive of this cluster. ${MISSING_ARCHIVE_REMEDY}`);
+  return { folders, current: folders.findLast((each) => runningId === '' || isFolderOf(each, runningId)) ?? null };
 }
 
-function otherClusterError({ clusterId }: Catalog, survey: Survey): RaftkvError {
+function otherClusterError({ path }: ArchiveFolder, runningId: string): RaftkvError {
   return new RaftkvError(
     'WRONG_CLUSTER',
-    `the archive has the cluster id ${clusterId}, but the running cluster has the id ${survey.clusterId}`,
+    `${path} is not the folder of the running cluster, which has the id ${runningId}`,
     'A restore starts a new cluster id. Use `raftkv export --at` to read items from the old one.',
   );
 }

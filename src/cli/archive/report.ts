@@ -1,8 +1,9 @@
-import { bytesOf, type Catalog, chainsOf, problemsOf, rangeOf } from '../../archive/catalog.ts';
+import { bytesOf, problemsOf } from '../../archive/catalog.ts';
 import { describeRange } from '../../archive/history.ts';
 import { bytesText } from '../../page/model/text.ts';
 import type { RestorableRange } from '../../replay/history.ts';
 import { pluralize } from '../terminal/output.ts';
+import type { ArchiveFolder } from './locate.ts';
 
 /** The description of an archive that `raftkv archive status` and `verify` share. It is also their JSON output. */
 export interface ArchiveReport {
@@ -18,8 +19,7 @@ export interface ArchiveReport {
   readonly problems: readonly string[];
 }
 
-export function reportOf(folder: string, catalog: Catalog): ArchiveReport {
-  const ranges = chainsOf(catalog).map(rangeOf);
+export function reportOf({ path: folder, catalog, history: { ranges } }: ArchiveFolder): ArchiveReport {
   // A marker whose base is absent was left by a crash, before the gap came to exist.
   const gaps = catalog.names.filter(
     ({ kind, last }) => kind === 'gap' && ranges.some(({ firstIndex }) => firstIndex === last),
@@ -40,7 +40,8 @@ export function reportOf(folder: string, catalog: Catalog): ArchiveReport {
 const PROBLEM_REMEDY =
   'Replace these files from a copy of the archive. Without a copy, they are reported until retention prunes that range.';
 
-export function formatReport({ folder, bytes, bases, logFiles, ranges, gaps, problems }: ArchiveReport): string {
+export function formatReport(report: ArchiveReport): string {
+  const { folder, clusterId, bytes, bases, logFiles, ranges, gaps, problems } = report;
   const restorable = ranges.flatMap((range) => [
     ...gaps
       .filter(({ lastIndex }) => lastIndex === range.firstIndex)
@@ -51,6 +52,7 @@ export function formatReport({ folder, bytes, bases, logFiles, ranges, gaps, pro
   ]);
   const lines = [
     `${folder}: ${pluralize(bases, 'base snapshot')} and ${pluralize(logFiles, 'log file')}, ${bytesText(bytes)}`,
+    `Source: cluster id ${clusterId}. The ranges are those of this folder alone, without the live nodes.`,
     '',
     ...(ranges.length === 0 ? ['Nothing is restorable.'] : ['Restorable:', ...restorable]),
     ...(problems.length === 0 ? [] : ['', 'Problems:', ...problems.map((each) => `  ${each}`), PROBLEM_REMEDY]),

@@ -34,7 +34,7 @@ import {
   incompleteBackupError,
 } from '../admin/download.ts';
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../admin/node-status.ts';
-import { loadOptionalConfig } from '../archive/locate.ts';
+import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
 import { Command } from '../terminal/command.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
@@ -63,15 +63,13 @@ function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string
  *                  └▶ standard output, verified while streaming
  */
 
-export interface SnapshotSaveOptions {
-  readonly config: string;
+export interface SnapshotSaveOptions extends ArchiveOptions {
   /** The node to contact. By default, the configured nodes are tried in order. */
   readonly node?: number;
   /** Save one node's applied state without confirming with a quorum that it is current. */
   readonly stale: boolean;
   /** Save an earlier moment, in milliseconds since the Unix epoch, by replaying the history. */
   readonly at?: number | 'latest';
-  readonly archive?: string;
 }
 
 const TEMP_NAME_BYTES = 8;
@@ -89,14 +87,15 @@ export async function snapshotSaveCommand(
     throw new UsageError(
       'cannot write a binary backup to a terminal: specify a file or use a pipe, as in `raftkv snapshot save - | gzip > FILE`',
     );
-  if (options.at === undefined && options.archive !== undefined)
-    throw new UsageError('--archive needs --at; for the newest state in the archive, use --at latest');
+  if (options.at === undefined && (options.archive !== undefined || options.offline))
+    throw new UsageError(
+      `${options.offline ? '--offline' : '--archive'} needs --at; for the newest state in the archive, use --at latest`,
+    );
   if (!isStream && existsSync(file)) {
     const remedy = 'Choose another file name, or use `-` for standard output.';
     throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
   }
-  if (options.at !== undefined)
-    return saveMoment(file, options.at, { config: loadOptionalConfig(options, command), archive: options.archive });
+  if (options.at !== undefined) return saveMoment(file, options.at, historyOptionsOf(options, command));
   const config = loadClientConfig(options.config);
   const access = await loadOperatorAccess(config);
   const listed = selectNodes(config, options.node);

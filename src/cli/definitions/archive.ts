@@ -32,15 +32,17 @@ export function addArchiveCommands(program: Command): void {
   withArchiveOptions(archive.command('status'))
     .summary('show what the archive can restore')
     .description(
-      'Shows the restorable ranges, and checks that the archive has everything that the cluster has committed.',
+      'Shows the restorable ranges, verifies their checksums, and checks that the archive has everything that the ' +
+        'cluster has committed.',
     )
+    .option('--quick', 'read only the ends of each file, which finds missing files but not all damage', false)
     .option('--json', 'print the output as JSON', false)
     .examples(`
   $ raftkv archive status
   $ raftkv archive status --json | jq .ranges
 
 Exits with 0 if the archive is up to date. Exits with 1 if it is behind, a file is damaged or missing, or the cluster
-cannot be reached.`)
+was rolled back or cannot be reached.`)
     .action(lazyAction(async () => (await import('../archive/status.ts')).archiveStatusCommand));
 
   withArchiveOptions(archive.command('verify'))
@@ -49,13 +51,18 @@ cannot be reached.`)
       'Checks every checksum and replays every entry. It compares the result with each base snapshot and, if the cluster ' +
         "is running, with the cluster's own state digest. It needs as much memory as a node.",
     )
+    .addOption(offlineOption())
     .option('--json', 'print the output as JSON', false)
     .examples(`
   $ raftkv archive verify
-  $ raftkv archive verify --archive /mnt/copy      check a copy of the archive
+  $ raftkv archive verify --archive /mnt/copy --offline      check a copy on its own
 
-Exits with 0 if the archive is intact, otherwise 1.`)
+Exits with 0 if the archive is intact. Exits with 1 if it is damaged, or the running cluster has a different history.`)
     .action(lazyAction(async () => (await import('../archive/verify.ts')).archiveVerifyCommand));
+}
+
+export function offlineOption(): Option {
+  return new Option('--offline', 'read only the archive, without contacting the nodes');
 }
 
 function withArchiveOptions(command: Command): Command {

@@ -1,7 +1,11 @@
+import { isMissingFile, wasPruned } from '../../archive/catalog.ts';
+import { RaftkvError } from '../../base/errors.ts';
 import type { History } from '../../replay/history.ts';
 import type { ReplayOptions } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
-import { type HistoryOptions, openHistory } from '../archive/open-history.ts';
+import { fileDisk } from '../../storage/disk/disk.ts';
+import { PRUNED_ATTEMPTS_MAX, prunedError } from '../archive/locate.ts';
+import { type HistoryOptions, type OpenHistory, openHistory } from '../archive/open-history.ts';
 import { printError } from '../terminal/output.ts';
 import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 
@@ -13,21 +17,32 @@ export interface ReplayProgress {
   end(): void;
 }
 
-/** Opens the history for the duration of `use`. @throws RaftkvError see `openHistory` */
+/**
+ * Opens the history for the duration of `use`. If the archiver prunes a file that is needed for `options.at`, `use` is
+ * called again. Other callers are not retried, because they may have printed part of their output.
+ * @throws RaftkvError HISTORY_UNAVAILABLE; see `openHistory`
+ */
 export async function withHistory<Result>(
   options: HistoryOptions,
-  use: (history: History, progress: ReplayProgress) => Promise<Result>,
+  use: (history: History, progress: ReplayProgress, opened: OpenHistory) => Promise<Result>,
 ): Promise<Result> {
-  const { history, close } = await openHistory(options);
-  const line = createDelayedProgressLine();
-  try {
-    return await use(history, {
-      onProgress: (index, { lastIndex }) => line.show('replay', `replaying the log: entry ${index} of ${lastIndex}`),
-      end: line.end,
-    });
-  } finally {
-    line.end();
-    close();
+  for (let attempt = 1; ; attempt++) {
+    const opened = await openHistory(options);
+    const { history, folder } = opened;
+    const line = createDelayedProgressLine();
+    const onProgress: ReplayProgress['onProgress'] = (index, { lastIndex }) =>
+      line.show('replay', `replaying the log: entry ${index} of ${lastIndex}`);
+    try {
+      return await use(history, { onProgress, end: line.end }, opened);
+    } catch (error) {
+      const lacksFile = error instanceof RaftkvError ? error.code === 'ARCHIVE_DAMAGED' : isMissingFile(error);
+      if (!lacksFile || folder === null || !(await wasPruned(fileDisk, folder.path, folder.catalog))) throw error;
+      if (options.at === undefined || attempt === PRUNED_ATTEMPTS_MAX) throw prunedError(folder.path);
+    } finally {
+      line.end();
+      opened.close();
+    }
+    printError('The archiver has pruned files that were being read. Starting again.');
   }
 }
 

@@ -127,7 +127,7 @@ describe('openHistory', () => {
     expect(await latestValue('b')).toEqual({
       value: 'from the nodes',
       reachesPresent: true,
-      notes: [expect.stringMatching(/^There is no archive\. The nodes' own files reach from /)],
+      notes: [expect.stringMatching(/^Source: cluster id \w{32}, from the live nodes alone.* reach from /)],
     });
   });
 
@@ -138,10 +138,14 @@ describe('openHistory', () => {
     expect(await latestValue('c', { archive: directory })).toEqual({
       value: 'recent',
       reachesPresent: true,
-      notes: [],
+      notes: [expect.stringMatching(/^Source: .*archive-\d+.* and the live nodes/)],
     });
     const alone = await latestValue('c', { archive: directory, config: null });
-    expect(alone).toEqual({ value: 'archived', reachesPresent: false, notes: [] });
+    expect(alone).toEqual({
+      value: 'archived',
+      reachesPresent: false,
+      notes: [expect.stringContaining('alone, without the live nodes')],
+    });
   });
 
   it("starts from a node's stored snapshot, and reads entries that are only on its disk", async () => {

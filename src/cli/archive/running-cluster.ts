@@ -1,0 +1,56 @@
+import { type Catalog, chainsOf } from '../../archive/catalog.ts';
+import { type Comparison, compareWithCluster } from '../../archive/continuity.ts';
+import { unreachableSourceError } from '../../archive/log-copier.ts';
+import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
+import type { RaftkvError } from '../../base/errors.ts';
+import type { Config } from '../../config/schema.ts';
+import { accessDeniedError, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { createClusterSource } from './cluster-source.ts';
+
+/** The running cluster, as the commands that read an archive see it. */
+export interface RunningCluster {
+  readonly config: Config;
+  readonly access: OperatorAccess;
+  readonly source: Source;
+  /** Taken when the command started. */
+  readonly survey: Survey;
+}
+
+/** @throws RaftkvError if the operator's credentials cannot be read, but not if the cluster is down */
+export async function surveyCluster(config: Config): Promise<RunningCluster> {
+  const access = await loadOperatorAccess(config);
+  const source = createClusterSource(config, () => access);
+  return { config, access, source, survey: await source.survey() };
+}
+
+export function hasLeader({ nodes }: Survey): boolean {
+  return nodes.some(({ isLeader }) => isLeader);
+}
+
+/** Explains a survey that found no node. */
+export function noNodeError({ isDenied, failures }: Survey): RaftkvError {
+  return isDenied ? accessDeniedError(failures) : unreachableSourceError(failures);
+}
+
+/** The same as a short clause. */
+export function describeNoNode({ isDenied }: Survey): string {
+  return isDenied
+    ? 'the nodes rejected the login (check the password and the grants of the first user in authFile)'
+    : 'no node could be reached';
+}
+
+export function entriesBehind(catalog: Catalog, survey: Survey): number {
+  return Math.max(0, commitIndexOf(survey) - (chainsOf(catalog).at(-1)?.end.index ?? 0));
+}
+
+export function formatEntries(count: number): string {
+  return count === 1 ? '1 entry' : `${count} entries`;
+}
+
+/** Checks that the cluster's log contains the archive's last entry. */
+export async function compareHistories({ source }: RunningCluster, catalog: Catalog): Promise<Comparison> {
+  const end = chainsOf(catalog).at(-1)?.end;
+  if (end === undefined) return { kind: 'unknown', reason: 'nothing is restorable' };
+  // Survey again: against a survey that is older than the catalog, a healthy archive would be ahead of the cluster.
+  return compareWithCluster(await source.survey(), end);
+}

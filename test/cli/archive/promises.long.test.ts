@@ -1,0 +1,3 @@
+import { testPromises } from './promises.ts';
+
+testPromises(2_000);
