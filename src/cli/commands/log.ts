@@ -16,7 +16,15 @@ import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, keyText, pluralize, print } from '../terminal/output.ts';
+import {
+  EXIT_FAILURE,
+  EXIT_OK,
+  exitWhenOutputCloses,
+  jsonText,
+  keyText,
+  pluralize,
+  print,
+} from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
 /** `raftkv log dump` and `raftkv log verify`: read-only inspection of a stopped node's data directory. */
@@ -49,6 +57,7 @@ const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) =
  */
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
+  exitWhenOutputCloses();
   const out = createOutput();
   const onEntry = (entry: Entry) => {
     if (entry.index < from || entry.index > to) return;

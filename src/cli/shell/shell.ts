@@ -1,4 +1,5 @@
-import { describeError, EXIT_FAILURE, EXIT_OK, printError } from '../terminal/output.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { describeError, EXIT_FAILURE, EXIT_OK, outputClosed, printError } from '../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
@@ -26,8 +27,13 @@ const COMPLETION_TIMEOUT_MS = 1_000;
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
-  for await (const text of readRequests(readLines(input)))
+  for await (const text of readRequests(readLines(input))) {
+    if (outputClosed.aborted && text.trim() !== '') {
+      const message = 'the process reading the output closed the pipe, so the remaining commands were not run';
+      throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
+    }
     exitCode = Math.max(exitCode, await runText(text, context, signal));
+  }
   return exitCode;
 }
 

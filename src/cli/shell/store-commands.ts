@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue } from '../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../client/api.ts';
-import { pluralize, UsageError } from '../terminal/output.ts';
+import { outputClosed, pluralize, printWildcardHint, UsageError } from '../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoteWordIfNeeded, type StoreRequest } from './words.ts';
 
@@ -134,6 +134,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'keys session:',
     async run({ keys }, [prefix]) {
       const found = await keys(argumentText(prefix));
+      if (found.length === 0) printWildcardHint(argumentText(prefix));
       return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isSuccess: true };
     },
   },
@@ -143,13 +144,14 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'list config:',
     async run({ client, show, signal }, [prefix]) {
       let count = 0;
-      for (let after: string | undefined; !signal.aborted; ) {
+      for (let after: string | undefined; !signal.aborted && !outputClosed.aborted; ) {
         const page = await client.list(argumentText(prefix), after === undefined ? {} : { after });
         if (page.size === 0) break;
         for (const [key, item] of page) show(formatItem(key, item));
         count += page.size;
         after = [...page.keys()].at(-1);
       }
+      if (count === 0) printWildcardHint(argumentText(prefix));
       return { text: pluralize(count, 'item'), json: { count }, isSuccess: true };
     },
   },
@@ -157,9 +159,11 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'follow [<prefix>]',
     summary: 'show all items, or those with a key prefix, then stream their changes until Ctrl-C',
     example: 'follow config:',
-    async run({ client, show, signal }, [prefix]) {
+    async run({ client, show, signal: interrupted }, [prefix]) {
+      const signal = AbortSignal.any([interrupted, outputClosed]);
       try {
         const copy = await client.follow(argumentText(prefix), { signal });
+        if (copy.size === 0) printWildcardHint(argumentText(prefix));
         for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
       } catch (error) {
         if (!signal.aborted) throw error;

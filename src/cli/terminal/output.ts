@@ -46,18 +46,30 @@ export function print(text: string): void {
   printBytes(printableLines(text));
 }
 
-/** Writes to stdout without escaping. Exits the process if the write fails. */
+/** Writes to stdout without escaping. Exits the process if the write fails, unless the reader has closed the pipe. */
 export function printBytes(bytes: string | Buffer): void {
   if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', handleOutputError);
-  process.stdout.write(bytes);
+  if (!outputClosed.aborted) process.stdout.write(bytes);
+}
+
+const outputController = new AbortController();
+/** Aborted once the reader of stdout has closed the pipe. */
+export const outputClosed = outputController.signal;
+
+/** For a command that only lists things: its work is done once the reader has enough, as in `raftkv changes | head`. */
+export function exitWhenOutputCloses(): void {
+  outputClosed.onabort = () => process.exit();
 }
 
 /**
- * A closed pipe, as in `raftkv log dump … | head`, is a normal exit. Any other error, such as a full disk, means that
- * the output is incomplete.
+ * After a closed pipe, the command continues without output, so that its exit code still reports its result. Any other
+ * error, such as a full disk, means that the output is incomplete.
  */
 function handleOutputError(error: NodeJS.ErrnoException): void {
-  if (error.code === 'EPIPE' || error.code === 'ECONNRESET') process.exit(EXIT_OK);
+  if (error.code === 'EPIPE' || error.code === 'ECONNRESET') {
+    outputController.abort();
+    return;
+  }
   printError(describeError(explainFileError(error, 'the output') ?? error));
   process.exit(EXIT_FAILURE);
 }
@@ -73,7 +85,15 @@ export function printError(text: string): void {
       ? line
       : `${line.slice(0, TRUNCATED_CHARACTERS)}… (${line.length} characters)`;
   });
+  // There is nowhere to report a failure, and `2>&1 | head` must not crash a command halfway through its writes.
+  if (process.stderr.listenerCount('error') === 0) process.stderr.on('error', () => {});
   process.stderr.write(`${printableLines(lines.join('\n'))}\n`);
+}
+
+/** Explains why a key or prefix that looks like a pattern matched nothing. Call this only if nothing matched. */
+export function printWildcardHint(keyOrPrefix = ''): void {
+  if (!keyOrPrefix.includes('*')) return;
+  printError('Note: * is not a wildcard. A prefix matches every key that starts with it, so leave out the *.');
 }
 
 /** Formats `--json` output, indented for readability. */

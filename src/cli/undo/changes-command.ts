@@ -5,7 +5,14 @@ import { requireRange } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import { bytesField, formatCountWithNoun, print, printError } from '../terminal/output.ts';
+import {
+  bytesField,
+  exitWhenOutputCloses,
+  formatCountWithNoun,
+  print,
+  printError,
+  printWildcardHint,
+} from '../terminal/output.ts';
 import { formatKey, formatLocalTime, formatState, formatUser, stateJson } from './format.ts';
 import { warnOfPendingFlush, withHistory } from './replay-access.ts';
 import { describeNoMatch, describeSelection, type SelectionOptions, selectionOf } from './selection.ts';
@@ -28,6 +35,7 @@ export async function changesCommand(
 ): Promise<void> {
   const selection = selectionOf(options, key);
   const source = { config: loadOptionalConfig(options, command), archive: options.archive };
+  exitWhenOutputCloses();
   await withHistory(source, async (history, progress) => {
     checkCoverage(history, selection);
     const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
@@ -47,7 +55,10 @@ export async function changesCommand(
     const onProgress: typeof progress.onProgress = (index, range) => rows === 0 && progress.onProgress(index, range);
     const flushAtMs = await listChanges(history, selection, printChange, onProgress);
     progress.end();
-    if (rows === 0) printError(describeNoMatch(selection));
+    if (rows === 0) {
+      printError(describeNoMatch(selection));
+      printWildcardHint(key ?? options.prefix);
+    }
     if (selection.untilMs === undefined) warnOfPendingFlush(flushAtMs, 'It is listed once it has fired.');
   });
 }

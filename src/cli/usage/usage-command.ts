@@ -2,7 +2,7 @@ import { countText } from '../../page/model/text.ts';
 import { loadNodeAccess } from '../admin/client-access.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { parsePrefix } from '../admin/listing.ts';
-import { jsonText, print, UsageError } from '../terminal/output.ts';
+import { jsonText, print, printWildcardHint, UsageError } from '../terminal/output.ts';
 import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
 import { sampleActivity } from './sample.ts';
@@ -38,6 +38,7 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
     const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), activity };
     progress.end();
     print(json ? jsonText(usageJson(report)) : describeUsage(report));
+    if (report.tree.items === 0) printWildcardHint(prefix);
   } finally {
     progress.end();
   }
