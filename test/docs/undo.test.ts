@@ -15,7 +15,7 @@ const guide = readFileSync(resolve(import.meta.dirname, '../../docs/guides/undo.
 function shapeOf(output: string): string[] {
   return output
     .replace(/^There is no archive.*\n|^(replaying|restoring|downloading) .*\n/gm, '')
-    .replace(/\d{4}-\d\d-\d\dT[\d:.]+|\b\d+\.\d+\b|entry \d+|\d+ bytes/g, '#')
+    .replace(/\d{4}-\d\d-\d\dT[\d:.]+|\b\d+\.\d+\b|(entry|session) \d+|--config \S+|\d+ bytes/g, '#')
     .replace(/ +/g, ' ')
     .trim()
     .split('\n')

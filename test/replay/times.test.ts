@@ -38,6 +38,29 @@ describe('parseTime', () => {
   );
 });
 
+describe('parseTime, when the clocks change', () => {
+  it.each([
+    ['Europe/Berlin', '2026-10-25T02:30', null],
+    ['Australia/Lord_Howe', '2026-04-05T01:45', null],
+    ['Europe/Berlin', '2026-10-25T02:30+01:00', '2026-10-25T01:30Z'],
+    ['Europe/Berlin', '2026-10-25T03:00', '2026-10-25T02:00Z'],
+    ['Europe/Berlin', '2026-10-25', '2026-10-24T22:00Z'],
+    ['America/Santiago', '2026-09-06', '2026-09-06T04:00Z'],
+    ['America/Santiago', '2026-04-05', '2026-04-05T04:00Z'],
+    ['America/Havana', '2026-11-01', '2026-11-01T04:00Z'],
+  ])('in %s, reads %s as %s', (zone, text, expected) => {
+    vi.stubEnv('TZ', zone);
+    expect(parseTime(text, NOW_MS)).toBe(expected && Date.parse(expected));
+  });
+});
+
+it('does not mistake the end of a time span for a UTC offset', () => {
+  for (const text of ['14:00-15:00', '9:00-10:00', '2026-03-14 14:00-15:00'])
+    expect(parseTime(text, NOW_MS)).toBeNull();
+  for (const text of ['14:00-05:00', '2026-03-14T09:00-10:00'])
+    expect(parseTime(text, NOW_MS)).toBe(Date.parse('2026-03-14T19:00Z'));
+});
+
 describe('formatTime', () => {
   it('formats an expiration time beyond the range of Date', () => {
     expect(formatTime(2 ** 45 * 1000)).toMatch(/^9999-12-3/);

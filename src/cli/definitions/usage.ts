@@ -1,7 +1,7 @@
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { integerParser, withConfigOption } from '../terminal/options.ts';
+import { SEPARATORS_DEFAULT } from '../usage/prefix-tree.ts';
 
-const SEPARATORS_DEFAULT = ':/.|_-';
 const TOP_DEFAULT = 10;
 /** The tree has three levels of this many prefixes each, so this bounds its memory. */
 const TOP_MAX = 50;

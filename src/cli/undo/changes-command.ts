@@ -13,9 +13,15 @@ import {
   printError,
   printWildcardHint,
 } from '../terminal/output.ts';
-import { formatKey, formatLocalTime, formatState, formatUser, stateJson } from './format.ts';
+import { formatKey, formatState, formatUser, stateJson } from './format.ts';
 import { warnOfPendingFlush, withHistory } from './replay-access.ts';
-import { describeNoMatch, describeSelection, type SelectionOptions, selectionOf } from './selection.ts';
+import {
+  checkEmptySelectors,
+  describeNoMatch,
+  describeSelection,
+  type SelectionOptions,
+  selectionOf,
+} from './selection.ts';
 
 /** `raftkv changes`: prints the selected changes while the log is replayed. Notes go to standard error. */
 
@@ -34,6 +40,7 @@ export async function changesCommand(
   command: Command,
 ): Promise<void> {
   const selection = selectionOf(options, key);
+  checkEmptySelectors({ ...options, key }, 'warn');
   const source = { config: loadOptionalConfig(options, command), archive: options.archive };
   exitWhenOutputCloses();
   await withHistory(source, async (history, progress) => {
@@ -91,8 +98,7 @@ function* rowsOf(change: Change, selection: Selection, showsValues: boolean): Ge
 }
 
 function formatRow({ id, timeMs, user, kind }: Change, row: Row, showsValues: boolean, idColumns: number): string {
-  const line = (operation: string) =>
-    formatColumns(idColumns, id, formatLocalTime(timeMs), formatUser(user), operation);
+  const line = (operation: string) => formatColumns(idColumns, id, formatTime(timeMs), formatUser(user), operation);
   if (typeof row === 'number') return line(`flush_all (${formatCountWithNoun(row, 'item')})`);
   const { operation, key, before, after } = row;
   const notes = [
@@ -105,7 +111,7 @@ function formatRow({ id, timeMs, user, kind }: Change, row: Row, showsValues: bo
 }
 
 /** The widths are fixed, because rows are printed before the later ones are known. */
-const TIME_COLUMNS = '2026-03-14T14:02:11.250'.length;
+const TIME_COLUMNS = '2026-03-14T14:02:11.250+01:00'.length;
 const USER_COLUMNS = 8;
 
 function formatColumns(idColumns: number, id: string, time: string, user: string, operation: string): string {
@@ -113,7 +119,7 @@ function formatColumns(idColumns: number, id: string, time: string, user: string
   return `${idCell}  ${time.padEnd(TIME_COLUMNS)}  ${user.padEnd(USER_COLUMNS)}  ${operation}\n`;
 }
 
-function formatJson({ id, timeMs, user, kind }: Change, row: Row, showsValues: boolean): string {
+function formatJson({ id, timeMs, user, session, kind }: Change, row: Row, showsValues: boolean): string {
   const details =
     typeof row === 'number'
       ? { operation: 'flush_all', items: row }
@@ -123,5 +129,5 @@ function formatJson({ id, timeMs, user, kind }: Change, row: Row, showsValues: b
           ...(kind === 'transaction' && { transaction: true }),
           ...(showsValues && { old: stateJson(row.before), new: stateJson(row.after) }),
         };
-  return `${JSON.stringify({ change: id, time: formatTime(timeMs), user, ...details })}\n`;
+  return `${JSON.stringify({ change: id, time: formatTime(timeMs), user, ...details, ...(session !== null && { session }) })}\n`;
 }

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { printable } from '../../base/logger.ts';
+import { countText } from '../../page/model/text.ts';
 import type { ItemState } from '../../replay/change-tracer.ts';
 import { formatTime } from '../../replay/times.ts';
 import { bytesField } from '../terminal/output.ts';
@@ -25,7 +26,7 @@ export function formatState(item: ItemState | null): string {
   return [
     value.length > VALUE_BYTES_SHOWN ? `${quote(truncate(value))}… (${value.length} bytes)` : quote(value),
     ...(flags === 0 ? [] : [`flags ${flags}`]),
-    ...(expiresAtMs === Number.POSITIVE_INFINITY ? [] : [`expires ${formatLocalTime(expiresAtMs)}`]),
+    ...(expiresAtMs === Number.POSITIVE_INFINITY ? [] : [`expires ${formatTime(expiresAtMs)}`]),
   ].join(', ');
 }
 
@@ -43,9 +44,13 @@ function quote(stored: string): string {
   return `"${stored.replace(/[^ -~]|["\\]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`)}"`;
 }
 
-/** Formats a local time without its zone, in a form that `--since` and `--until` accept. */
-export function formatLocalTime(timeMs: number): string {
-  return formatTime(timeMs).replace(/Z$|[+-]\d\d:\d\d$/, '');
+/** Keeps a list of keys on one screen. The JSON report has every key. */
+export const KEYS_SHOWN = 10;
+
+/** Returns the lines of a list that has `count` entries, of which only `shown` are printed. */
+export function formatList(heading: string, shown: readonly string[], count: number): string[] {
+  const more = count > shown.length ? [`  … and ${countText(count - shown.length)} more (--json lists all)`] : [];
+  return [`${heading}:`, ...shown, ...more];
 }
 
 export function stateJson(item: ItemState | null): object | null {

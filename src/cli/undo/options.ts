@@ -1,13 +1,22 @@
 import { InvalidArgumentError, Option } from 'commander';
-import { parseTime, TIME_FORMATS } from '../../replay/times.ts';
+import { formatTime, possibleTimes, TIME_FORMATS } from '../../replay/times.ts';
 
 /** Options shared by the commands that replay a history. This file loads with `--help`, so it imports little. */
 
 /** Parses a time to milliseconds since the Unix epoch. */
 export function parseTimeOption(text: string): number {
-  const timeMs = parseTime(text, Date.now());
-  if (timeMs === null) throw new InvalidArgumentError(`It must be ${TIME_FORMATS}.`);
-  return timeMs;
+  const [timeMs, laterMs] = possibleTimes(text, Date.now());
+  if (timeMs === undefined) throw new InvalidArgumentError(`It must be ${TIME_FORMATS}.`);
+  if (laterMs === undefined) return timeMs;
+  throw new InvalidArgumentError(
+    `That local time occurs twice, because the clocks go back. Use ${formatTime(timeMs)} or ${formatTime(laterMs)}.`,
+  );
+}
+
+/** Parses a log index or a session id, which can be any safe integer. */
+export function parseCounter(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
+  throw new InvalidArgumentError('It must be a positive integer.');
 }
 
 /** Creates the `--at` option, whose value is a time in milliseconds or `latest`. */

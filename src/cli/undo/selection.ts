@@ -2,13 +2,15 @@ import { previewValue } from '../../base/errors.ts';
 import { indexOfChange } from '../../replay/change-tracer.ts';
 import type { Selection } from '../../replay/changes.ts';
 import { formatTime } from '../../replay/times.ts';
-import { UsageError } from '../terminal/output.ts';
+import { printError, UsageError } from '../terminal/output.ts';
 import { formatKey, formatUser } from './format.ts';
 
 /** Turns the options of `raftkv changes` and `raftkv undo` into a selection, and describes it back to the user. */
 
 export interface SelectionOptions {
   readonly change?: readonly string[];
+  readonly session?: readonly number[];
+  readonly lastEntry?: number;
   readonly prefix?: string;
   readonly user?: string;
   /** In milliseconds since the Unix epoch. */
@@ -17,7 +19,8 @@ export interface SelectionOptions {
 }
 
 /** @throws UsageError */
-export function selectionOf({ change: ids, prefix, user, since, until }: SelectionOptions, key?: string): Selection {
+export function selectionOf(options: SelectionOptions, key?: string): Selection {
+  const { change: ids, session: sessions, lastEntry: lastIndex, prefix, user, since, until } = options;
   const invalidId = ids?.find((id) => indexOfChange(id) === null);
   if (invalidId !== undefined)
     throw new UsageError(
@@ -26,7 +29,33 @@ export function selectionOf({ change: ids, prefix, user, since, until }: Selecti
   if (key !== undefined && prefix !== undefined) throw new UsageError('specify either a key or --prefix, not both');
   if (since !== undefined && until !== undefined && since > until)
     throw new UsageError(`--since (${formatTime(since)}) is later than --until (${formatTime(until)})`);
-  return { ids, user, sinceMs: since, untilMs: until, key: key && asStored(key), prefix: prefix && asStored(prefix) };
+  return {
+    ids,
+    sessions,
+    lastIndex,
+    user,
+    sinceMs: since,
+    untilMs: until,
+    key: key && asStored(key),
+    prefix: prefix && asStored(prefix),
+  };
+}
+
+/** An empty selector usually comes from an unset shell variable. @throws UsageError if `response` is `reject` */
+export function checkEmptySelectors(
+  { prefix, user, key }: SelectionOptions & { readonly key?: string | undefined },
+  response: 'warn' | 'reject',
+): void {
+  const problems = [
+    ...(prefix === '' ? ['--prefix is empty, which matches every key'] : []),
+    ...(user === '' ? ['--user is empty, which matches no user'] : []),
+    ...(key === '' ? ['the key is empty, which matches no item'] : []),
+  ];
+  for (const problem of problems) {
+    if (response === 'reject')
+      throw new UsageError(`${problem}; give it a value, or leave it out. Nothing was changed`);
+    printError(`Warning: ${problem}. Is a shell variable unset?`);
+  }
 }
 
 /** Encodes text as UTF-8, with one character per byte. */
@@ -35,14 +64,25 @@ function asStored(text: string): string {
 }
 
 /** Describes the conditions, as in ` by deploy since 2026-03-14T14:02:00.000+01:00`. Empty if there are none. */
-export function describeSelection({ ids, user, key, prefix, sinceMs, untilMs }: Selection): string {
+export function describeSelection({
+  ids,
+  sessions,
+  user,
+  key,
+  prefix,
+  sinceMs,
+  untilMs,
+  lastIndex,
+}: Selection): string {
   return [
     ids === undefined ? '' : ` with id ${ids.join(' or ')}`,
+    sessions === undefined ? '' : ` in client session ${sessions.join(' or ')}`,
     user === undefined ? '' : ` by ${formatUser(user)}`,
     key === undefined ? '' : ` to ${formatKey(key)}`,
     prefix === undefined ? '' : ` to keys that start with ${formatKey(prefix)}`,
     sinceMs === undefined ? '' : ` since ${formatTime(sinceMs)}`,
     untilMs === undefined ? '' : ` until ${formatTime(untilMs)}`,
+    lastIndex === undefined ? '' : ` up to entry ${lastIndex}`,
   ].join('');
 }
 

@@ -1,11 +1,10 @@
-import { countText } from '../../page/model/text.ts';
-import type { Selection } from '../../replay/changes.ts';
+import { type Selection, selectsKey } from '../../replay/changes.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { Cause, Plan } from '../../undo/plan.ts';
 import type { Group } from '../../undo/writes.ts';
 import { bytesField, formatCountWithNoun, print } from '../terminal/output.ts';
-import { formatKey, formatUser } from './format.ts';
-import { describeNoMatch } from './selection.ts';
+import { formatKey, formatList, formatUser, KEYS_SHOWN } from './format.ts';
+import { prefixRows, writesOutsidePrefix } from './overview.ts';
 
 /** Prints the preview or the result of `raftkv undo`. */
 
@@ -18,6 +17,10 @@ export interface UndoReport {
   /** Null for a preview. */
   readonly outcomes: Outcomes | null;
   readonly isAtomic: boolean;
+  /** Null if no change is selected. */
+  readonly rerunCommand: string | null;
+  /** Null if nothing was sent, or if the writes cannot be told from those of other clients. */
+  readonly revertCommand: string | null;
 }
 
 /** The names of the outcomes are part of the JSON output. */
@@ -42,9 +45,6 @@ function* keyResults({ plan, outcomes }: UndoReport): Generator<KeyResult> {
   for (const skipped of plan.skipped) yield { ...skipped, outcome: 'skipped' };
 }
 
-/** Keeps the text report on one screen. The JSON report lists every key. */
-const KEYS_SHOWN = 10;
-
 function tally(report: UndoReport): { outcome: Outcome; count: number; examples: KeyResult[] }[] {
   const tallies = OUTCOMES.map((outcome) => ({ outcome, count: 0, examples: [] as KeyResult[] }));
   for (const result of keyResults(report)) {
@@ -54,38 +54,31 @@ function tally(report: UndoReport): { outcome: Outcome; count: number; examples:
   return tallies;
 }
 
+/** Prints what follows the overview from `describePlan`. */
 export function printTextReport(report: UndoReport): void {
-  const { plan, selection, outcomes } = report;
-  if (plan.span === null) {
-    print(`${describeNoMatch(selection)}\n`);
-    return;
-  }
-  const [first, last] = [formatTime(plan.span.firstMs), formatTime(plan.span.lastMs)];
-  const lines = [
-    `Found ${formatCountWithNoun(plan.changes, 'change')}, ${first === last ? `at ${first}` : `from ${first} to ${last}`}.`,
-  ];
+  const { plan, outcomes } = report;
+  if (plan.span === null) return;
+  const lines: string[] = [];
   for (const { outcome, count, examples } of tally(report)) {
-    if (count === 0) continue;
-    lines.push(
-      `${heading(outcome, formatCountWithNoun(count, 'item'), outcomes === null)}:`,
-      ...examples.map(formatResult),
-    );
-    if (count > examples.length) lines.push(`  … and ${countText(count - examples.length)} more (--json lists all)`);
+    const title = heading(outcome, formatCountWithNoun(count, 'item'), outcomes === null);
+    if (count > 0) lines.push(...formatList(title, examples.map(formatResult), count));
   }
+  if (plan.skipped.length > 0)
+    lines.push('To restore the keys of a transaction independently, add --split-transactions.');
+  if (plan.locks > 0)
+    lines.push(`Locks, which undo neither restores nor removes: ${formatCountWithNoun(plan.locks, 'item')}.`);
   if (plan.unchanged > 0) lines.push(`Already in the earlier state: ${formatCountWithNoun(plan.unchanged, 'item')}.`);
   if (plan.expired > 0) lines.push(`Expired by now, so not restored: ${formatCountWithNoun(plan.expired, 'item')}.`);
   if (plan.forced > 0) lines.push(`--force overrides the conflicts of ${formatCountWithNoun(plan.forced, 'item')}.`);
-  // A duration such as `10m` covers different changes in each run, and an open end picks up new ones.
-  const pinning =
-    selection.ids === undefined ? [`To select the same changes, use --since ${first} --until ${last}`] : [];
   if (plan.groups.length === 0) {
     lines.push('Nothing to restore.');
   } else if (outcomes === null) {
     if (!report.isAtomic) lines.push('This takes several transactions, so clients may see a partial result meanwhile.');
-    lines.push('This was a preview. Run again with --apply to make these changes.', ...pinning);
+    lines.push('This was a preview. To undo exactly these changes, run:', `  ${report.rerunCommand}`);
   } else if (outcomes.size < plan.groups.length) {
-    lines.push('The undo is incomplete. Run it again to finish.', ...pinning);
+    lines.push('The undo is incomplete. To finish it, run:', `  ${report.rerunCommand}`);
   }
+  if (report.revertCommand !== null) lines.push('To revert this undo, run:', `  ${report.revertCommand}`);
   print(`${lines.join('\n')}\n`);
 }
 
@@ -109,6 +102,7 @@ function heading(outcome: Outcome, items: string, isPreview: boolean): string {
 const SKIP_REASONS = {
   tooLarge: 'the item or its transaction exceeds the size limits',
   unsupportedKey: 'its transaction has a key with a space or a line break',
+  possibleUndo: 'tied to keys outside --prefix by what may be an undo made by 0.3.0',
 };
 
 function formatResult({ key, cause, reason }: KeyResult): string {
@@ -122,7 +116,7 @@ function formatResult({ key, cause, reason }: KeyResult): string {
 const PRINT_CHARACTERS = 64 * 1024;
 
 export function printJsonReport(report: UndoReport): void {
-  const { changes, span, unchanged, expired, forced, flushAtMs } = report.plan;
+  const { changes, span, unchanged, expired, forced, locks, flushAtMs } = report.plan;
   const summary = {
     applied: report.outcomes !== null,
     atomic: report.isAtomic,
@@ -135,12 +129,22 @@ export function printJsonReport(report: UndoReport): void {
       unchanged,
       expired,
       forced,
+      locks,
     },
+    prefixes: prefixRows(report.plan, report.selection).map(({ prefix, counts }) => ({
+      ...bytesField('prefix', prefix),
+      ...counts,
+    })),
+    outsidePrefix: writesOutsidePrefix(report.plan, report.selection).count,
+    rerunCommand: report.rerunCommand,
+    revertCommand: report.revertCommand,
   };
   let text = `${JSON.stringify(summary, null, 2).slice(0, -'\n}'.length)},\n  "keys": [`;
   let separator = '';
   for (const { key, outcome, cause, reason } of keyResults(report)) {
-    text += `${separator}\n    ${JSON.stringify({ ...bytesField('key', key), outcome, reason, cause: cause && causeJson(cause) })}`;
+    const outsidePrefix = selectsKey(report.selection, { key }) ? undefined : true;
+    const entry = { ...bytesField('key', key), outcome, reason, outsidePrefix, cause: cause && causeJson(cause) };
+    text += `${separator}\n    ${JSON.stringify(entry)}`;
     separator = ',';
     if (text.length < PRINT_CHARACTERS) continue;
     print(text);

@@ -18,6 +18,9 @@ export interface PrefixUsage extends Totals {
   readonly children: PrefixUsage[];
 }
 
+/** The characters that end a prefix. */
+export const SEPARATORS_DEFAULT = ':/.|_-';
+
 /** How many levels of prefixes are kept below the root. */
 const DEPTH_MAX = 3;
 

@@ -46,6 +46,8 @@ export type { RequestEffect };
 interface SenderSettings extends ClientSettings {
   /** Whether to open a session, in which each write takes effect exactly once. Opening it costs one write. */
   readonly hasSession: boolean;
+  /** Called after each handshake with the session of the following writes; empty if the cluster offers none. */
+  readonly onSession?: (session: string) => void;
 }
 
 export interface Sender {
@@ -158,7 +160,9 @@ class FailoverSender implements GracefulSender {
   #handleHandshakeResult(channel: Channel<Call>, result: HandshakeResult): void {
     switch (result.kind) {
       case 'in-progress':
+        break;
       case 'ready':
+        this.#settings.onSession?.(this.#window.session);
         break;
       case 'delayed':
         this.#channels.selector.lastFailure = result.reason;

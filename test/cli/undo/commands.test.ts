@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readBackup } from '../../../src/cli/commands/snapshot.ts';
 import { connect } from '../../../src/client/main.ts';
 import { type Cluster, showLogOfFailure, until } from '../../support/cluster.ts';
@@ -131,20 +131,15 @@ describe('raftkv undo', () => {
     expect((await shop.get('large2')) === large).toBe(true);
   });
 
-  it('prints the times that select the same changes again', async () => {
-    await deploy.set('pinned', '1');
-    const { stdout } = await cluster.command('undo', '--prefix', 'pinned', '--since', '1h');
-    const [, flags = ''] = /To select the same changes, use (.*)/.exec(stdout) ?? [];
-    await moment();
-    await deploy.set('pinned:later', '1');
-    expect((await undo('--prefix', 'pinned', ...flags.split(' '))).keys).toEqual([
-      { key: 'pinned', outcome: 'deleted' },
-    ]);
-  });
-
   it.each([
     [[], 2, 'select the changes to undo'],
     [['--prefix', '', '--until', '1m'], 2, 'select the changes to undo'],
+    [['--prefix', '', '--since', '1h'], 2, '--prefix is empty'],
+    [['--prefix', '', '--user', 'shop'], 2, '--prefix is empty'],
+    [['--user', '', '--since', '1h'], 2, '--user is empty'],
+    [['--change', '', '--since', '1h'], 2, 'not a change id'],
+    [['--session', '', '--since', '1h'], 2, 'positive integer'],
+    [['--until', '', '--since', '1h'], 2, 'ISO 8601'],
     [['--change', '12'], 2, 'not a change id'],
     [['--since', 'yesterday'], 2, 'ISO 8601'],
     [['--since', '1m', '--until', '2m'], 2, 'is later than --until'],
@@ -204,6 +199,37 @@ describe('raftkv changes', () => {
     expect(await cluster.command('changes', '--since', '2999-01-01')).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('outside the restorable range'),
+    });
+  });
+});
+
+describe('a selector that may not mean what it says', () => {
+  it.each(
+    [['changes'], ['changes', '--prefix'], ['undo', '--prefix'], ['usage'], ['cli', 'keys'], ['cli', 'list']].map(
+      (args) => [args],
+    ),
+  )('%j explains that * is not a wildcard, unless a key has one', async (args) => {
+    await shop.set('star:*', '1');
+    expect((await cluster.command(...args, 'st*')).stderr).toContain('* is not a wildcard');
+    expect((await cluster.command(...args, 'star:*')).stderr).not.toContain('wildcard');
+  });
+
+  it('gets only a warning if it is empty and nothing is written', async () => {
+    for (const args of [['changes'], ['changes', '--user'], ['undo', '--prefix']])
+      expect(await cluster.command(...args, '', '--since', await moment())).toMatchObject({
+        code: 0,
+        stderr: expect.stringContaining('is empty'),
+      });
+  });
+
+  it('is rejected if it is an ambiguous local time, which `changes` never prints', async () => {
+    vi.stubEnv('TZ', 'Europe/Berlin');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    await shop.set('zone', '1');
+    expect((await cluster.command('changes', 'zone')).stdout).toMatch(/\.\d{3}\+0[12]:00 +shop/);
+    expect(await cluster.command('undo', '--since', '2026-10-25T02:30')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('2026-10-25T02:30:00.000+02:00 or 2026-10-25T02:30:00.000+01:00'),
     });
   });
 });
