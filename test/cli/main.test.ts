@@ -116,7 +116,19 @@ describe('the help', () => {
 });
 
 describe('a command whose output pipe is closed early', () => {
-  it('exits without an error', async () => {
+  it('still fails if its result is a failure', async () => {
+    const directory = mkdtempSync(join(folder, 'corrupt-'));
+    writeFileSync(join(directory, 'meta'), 'corrupt');
+    const child = spawn(process.execPath, [BIN, 'log', 'verify', directory]);
+    child.stdout.destroy();
+    const [[code], complaints] = await Promise.all([once(child, 'exit'), text(child.stderr)]);
+    expect([code, complaints]).toEqual([1, '']);
+  });
+
+  it.each([
+    ['exits without an error once its work is done', 1, [0, '']],
+    ['fails if commands of its script were not run', 5, [1, expect.stringContaining('OUTPUT_CLOSED')]],
+  ])('%s', async (_name, commands, expected) => {
     const { port: clientPort } = await serveStore();
     const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1 } }));
     onTestFinished(admin.close);
@@ -125,9 +137,9 @@ describe('a command whose output pipe is closed early', () => {
     writeFileSync(file, JSON.stringify({ cluster: 'demo', nodes: [node] }));
     const child = spawn(process.execPath, [BIN, 'cli', '--config', file]);
     child.stdout.destroy();
-    child.stdin.end('set a x\n');
+    child.stdin.end('set a x\n'.repeat(commands));
     const [[code], complaints] = await Promise.all([once(child, 'exit'), text(child.stderr)]);
-    expect([code, complaints]).toEqual([0, '']);
+    expect([code, complaints]).toEqual(expected);
   });
 });
 

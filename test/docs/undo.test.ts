@@ -14,7 +14,7 @@ const guide = readFileSync(resolve(import.meta.dirname, '../../docs/guides/undo.
 /** Ignores ids, times, sizes and the order of listed keys, but not counts, keys or values. */
 function shapeOf(output: string): string[] {
   return output
-    .replace(/^There is no archive.*\n|^(replaying|restoring|downloading) .*\n/gm, '')
+    .replace(/^Source: .*\n|^(replaying|restoring|downloading) .*\n/gm, '')
     .replace(/\d{4}-\d\d-\d\dT[\d:.]+|\b\d+\.\d+\b|(entry|session) \d+|--config \S+|\d+ bytes/g, '#')
     .replace(/ +/g, ' ')
     .trim()

@@ -2,6 +2,7 @@ import { TIME_FORMATS } from '../../replay/times.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
 import { archiveOption, parseCounter, parseTimeOption } from '../undo/options.ts';
+import { offlineOption } from './archive.ts';
 
 const NOTES = `A time is ${TIME_FORMATS}.
 See docs/guides/undo.md.`;
@@ -15,6 +16,7 @@ export function addUndoCommands(program: Command): void {
         "without one, the nodes' own files.",
     )
     .argument('[key]', 'list only the changes to this key')
+    .addOption(offlineOption())
     .option('--values', 'also show the old and new values, and each item of a flush', false)
     .option('--json', 'print one JSON object per line', false)
     .examples(`

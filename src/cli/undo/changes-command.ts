@@ -3,7 +3,7 @@ import { listChanges, overlappingRanges, type Selection, selectsKey } from '../.
 import type { History } from '../../replay/history.ts';
 import { requireRange } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
-import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
+import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
 import {
   bytesField,
@@ -41,7 +41,7 @@ export async function changesCommand(
 ): Promise<void> {
   const selection = selectionOf(options, key);
   checkEmptySelectors({ ...options, key }, 'warn');
-  const source = { config: loadOptionalConfig(options, command), archive: options.archive };
+  const source = historyOptionsOf(options, command);
   exitWhenOutputCloses();
   await withHistory(source, async (history, progress) => {
     checkCoverage(history, selection);
