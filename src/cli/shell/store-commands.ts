@@ -163,7 +163,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       const signal = AbortSignal.any([interrupted, outputClosed]);
       try {
         const copy = await client.follow(argumentText(prefix), { signal });
-        if (copy.size === 0) printWildcardHint(argumentText(prefix));
+        if (copy.items.size === 0) printWildcardHint(argumentText(prefix));
         for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
       } catch (error) {
         if (!signal.aborted) throw error;
