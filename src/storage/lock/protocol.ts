@@ -148,11 +148,12 @@ function* claim(contender: Contender, generation: number, observedText: string |
     if (!(yield* renew(generation, { state: 'claiming', beat, holder: identity })))
       return yield* abandonClaim(generation);
   } catch (error) {
-    // On a full disk, creating the empty file can succeed while writing the record fails. Remove the file, or the next
-    // startup would have to watch it for `TAKEOVER_WAIT_MS`. Reusing the generation is safe, because this process never
-    // held the lock with it and is about to exit.
-    yield { kind: 'remove', name: lockFileName(generation) };
-    throw error;
+    // On a full disk, creating the empty file can succeed while writing the record fails. The empty file is already a
+    // claim, so an unchanged record proves that its holder has stopped, and its space can be reused. The claim stays
+    // even if that fails, because it may now be the only file that keeps generations from being reused.
+    if (observedText === null || (yield* read(generation - 1)) !== observedText) throw error;
+    yield* removeOlderGenerations(generation);
+    return yield* hold(contender, generation, beat + 1);
   }
   if (observedText !== null) {
     const currentText = yield* read(generation - 1);
@@ -169,7 +170,11 @@ function* claim(contender: Contender, generation: number, observedText: string |
       }
     }
   }
-  beat += 1;
+  return yield* hold(contender, generation, beat + 1);
+}
+
+/** Completes a claim once all previous holders have stopped. Returns null if another process has overtaken it. */
+function* hold({ clock, identity }: Contender, generation: number, beat: number): LockSteps<Acquisition | null> {
   const renewedAtMs = clock.monotonicMs();
   const renewedAtWallMs = clock.wallMs();
   if (!(yield* renew(generation, { state: 'held', beat, holder: identity }))) return yield* abandonClaim(generation);

@@ -77,28 +77,37 @@ describe('a claim and a renewal', () => {
 });
 
 describe('a claim on a full disk', () => {
-  it('fails without leaving a file that the next startup would have to watch', async () => {
-    const files = new Map([['0000000001', formatRecord({ ...HELD, state: 'released' })]]);
-    let isFull = true;
+  const RELEASED = formatRecord({ ...HELD, state: 'released' });
+
+  /** Acquires the lock on a disk that has space for `recordsMax` records. */
+  function acquireOn(files: Map<string, string>, recordsMax: number, onFull = () => {}) {
     const disk = {
       async perform(operation: LockOperation) {
-        if (isFull && operation.kind === 'write') throw new Error('ENOSPC');
-        return performOn(files, operation);
+        const needsSpace = operation.kind === 'write' && files.get(operation.name) === '';
+        if (!needsSpace || [...files.values()].filter(Boolean).length < recordsMax) return performOn(files, operation);
+        onFull();
+        throw new Error('ENOSPC');
       },
       performSync: () => {},
     };
     const { clock } = createManualClock();
-    const contender = {
-      lockDirectory: 'LOCK',
-      identity: identity('claimant'),
-      clock,
-      stateOf: () => DEAD,
-      onWatch() {},
-    };
-    await expect(runSteps(acquire(contender), disk)).rejects.toThrow('ENOSPC');
-    expect([...files.keys()]).toEqual(['0000000001']);
-    isFull = false;
-    const neverWaits = () => Promise.reject(new Error('it waits'));
-    expect(await runSteps(acquire(contender), disk, neverWaits)).toMatchObject({ generation: 2 });
+    const contender = { lockDirectory: 'LOCK', identity: identity('claimant'), clock, stateOf: () => DEAD };
+    return runSteps(acquire({ ...contender, onWatch() {} }), disk, () => Promise.reject(new Error('it waits')));
+  }
+
+  it('reuses the space of the previous record', async () => {
+    expect(await acquireOn(new Map([['0000000001', RELEASED]]), 1)).toMatchObject({ generation: 2 });
+  });
+
+  it('fails if the previous holder may be running', async () => {
+    const files = new Map([['0000000001', RELEASED]]);
+    await expect(acquireOn(files, 1, () => files.set('0000000001', formatRecord(HELD)))).rejects.toThrow('ENOSPC');
+    expect(files.get('0000000001')).toBe(formatRecord(HELD));
+  });
+
+  it('keeps its generation from being reused if there is still no space', async () => {
+    const files = new Map([['0000000001', RELEASED]]);
+    await expect(acquireOn(files, 0)).rejects.toThrow('ENOSPC');
+    expect([...files.keys()]).toEqual(['0000000002']);
   });
 });

@@ -23,7 +23,7 @@ async function play(seed: number): Promise<LockWorld> {
   const world: LockWorld = new LockWorld({
     random,
     delayMs: () => random.next() * (random.next() < stalls ? 12_000 : 20),
-    isFull: () => random.next() < 0.1,
+    isFull: () => random.next() < (seed % 2 === 0 ? 0.1 : 0.5),
     created(claimant) {
       // The critical moments: the claimant dies or is paused, and the holder that it presumed dead resumes.
       const kind = random.next();
