@@ -121,9 +121,13 @@ export const fileDisk = createFileDisk(thisPlatform);
 export function createFileDisk({ syncMethod }: Platform): Disk {
   return {
     async makeDirectory(path) {
-      const topmost = (await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE })) ?? path;
+      const topmost = await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE });
       // Sync the parent even if the directory already existed: the process that created it may have died before the
-      // directory entry was durable.
+      // directory entry was durable. An unreadable parent cannot be synced, but then an administrator set it up.
+      if (topmost === undefined)
+        return this.syncDirectory(dirname(path)).catch((error: NodeJS.ErrnoException) => {
+          if (error.code !== 'EACCES') throw error;
+        });
       for (let created = path; created.length >= topmost.length; created = dirname(created))
         await this.syncDirectory(dirname(created));
     },

@@ -241,3 +241,15 @@ describe('a log on the real file system', () => {
     );
   });
 });
+
+describe('a directory whose parent cannot be synced', () => {
+  it('is accepted only if it already exists and the parent is unreadable', async () => {
+    const failingWith = (code: string) => ({
+      ...fileDisk,
+      syncDirectory: () => Promise.reject(Object.assign(new Error(code), { code })),
+    });
+    await expect(failingWith('EACCES').makeDirectory(root)).resolves.toBeUndefined();
+    await expect(failingWith('EIO').makeDirectory(root)).rejects.toThrow('EIO');
+    await expect(failingWith('EACCES').makeDirectory(join(root, 'new'))).rejects.toThrow('EACCES');
+  });
+});
