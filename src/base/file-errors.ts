@@ -179,6 +179,9 @@ function pathConflictError({ code, path, syscall, cause }: FileErrorDetails): Ra
     const first = childLeadingTo(found, path);
     return missing(`${first === path ? path : `the directory ${first}`} does not exist`, 'Check the path.');
   }
+  // The conflicting file is gone by now, and the directory above it is not at fault.
+  if (found !== path && stats?.isDirectory())
+    return operationFailedError({ code, path, syscall, cause }, 'The path changed while it was in use. Try again.');
   let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a directory' : 'already exists';
   if (stats?.isDirectory()) problem = code === 'ENOTEMPTY' ? 'is not empty' : 'is a directory, not a file';
   return new RaftkvError('FILE_IN_THE_WAY', `${found} ${problem}`, 'Move it elsewhere, or choose another path.', cause);

@@ -35,6 +35,13 @@ const OTHER_USER = 54_321;
 const asUser = (user: number) => vi.spyOn(process as { getuid(): number }, 'getuid').mockReturnValue(user);
 
 describe('a file system error', () => {
+  it.each(['EEXIST', 'EISDIR', 'ENOTDIR', 'ENOTEMPTY'])('%s does not blame the parent of a vanished file', (code) => {
+    expect(explainFileError(systemError(code, 'open', at('gone')))).toMatchObject({
+      code: 'FILE_SYSTEM_FAILED',
+      message: `open of ${at('gone')} failed with ${code}`,
+    });
+  });
+
   it.each<[what: string, operation: () => unknown, code: string, message: () => string]>([
     [
       'a file as the parent of a directory',
