@@ -4,7 +4,6 @@ import type { Config } from '../../config/schema.ts';
 import { CLUSTER_ID_HEADER, decodeLogFrames } from '../../server/admin/log-frames.ts';
 import {
   type AdminAddress,
-  createMembersClient,
   explainFailure,
   formatNodeFailure,
   isFailureBody,
@@ -13,13 +12,8 @@ import {
   requestAdmin,
 } from '../admin/admin-client.ts';
 import { createIdleTimeout } from '../admin/idle-timeout.ts';
-import {
-  fetchAllStatuses,
-  isStatusDenied,
-  mainClusterId,
-  type NodeReport,
-  type StatusTarget,
-} from '../admin/node-status.ts';
+import { discoverMembers } from '../admin/members.ts';
+import { isStatusDenied, mainClusterId, type NodeReport } from '../admin/node-status.ts';
 
 /** Reads a cluster's log and snapshots through the nodes' admin ports. */
 
@@ -31,41 +25,18 @@ const NEW_SNAPSHOT_MS_MAX = 30 * 60_000;
 
 /**
  * Creates a source that starts with the configured nodes and then tracks the membership, so it keeps working after
- * members are replaced.
+ * members are replaced or moved.
  * @param currentAccess called for each survey, so that it can return reloaded credentials
  */
 export function createClusterSource(config: Config, currentAccess: () => OperatorAccess): Source {
-  let discovered: readonly StatusTarget[] = [];
+  let reports: readonly NodeReport[] = [];
   return {
     async survey() {
       const access = currentAccess();
-      const reports = await fetchAllStatuses(access, [...config.nodes, ...discovered]);
-      const responders = reports.filter(({ response }) => response !== null).map(({ node }) => node);
-      const isLocated = (id: number) => [...config.nodes, ...responders].some((node) => node.id === id);
-      if (memberIdsIn(reports).every(isLocated)) return surveyOf(access, reports);
-      discovered = (await unlistedMembers(config, access, responders)) ?? discovered;
-      const added = discovered.filter(({ id }) => !reports.some(({ node }) => node.id === id));
-      return surveyOf(access, [...reports, ...(await fetchAllStatuses(access, added))]);
+      reports = await discoverMembers(config, access, reports);
+      return surveyOf(access, reports);
     },
   };
-}
-
-/** Returns the members according to the node with the highest commit index. */
-function memberIdsIn(reports: readonly NodeReport[]): number[] {
-  const replicas = reports.flatMap(({ response }) => response?.replica ?? []);
-  const [newest] = replicas.sort((a, b) => b.commitIndex - a.commitIndex);
-  return [...(newest?.voters ?? []), ...(newest?.learners ?? [])];
-}
-
-/** Returns the members that the configuration does not list, or null if no leader responds. */
-async function unlistedMembers(config: Config, access: OperatorAccess, via: readonly AdminAddress[]) {
-  try {
-    const { members } = await createMembersClient(access, config, via, 0).view();
-    const unlisted = members.filter(({ id }) => !config.nodes.some((node) => node.id === id));
-    return unlisted.flatMap(({ id, address }) => (address === null ? [] : [{ id, ...address }]));
-  } catch {
-    return null;
-  }
 }
 
 function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Survey {

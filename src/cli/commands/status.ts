@@ -7,15 +7,15 @@ import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
-import { createMembersClient, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
+import { discoverMembers, memberIdsOf, mergeReports, newestStatus } from '../admin/members.ts';
 import {
   fetchAllStatuses,
   filterByClusterId,
   mainClusterId,
   type NodeReport,
   requireStatusAccess,
-  type StatusTarget,
 } from '../admin/node-status.ts';
 import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
@@ -72,13 +72,12 @@ export async function statusCommand(options: StatusOptions): Promise<number> {
 }
 
 async function collectOverview(config: Config, access: OperatorAccess): Promise<ClusterOverview> {
-  const listed = await fetchAllStatuses(access, config.nodes);
-  const clusterId = mainClusterId(listed);
-  const newest = newestStatus(filterByClusterId(listed, clusterId));
+  const found = await discoverMembers(config, access);
+  const clusterId = mainClusterId(found);
+  const newest = newestStatus(found);
   const isListed = (id: number) => config.nodes.some((node) => node.id === id);
-  const members = newest?.voters.length ? [...newest.voters, ...newest.learners] : null;
+  const members = memberIdsOf(newest);
   const unlisted = (members ?? []).filter((id) => !isListed(id));
-  const found = await addMemberReports(listed, unlisted, config, access);
   const reports = newest === null ? found : await waitForCatchUp(found, newest, access);
   const voters = newest?.voters.length ? newest.voters : config.nodes.map(({ id }) => id);
   const leader = agreedLeader(filterByClusterId(reports, clusterId), voters);
@@ -91,33 +90,6 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const state = { voters, members, unlisted, leader, refusesWrites, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, ...state };
   return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
-}
-
-/**
- * Adds reports from members that are missing from the configuration file or have moved from their configured address.
- * Their addresses come from the cluster's membership.
- */
-async function addMemberReports(
-  listed: readonly NodeReport[],
-  unlisted: readonly number[],
-  config: Config,
-  access: OperatorAccess,
-): Promise<readonly NodeReport[]> {
-  const unresponsive = listed.filter(({ response }) => response === null).map(({ node }) => node.id);
-  const shouldLookUp = unlisted.length > 0 || (unresponsive.length > 0 && unresponsive.length < listed.length);
-  if (!shouldLookUp) return listed;
-  return mergeReports(
-    listed,
-    await fetchAllStatuses(access, await findNodes(config, access, [...unlisted, ...unresponsive])),
-  );
-}
-
-/** Replaces reports with newer ones, except that a failed request never replaces an existing report. */
-function mergeReports(reports: readonly NodeReport[], newer: readonly NodeReport[]): readonly NodeReport[] {
-  const byId = new Map(reports.map((report) => [report.node.id, report]));
-  for (const report of newer)
-    if (report.response !== null || !byId.has(report.node.id)) byId.set(report.node.id, report);
-  return [...byId.values()];
 }
 
 /**
@@ -140,27 +112,6 @@ async function waitForCatchUp(
     const nodes = lagging.map(({ node }) => node);
     known = mergeReports(known, await fetchAllStatuses(access, nodes));
   }
-}
-
-function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
-  let newest: ReplicaStatus | null = null;
-  for (const { response } of reports) {
-    const replica = response?.replica;
-    if (!replica?.voters) continue;
-    const order = newest === null ? 1 : replica.term - newest.term || replica.commitIndex - newest.commitIndex;
-    if (order > 0) newest = replica;
-  }
-  return newest;
-}
-
-/** Looks up the addresses of these nodes in the cluster's membership, omitting any that are unknown. */
-async function findNodes(config: Config, access: OperatorAccess, ids: readonly number[]): Promise<StatusTarget[]> {
-  const client = createMembersClient(access, config, config.nodes, 0);
-  const members = await client.view().then(
-    (view) => view.members,
-    () => [],
-  );
-  return members.flatMap(({ id, address }) => (address === null || !ids.includes(id) ? [] : [{ id, ...address }]));
 }
 
 function agreedLeader(reports: readonly NodeReport[], voters: readonly number[]): number {

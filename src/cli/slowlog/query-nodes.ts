@@ -3,7 +3,6 @@ import type { Config } from '../../config/schema.ts';
 import {
   type AdminAddress,
   clusterMismatch,
-  createMembersClient,
   explainFailure,
   isBody,
   isDenial,
@@ -11,7 +10,7 @@ import {
   type OperatorAccess,
   requestAdminJson,
 } from '../admin/admin-client.ts';
-import { fetchAllStatuses } from '../admin/node-status.ts';
+import { discoverMembers, isSameAddress } from '../admin/members.ts';
 import { selectNodes } from '../terminal/options.ts';
 
 /** Sends one admin request to every node, and tolerates nodes that are down or too old to know it. */
@@ -44,19 +43,15 @@ type Outcome<Body> = { readonly body: Body } | (MissingNode & { readonly isDenie
  * @throws RaftkvError ACCESS_REFUSED or PEER_UNREACHABLE if no node responds; UsageError for an unknown node
  */
 export async function queryNodes<Body extends { readonly nodeId: number }>(
-  { config, access, node }: Scope,
+  scope: Scope,
   path: string,
   field: keyof Body & string,
 ): Promise<Responses<Body>> {
-  const queryAll = (nodes: readonly AdminAddress[]) =>
-    Promise.all(nodes.map((each) => queryNode<Body>(access, each, path, field)));
-  const listed = queryAll(selectNodes(config, node));
-  const unlisted = node === undefined ? await queryAll(await findUnlistedMembers(config, access)) : [];
-  const outcomes = [...(await listed), ...unlisted];
+  const outcomes = await queryMembers(scope, (node) => queryNode<Body>(scope.access, node, path, field));
   const bodies = outcomes.flatMap((outcome) => ('body' in outcome ? [outcome.body] : []));
   const failures = outcomes.flatMap((outcome) => ('body' in outcome ? [] : [outcome]));
   if (bodies.length > 0) {
-    return { cluster: config.cluster, bodies, missing: failures.map(({ node, reason }) => ({ node, reason })) };
+    return { cluster: scope.config.cluster, bodies, missing: failures.map(({ node, reason }) => ({ node, reason })) };
   }
   const reasons = failures.map(({ node, reason }) => `\n  node ${node}: ${reason}`).join('');
   if (failures.some(({ isDenied }) => isDenied)) {
@@ -73,16 +68,18 @@ export async function queryNodes<Body extends { readonly nodeId: number }>(
   );
 }
 
-/** Finds the members that were added after the configuration file was written. */
-async function findUnlistedMembers(config: Config, access: OperatorAccess): Promise<readonly AdminAddress[]> {
-  const replicas = (await fetchAllStatuses(access, config.nodes)).flatMap(({ response }) => response?.replica ?? []);
-  const members = new Set(replicas.flatMap(({ voters, learners }) => [...voters, ...learners]));
-  for (const { id } of config.nodes) members.delete(id);
-  if (members.size === 0) return [];
-  const view = await createMembersClient(access, config, config.nodes, 0)
-    .view()
-    .catch(() => null);
-  return view?.members.flatMap(({ id, address }) => (address && members.has(id) ? [{ ...address, id }] : [])) ?? [];
+/** Queries the configured addresses during discovery, so that the timeouts of a frozen node do not add up. */
+async function queryMembers<Body>(
+  { config, access, node: id }: Scope,
+  query: (node: AdminAddress) => Promise<Outcome<Body>>,
+): Promise<Outcome<Body>[]> {
+  const started = selectNodes(config, id).map((node) => ({ node, outcome: query(node) }));
+  const selected = id === undefined ? undefined : await started[0]?.outcome;
+  if (selected !== undefined && 'body' in selected) return [selected];
+  const members = (await discoverMembers(config, access)).filter(({ node }) => id === undefined || node.id === id);
+  return Promise.all(
+    members.map(({ node }) => started.find((each) => isSameAddress(each.node, node))?.outcome ?? query(node)),
+  );
 }
 
 async function queryNode<Body extends { readonly nodeId: number }>(
