@@ -38,3 +38,15 @@ tests:
           - { labels: '{alertname="RaftkvArchiveBehind"}', value: 1 }
           - { labels: '{alertname="RaftkvArchiveGap"}', value: 1 }
           - { labels: '{alertname="RaftkvArchiveOverLimit"}', value: 1 }
+
+  - name: a file is removed while the archiver runs
+    interval: 30s
+    input_series:
+      - { series: 'up{job="archiver", instance="a"}', values: '1x300' }
+      - { series: 'raftkv_archive_damage_total{job="archiver", instance="a"}', values: '0x140 1x160' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS)', eval_time: 69m, exp_samples: [] }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 71m
+        exp_samples: [{ labels: '{alertname="RaftkvArchiveDamaged"}', value: 1 }]
+      - { expr: 'count(ALERTS)', eval_time: 140m, exp_samples: [] }

@@ -29,6 +29,15 @@ groups:
           severity: warning
         annotations:
           summary: 'The archive on {{ $labels.instance }} has a new gap that cannot be restored.'
+      # Fires even after a repair, because whatever removed the files is likely to do so again.
+      - alert: RaftkvArchiveDamaged
+        expr: >-
+          increase(raftkv_archive_damage_total[1h]) > 0
+          or (raftkv_archive_damage_total > 0 unless raftkv_archive_damage_total offset 1h)
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Files of the archive on {{ $labels.instance }} were removed or damaged.'
       - alert: RaftkvArchiveOverLimit
         expr: raftkv_archive_bytes > raftkv_archive_bytes_max
         for: 30m

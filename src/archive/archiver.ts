@@ -38,6 +38,7 @@ export interface ArchiverStatus {
   /** Counters since this process started. */
   readonly gaps: number;
   readonly errors: number;
+  readonly damage: number;
 }
 
 /** Short, so that archiving resumes soon after the nodes do. */
@@ -66,6 +67,8 @@ export class Archiver {
   #baseNotBeforeMs = Number.NEGATIVE_INFINITY;
   #gaps = 0;
   #errors = 0;
+  #damage = 0;
+  #presentMs = 0;
 
   constructor(options: ArchiverOptions) {
     this.#options = options;
@@ -86,6 +89,7 @@ export class Archiver {
       bases: files.bases.length,
       gaps: this.#gaps,
       errors: this.#errors,
+      damage: this.#damage,
     };
   }
 
@@ -164,10 +168,11 @@ export class Archiver {
       this.#pending = null;
     }
     const folder = join(directory, clusterId);
-    const writer = await ArchiveWriter.open({ disk, folder, cluster: { clusterName, clusterId }, retention });
+    const cluster = { clusterName, clusterId };
+    const writer = await ArchiveWriter.open({ disk, folder, cluster, retention, presentMs: () => this.#presentMs });
+    for (const problem of writer.problems) if (!this.#writer?.problems.includes(problem)) this.#reportDamage(problem);
     this.#writer = writer;
     this.#isWriterOpen = true;
-    for (const problem of writer.problems) logger.error({ code: 'ARCHIVE_DAMAGED' }, problem);
     logger.info({ folder, index: writer.position?.index ?? 0 }, 'opened the archive');
     return writer;
   }
@@ -181,6 +186,9 @@ export class Archiver {
     const isReliable = survey.nodes.some(({ isLeader, lastLogIndex }) => isLeader && lastLogIndex >= archivedIndex);
     if (isReliable && survey.clusterId === this.#writer?.cluster.clusterId)
       this.#pending ??= { index: this.#commitIndex, atMs };
+    // Both clocks must have reached a time, so that one wrong clock cannot empty the archive. And an archive that the
+    // cluster does not continue must not age, because it may be all that is left.
+    this.#presentMs = this.#isStreaming ? Math.min(survey.leaderTimeMs, this.#options.clock.wallMs()) : 0;
     if (this.#isStreaming) this.#updateLag();
     return survey;
   }
@@ -195,12 +203,18 @@ export class Archiver {
   async #recoverFrom(error: unknown): Promise<number> {
     const code = error instanceof RaftkvError ? error.code : null;
     if (code === 'FORMAT_UNSUPPORTED' || code === 'DATA_DIR_LOST') throw error;
-    this.#report(error);
+    if (error instanceof RaftkvError && code === 'ARCHIVE_DAMAGED') this.#reportDamage(error.message, error.remedy);
+    else this.#report(error);
     if (code === 'PEER_UNREACHABLE') return RETRY_MS;
     await this.#closeWriter();
     const delayMs = this.#diskRetryMs;
     this.#diskRetryMs = Math.min(2 * delayMs, DISK_RETRY_MS_MAX);
     return delayMs;
+  }
+
+  #reportDamage(problem: string, remedy?: string): void {
+    this.#damage++;
+    this.#options.logger.error({ code: 'ARCHIVE_DAMAGED', remedy }, problem);
   }
 
   #report(thrown: unknown): void {

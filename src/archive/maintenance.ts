@@ -8,6 +8,8 @@ import type { ArchiveWriter, StagedBase } from './writer.ts';
 const LOG_FILE_MS_MAX = 5 * 60_000;
 /** Delay after a failed base. Each attempt makes a node write its whole store to disk. */
 const BASE_RETRY_MS = 60_000;
+/** How often the files are checked. A lost entry can be fetched again only until the nodes compact it. */
+const CHECK_INTERVAL_MS = 10_000;
 
 export interface MaintenanceOptions {
   readonly writer: ArchiveWriter;
@@ -25,11 +27,12 @@ type NextBase =
   | { readonly state: 'downloading'; readonly done: Promise<void> }
   | { readonly state: 'staged'; readonly staged: StagedBase };
 
-/** Finishes old log files, adds new bases and prunes. A base is downloaded in the background, beside the log. */
+/** Checks the files, finishes old logs, adds new bases and prunes. A base is downloaded in the background. */
 export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #stop = new AbortController();
   #nextBase: NextBase;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
   #openLog: { readonly path: string | null; readonly sinceMs: number } = { path: null, sinceMs: 0 };
 
   constructor(options: MaintenanceOptions) {
@@ -42,21 +45,38 @@ export class Maintenance {
     const { writer, retention, clock, logger } = this.#options;
     const { position } = writer;
     if (position === null) return;
+    if (clock.monotonicMs() - this.#checkedAtMs >= CHECK_INTERVAL_MS) await this.#checkFiles();
     await this.#finishOldLog();
     const next = this.#nextBase;
     // Adding a base that is ahead of the log would skip the entries in between.
     if (next.state === 'staged' && next.staged.base.position.index <= position.index) {
-      await writer.addBase(next.staged);
-      this.#nextBase = { state: 'idle', notBeforeMs: Number.NEGATIVE_INFINITY };
-      const { position: at, bytes } = next.staged.base;
-      logger.info({ index: at.index, bytes }, 'archived a base snapshot');
+      await this.#addBase(next.staged);
     } else if (next.state === 'idle' && clock.monotonicMs() >= next.notBeforeMs) {
-      if (isBaseDue(writer.files, retention, position.timeMs))
+      if (isBaseDue(writer.files, retention, writer.nowMs))
         this.#nextBase = { state: 'downloading', done: this.#download(node) };
     }
     if (!writer.isPruneDue) return;
+    // If a newer base has been removed, the files that are due may be the only ones that can restore anything.
+    await this.#checkFiles();
     await writer.prune();
     logger.info({ firstIndex: writer.files.bases[0]?.position.index }, 'pruned the archive');
+  }
+
+  async #checkFiles(): Promise<void> {
+    await this.#options.writer.checkFiles();
+    this.#checkedAtMs = this.#options.clock.monotonicMs();
+  }
+
+  async #addBase(staged: StagedBase): Promise<void> {
+    const { writer, logger } = this.#options;
+    const { position, bytes } = staged.base;
+    // A gap may have overtaken this base. Adding it inside the gap would make the entries before it look lost.
+    if (writer.files.bases.some((base) => base.position.index > position.index)) await staged.file.discard();
+    else {
+      await writer.addBase(staged);
+      logger.info({ index: position.index, bytes }, 'archived a base snapshot');
+    }
+    this.#nextBase = { state: 'idle', notBeforeMs: Number.NEGATIVE_INFINITY };
   }
 
   async #finishOldLog(): Promise<void> {

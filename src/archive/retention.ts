@@ -21,10 +21,11 @@ export function isBaseDue({ bases, logs }: Files, { bytesMax }: Retention, nowMs
   const base = bases.at(-1);
   if (base === undefined) return false;
   const later = logs.filter(({ start }) => start.index >= base.position.index);
-  if (later.length === 0) return false;
   const entryBytes = later.reduce((sum, log) => sum + log.entryBytes, 0);
+  // An idle cluster still appends entries, but only writes advance its time.
+  const firstChange = logs.find(({ end }) => end.timeMs > base.position.timeMs);
   // The empty base has no time of its own.
-  const sinceMs = base.position.timeMs || (later.find(({ end }) => end.timeMs > 0)?.end.timeMs ?? nowMs);
+  const sinceMs = firstChange === undefined ? nowMs : base.position.timeMs || firstChange.end.timeMs;
   return (
     entryBytes >= Math.max(REPLAY_BYTES_MIN, base.bytes) ||
     bytesOf({ bases: [], logs: later }) >= Math.max(bytesMax / BASES_WITHIN_BYTES_MAX, base.bytes) ||

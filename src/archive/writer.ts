@@ -1,8 +1,8 @@
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
-import { type Disk, type DiskFile, writeFully } from '../storage/disk/disk.ts';
+import { type Disk, type DiskFile, withFile, writeFully } from '../storage/disk/disk.ts';
 import { PendingFile } from '../storage/snapshots/writer.ts';
-import { type Catalog, chainsOf, readCatalog } from './catalog.ts';
+import { type Catalog, chainsOf, problemsOf, readCatalog } from './catalog.ts';
 import { divergedError } from './continuity.ts';
 import { advance, digestsConflict, type Position } from './entries.ts';
 import { type BaseFile, EMPTY_BASE, inspectBase, type LogFile } from './files.ts';
@@ -21,6 +21,8 @@ export interface WriterOptions {
   readonly cluster: ClusterIdentity;
   /** Null to keep all files. */
   readonly retention: Retention | null;
+  /** Returns a time that has certainly passed. Without it, files age only while the cluster takes writes. */
+  readonly presentMs?: () => number;
   /** Where to start in an empty folder that extends another archive. */
   readonly resumeAt?: Position | undefined;
 }
@@ -52,18 +54,21 @@ export class ArchiveWriter {
   readonly #folder: string;
   readonly cluster: ClusterIdentity;
   readonly #retention: Retention | null;
+  readonly #presentMs: () => number;
+  #stagedBases = 0;
   #bases: readonly BaseFile[] = [];
   #finishedLogs: readonly LogFile[] = [];
   #open: OpenLog | null = null;
   #position: Position | null = null;
-  /** The damaged and foreign files that recovery found. */
+  /** The damaged, foreign and missing files that recovery found. */
   problems: readonly string[] = [];
 
-  private constructor({ disk, folder, cluster, retention }: WriterOptions) {
+  private constructor({ disk, folder, cluster, retention, presentMs = () => 0 }: WriterOptions) {
     this.#disk = disk;
     this.#folder = folder;
     this.cluster = cluster;
     this.#retention = retention;
+    this.#presentMs = presentMs;
   }
 
   /**
@@ -84,12 +89,35 @@ export class ArchiveWriter {
   }
 
   get files(): Pick<Catalog, 'bases' | 'logs'> {
-    return { bases: this.#bases, logs: this.#open ? [...this.#finishedLogs, this.#open.log] : this.#finishedLogs };
+    const logs = this.#open ? [...this.#finishedLogs, this.#open.log] : this.#finishedLogs;
+    // During a repair, the open file precedes finished ones.
+    return { bases: this.#bases, logs: logs.toSorted((a, b) => a.start.index - b.start.index) };
+  }
+
+  /** The time by which retention measures the age of files. */
+  get nowMs(): number {
+    return Math.max(this.#position?.timeMs ?? 0, this.#presentMs());
   }
 
   /** The path of the log file that is being written, if any. */
   get openPath(): string | null {
     return this.#open?.log.path ?? null;
+  }
+
+  /**
+   * Checks that no other process has removed a file, or resized one that the newest state depends on.
+   * @throws RaftkvError ARCHIVE_DAMAGED, after which a new writer resumes from what is left; I/O errors
+   */
+  async checkFiles(): Promise<void> {
+    const names = new Set(await this.#disk.list(this.#folder));
+    const { bases, logs } = this.files;
+    const [missing, ...more] = [...bases, ...logs].filter(({ path }) => path !== null && !names.has(basename(path)));
+    if (missing !== undefined)
+      throw changedFileError(`${missing.path} ${more.length === 0 ? 'was' : `and ${more.length} more were`} removed`);
+    const newest = filesFrom({ bases, logs }, bases.at(-1)?.position.index ?? 0);
+    for (const { path, bytes } of [...newest.bases, ...newest.logs])
+      if (path !== null && (await withFile(this.#disk, path, (file) => file.size())) !== bytes)
+        throw changedFileError(`${path} was modified`);
   }
 
   async #recover(): Promise<void> {
@@ -101,12 +129,13 @@ export class ArchiveWriter {
     this.#bases = catalog.bases;
     this.#finishedLogs = catalog.logs;
     this.#position = chainsOf(catalog).at(-1)?.end ?? null;
-    this.problems = catalog.fileProblems;
+    this.problems = problemsOf(catalog);
     // Prune first: if the disk is full, a lower limit must be able to free the space that the rest of recovery needs.
     await this.prune();
     const logs: LogFile[] = [];
     for (const log of this.#finishedLogs) logs.push(log.content === null ? log : await this.#rewrite(log, log.content));
-    this.#finishedLogs = logs;
+    // A rewritten file replaces a damaged one of the same name.
+    this.#finishedLogs = [...new Map(logs.map((log) => [log.path, log])).values()];
     for (const { name, kind } of catalog.names) if (kind === 'open') await this.#disk.remove(join(this.#folder, name));
     await this.#disk.syncDirectory(this.#folder);
     await this.#ensureStartMarker();
@@ -194,11 +223,11 @@ export class ArchiveWriter {
   }
 
   /**
-   * Stores and verifies a snapshot under a temporary name. Only one base may be staged at a time.
+   * Stores and verifies a snapshot under a unique temporary name.
    * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; I/O errors; errors from `chunks`
    */
   async stageBase(chunks: AsyncIterable<Buffer>): Promise<StagedBase> {
-    const file = await this.#stage(join(this.#folder, 'base'), chunks);
+    const file = await this.#stage(join(this.#folder, `base-${++this.#stagedBases}`), chunks);
     try {
       const { file: base, problem } = await inspectBase(this.#disk, file.path, this.cluster.clusterId, 'full');
       if (base !== null) return { file, base };
@@ -240,21 +269,23 @@ export class ArchiveWriter {
     return this.#oldestBaseToKeep() !== this.#bases[0];
   }
 
-  /** Retention goes by cluster time, so that a wrong clock on this machine cannot empty the archive. */
   #oldestBaseToKeep(): BaseFile | undefined {
     if (this.#retention === null) return this.#bases[0];
-    return oldestBaseToKeep(this.files, this.#retention, this.#position?.timeMs ?? 0);
+    return oldestBaseToKeep(this.files, this.#retention, this.nowMs);
   }
 
   /** Removes the files that retention no longer needs, including those left by an interrupted call. */
   async prune(): Promise<void> {
-    const index = this.#oldestBaseToKeep()?.position.index;
-    if (index === undefined) return;
+    // Decide once, because the time advances during the call.
+    const oldest = this.#oldestBaseToKeep();
+    if (oldest === undefined) return;
+    const { index } = oldest.position;
+    const isDue = oldest !== this.#bases[0];
     const names = await this.#listNames();
     const start = names.findLast(({ kind }) => kind === 'start');
     // Unless a base is due, keep the unusable files before the first base: an operator may be able to repair them.
-    const startIndex = this.isPruneDue ? index : Math.min(index, start?.first ?? 0);
-    if (this.isPruneDue) await this.#moveStartMarker(start, startIndex);
+    const startIndex = isDue ? index : Math.min(index, start?.first ?? 0);
+    if (isDue) await this.#moveStartMarker(start, startIndex);
     for (const { name, kind, last } of names) {
       const isObsolete =
         kind === 'snapshot' ? last < startIndex : (kind === 'log' || kind === 'gap') && last <= startIndex;
@@ -296,4 +327,12 @@ export class ArchiveWriter {
     this.#open = null;
     await open?.handle.close();
   }
+}
+
+function changedFileError(problem: string): RaftkvError {
+  return new RaftkvError(
+    'ARCHIVE_DAMAGED',
+    `${problem} while the archiver was running`,
+    'Exclude the archive from cleanup jobs and log rotation. `raftkv archive status` shows what is restorable.',
+  );
 }

@@ -2,19 +2,21 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../src/archive/archiver.ts';
 import { chainsOf, problemsOf } from '../../src/archive/catalog.ts';
+import { fileName } from '../../src/archive/names.ts';
 import { isBaseDue, oldestBaseToKeep } from '../../src/archive/retention.ts';
 import { NO_SURVEY, SourceError, type SourceNode } from '../../src/archive/source.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { until } from '../support/cluster.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
-import { CLUSTER_ID, catalogOf, frameOf, type Recording, record, snapshotOf } from './recording.ts';
+import { CLUSTER_ID, catalogOf, FOLDER, frameOf, type Recording, record, restore, snapshotOf } from './recording.ts';
 
 let recording: Recording;
 beforeAll(async () => {
   recording = await record();
 });
 
+const DAY_MS = 86_400_000;
 const SPEEDUP = 50;
 const fastClock: Clock = {
   ...systemClock,
@@ -29,6 +31,8 @@ interface FakeNode {
   isLeader?: boolean;
   isOld?: boolean;
   from?: Recording;
+  /** The index of the snapshot that it takes on request. Without it, such requests fail. */
+  newIndex?: number;
 }
 
 function sourceNode(node: FakeNode, id: number): SourceNode {
@@ -45,22 +49,29 @@ function sourceNode(node: FakeNode, id: number): SourceNode {
       }
     },
     async *downloadSnapshot(which) {
-      if (node.isOld || which === 'new') throw new SourceError('unavailable', node.isOld);
-      yield* snapshotOf(from, snapshotIndex);
+      const index = which === 'new' ? node.newIndex : snapshotIndex;
+      if (node.isOld || index === undefined) throw new SourceError('unavailable', node.isOld);
+      yield* snapshotOf(from, index);
     },
   };
 }
 
 function start(nodes: FakeNode[], disk = new MemoryDisk()) {
   const cluster = { nodes, clusterId: CLUSTER_ID };
+  const times = { leaderMs: 0, localMs: 0 };
   const survey = async () => ({
-    ...{ ...NO_SURVEY, clusterId: cluster.clusterId },
+    ...{ ...NO_SURVEY, clusterId: cluster.clusterId, leaderTimeMs: times.leaderMs },
     nodes: cluster.nodes.map((node, i) => sourceNode(node, i + 1)),
   });
   const warn = vi.fn();
+  const error = vi.fn();
   const archiver = new Archiver({
     ...{ disk, directory: '/archive', clusterName: 'test', retention: { keepDays: 100, bytesMax: 2 ** 30 } },
-    ...{ source: { survey }, clock: fastClock, logger: { ...silentLogger, warn } },
+    ...{
+      source: { survey },
+      clock: { ...fastClock, wallMs: () => times.localMs },
+      logger: { ...silentLogger, warn, error },
+    },
   });
   const stopped = new AbortController();
   const running = archiver.run(stopped.signal);
@@ -73,7 +84,7 @@ function start(nodes: FakeNode[], disk = new MemoryDisk()) {
   const reach = (index: number) => eventually(() => archiver.status().archivedIndex === index);
   const bounds = async () =>
     chainsOf(await catalogOf(disk, 'full')).map(({ bases, end }) => [bases[0].position.index, end.index]);
-  return { archiver, cluster, disk, warn, stop, eventually, reach, bounds };
+  return { archiver, cluster, times, disk, warn, error, stop, eventually, reach, bounds };
 }
 
 describe('the archiver', () => {
@@ -164,9 +175,79 @@ describe('the archiver', () => {
   });
 });
 
+describe('a file that is lost while the archiver runs', () => {
+  const BASE = `${FOLDER}/${fileName('snapshot', 8)}`;
+  const LOG = `${FOLDER}/${fileName('log', 9, 12)}`;
+  const OPEN = `${FOLDER}/${fileName('open', 15)}`;
+
+  it.each([
+    ['a removed base', BASE, false, 8],
+    ['a removed log', LOG, false, 8],
+    ['a truncated log', LOG, true, 8],
+    ['the removed open file', OPEN, false, 8],
+    ['a removed log that the nodes have compacted', LOG, false, 16],
+  ])('is reported and repaired: %s', async (_, path, isTruncated, snapshotIndex) => {
+    const disk = new MemoryDisk();
+    for (const lastIndex of [12, 14]) {
+      const earlier = start([{ lastIndex, snapshotIndex: 8 }], disk);
+      await earlier.reach(lastIndex);
+      await earlier.stop();
+    }
+    const node = { lastIndex: 20, snapshotIndex: 8, isLeader: true };
+    const { archiver, error, reach, eventually } = start([node], disk);
+    await reach(20);
+    expect(archiver.status().damage).toBe(0);
+    node.snapshotIndex = snapshotIndex;
+    if (isTruncated) disk.plant(path, Buffer.alloc(0));
+    else await disk.remove(path);
+    await eventually(() => error.mock.calls.length > 0);
+    expect(error.mock.calls[0]).toMatchObject([{ code: 'ARCHIVE_DAMAGED' }, expect.stringContaining(path)]);
+    node.lastIndex = 22;
+    await reach(22);
+    expect(archiver.status().damage).toBeGreaterThan(0);
+    expect(archiver.status().range).toMatchObject({ firstIndex: snapshotIndex, lastIndex: 22 });
+    expect((await restore(disk, await catalogOf(disk, 'full'), 22)).hash()).toBe(recording.states[22]?.digest);
+  });
+});
+
+describe('a base that is pending when the nodes compact their logs', () => {
+  it('gives way to the base after the gap, without an error', async () => {
+    const { archiver, cluster, times, disk, reach, eventually, bounds } = start([{ lastIndex: 10, newIndex: 16 }]);
+    times.leaderMs = times.localMs = (recording.states[10]?.timeMs ?? 0) + DAY_MS;
+    const isPending = () => disk.paths().some((path) => path.endsWith('.part'));
+    await eventually(isPending);
+    cluster.nodes.push({ lastIndex: 30, snapshotIndex: 26 });
+    await reach(30);
+    await eventually(() => !isPending());
+    expect(archiver.status().errors).toBe(0);
+    expect(await bounds()).toEqual([
+      [0, 10],
+      [26, 30],
+    ]);
+    expect(problemsOf(await catalogOf(disk, 'full'))).toEqual([]);
+  });
+});
+
+describe('the archive of an idle cluster', () => {
+  it.each(['leaderMs', 'localMs'] as const)('is pruned after keepDays, but not by %s alone', async (wrongClock) => {
+    const { archiver, times, disk, reach, eventually, bounds } = start([
+      { lastIndex: 16, newIndex: 16, isLeader: true },
+    ]);
+    const lastWriteMs = recording.states[16]?.timeMs ?? 0;
+    const laterMs = lastWriteMs + 101 * DAY_MS;
+    Object.assign(times, { leaderMs: lastWriteMs, localMs: lastWriteMs, [wrongClock]: laterMs });
+    await reach(16);
+    const sinceMs = fastClock.monotonicMs();
+    await eventually(() => fastClock.monotonicMs() - archiver.status().lagMs > sinceMs + 3_000);
+    expect(await bounds()).toEqual([[0, 16]]);
+    times.leaderMs = times.localMs = laterMs;
+    await eventually(() => !disk.paths().some((path) => /\.(log|open)$/.test(path)));
+    expect(await bounds()).toEqual([[16, 16]]);
+  });
+});
+
 describe('retention', () => {
   const MIB = 1024 * 1024;
-  const DAY_MS = 86_400_000;
   const at = (day: number) => ({ index: day, digest: 0, timeMs: day * DAY_MS });
   const baseOn = (day: number) => ({ path: `${day}`, position: at(day), bytes: MIB });
   const logOn = (day: number, bytes = MIB, entryBytes = bytes) => {
@@ -185,6 +266,8 @@ describe('retention', () => {
 
   it.each([
     ['no new base for a short, recent log', logOn(1), 1.9, false],
+    ['no new base while there are no writes', { ...logOn(1), end: { ...at(1), index: 9 } }, 9, false],
+    ['a new base for writes made during the previous one', { ...logOn(1), start: at(0) }, 2, true],
     ['a new base after a day', logOn(1), 2, true],
     ['a new base when replay would be slow', logOn(1, MIB, 256 * MIB), 1.1, true],
     ['a new base when the log fills a quarter of bytesMax', logOn(1, 25 * MIB), 1.1, true],

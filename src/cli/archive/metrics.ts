@@ -40,6 +40,10 @@ export const ARCHIVE_METRICS: Readonly<Record<string, Metric>> = {
     help: 'Number of times that entries were skipped because the nodes had already compacted them.',
     read: ({ gaps }) => gaps,
   },
+  raftkv_archive_damage_total: {
+    help: 'Number of problems found with missing or damaged files, including those that were repaired.',
+    read: ({ damage }) => damage,
+  },
   raftkv_archive_errors_total: {
     help: 'Number of failed attempts to reach the nodes, write to the archive or take a base snapshot.',
     read: ({ errors }) => errors,
