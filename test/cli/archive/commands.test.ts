@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../../src/archive/archiver.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
@@ -12,6 +12,7 @@ import type { Config } from '../../../src/config/schema.ts';
 import { replay } from '../../../src/replay/replay.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
 import { type Cluster, createCluster, showLogOfFailure, startCluster, until } from '../../support/cluster.ts';
+import { startClusterWithUsers } from '../undo/cluster-with-users.ts';
 
 let cluster: Cluster;
 let config: Config;
@@ -104,6 +105,21 @@ describe('raftkv archive status and verify', () => {
     expect(stdout).toContain(`${second} is damaged at byte 192`);
     expect(stdout).toContain(`(entries 0 to ${Number(first.slice(17, 33))})`);
     expect(code).toBe(1);
+  });
+
+  it('tell a rejected login from an unreachable cluster', async () => {
+    const { directory } = await archiveNow();
+    const { cluster: secured } = await startClusterWithUsers();
+    onTestFinished(() => secured.stop());
+    const authFile = join(secured.folder, 'outdated.txt');
+    writeFileSync(authFile, 'ops:an-outdated-password\n', { mode: 0o600 });
+    vi.stubEnv('RAFTKV_AUTH_FILE', authFile);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    for (const command of ['archive status', 'archive verify', 'export --at latest']) {
+      const { stdout, stderr } = await secured.command(...command.split(' '), '--archive', directory);
+      expect(stdout + stderr).toContain('the nodes rejected the login');
+    }
+    expect(await secured.command('changes')).toMatchObject({ stderr: expect.stringContaining('ACCESS_REFUSED') });
   });
 
   it('explain a missing archive', async () => {

@@ -13,9 +13,10 @@ import * as clusterSource from '../../../src/cli/archive/cluster-source.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
 import { START_MS } from '../../kv/harness.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
+import { blockingDisk } from './blocking-disk.ts';
 import { MemoryNode } from './memory-node.ts';
 
-/** Real commands and real archive files around a `MemoryNode`. Only the admin port and the clock are replaced. */
+/** Real commands and real archive files around a `MemoryNode`. It replaces the admin port and the clock. */
 export class World {
   readonly directory = mkdtempSync(join(tmpdir(), 'raftkv-world-'));
   readonly archive = join(this.directory, 'archive');
@@ -24,6 +25,7 @@ export class World {
   node: MemoryNode;
   isUp = true;
   #names = 0;
+  readonly #originalDisk = { ...fileDisk };
   readonly #source: Source = {
     survey: async () =>
       this.isUp ? { ...NO_SURVEY, clusterId: this.node.files.clusterId, nodes: [this.node.asSource()] } : NO_SURVEY,
@@ -31,6 +33,7 @@ export class World {
 
   constructor() {
     const { createMembersClient } = adminClient;
+    Object.assign(fileDisk, blockingDisk);
     vi.spyOn(Date, 'now').mockImplementation(() => this.nowMs);
     vi.spyOn(clusterSource, 'createClusterSource').mockReturnValue(this.#source);
     vi.spyOn(adminClient, 'createMembersClient').mockImplementation((...args) =>
@@ -43,6 +46,7 @@ export class World {
   }
 
   close(): void {
+    Object.assign(fileDisk, this.#originalDisk);
     vi.clearAllMocks();
     vi.restoreAllMocks();
     rmSync(this.directory, { recursive: true });
