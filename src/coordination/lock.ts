@@ -5,6 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { lockIdOf } from '../base/lock-id.ts';
 import type { Client, Item } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { onAbort } from '../client/pause.ts';
@@ -54,7 +55,8 @@ export async function takeLock(context: Context, key: string, request: LockReque
   const { client, clock, closeSignal } = context;
   const { ttlSeconds, value } = request;
   const startMs = clock.monotonicMs();
-  const item = await addLockItem(client, key, value ? `${randomUUID()} ${value}` : randomUUID(), ttlSeconds);
+  const id = lockIdOf(randomUUID());
+  const item = await addLockItem(client, key, value ? `${id} ${value}` : id, ttlSeconds);
   if (item === null) return null;
   if (clock.monotonicMs() - startMs >= ttlSeconds * 1000 * SAFE_TTL_FRACTION) {
     await deleteLockItem(client, key, item);

@@ -1,5 +1,13 @@
 import { CommandReader } from '../kv/operations/command-reader.ts';
-import { type AppliedOp, exptimeToExpiryMs, type Item, Op, type ResultSink } from '../kv/operations/operations.ts';
+import { MetaBlock, MetaFlag } from '../kv/operations/meta.ts';
+import {
+  type AppliedOp,
+  exptimeToExpiryMs,
+  type Item,
+  Op,
+  type ResultCode,
+  type ResultSink,
+} from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Entry } from '../raft/state/types.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
@@ -7,7 +15,7 @@ import { timeOf } from './replay.ts';
 
 /**
  * Finds out what each command changes, by comparing its items before and after the real state machine executes it. It
- * has no rules for individual commands, so it also sees side effects such as a rejected `set` deleting the old value.
+ * therefore also sees side effects such as a rejected `set` deleting the old value.
  */
 
 /** The parts of an item that count for a change. Keys and values are latin1 strings, one character per byte. */
@@ -41,9 +49,25 @@ export interface Change {
   readonly kind: 'command' | 'transaction' | 'flush';
   /** Valid only during the listener's call, because a flush reads its items from the store. Empty for some flushes. */
   readonly items: Iterable<ItemChange>;
+  /** Successful writes that changed nothing, such as storing an identical item or deleting a missing one. */
+  readonly redundantWrites: readonly ItemChange[];
+  /** The commands of a transaction, including its checks. Empty for the other kinds. */
+  readonly commands: readonly { readonly op: AppliedOp; readonly key: string }[];
 }
 
 type Origin = Pick<Change, 'user' | 'session'>;
+
+/** A command that is being executed. */
+interface Running extends Pick<Change, 'kind' | 'commands'> {
+  readonly origin: Origin;
+  /** The earlier state of the items that it may change. */
+  readonly items: readonly Omit<ItemChange, 'after'>[];
+  /** The results which mean that the items are now as the client wants them. */
+  readonly successCodes: readonly ResultCode[];
+}
+
+const WRITE_SUCCESS: readonly ResultCode[] = ['stored', 'touched', 'number', 'value', 'committed'];
+const DELETE_SUCCESS: readonly ResultCode[] = ['deleted', 'notFound'];
 
 const ID = /^([1-9]\d{0,14})\.(?:0|[1-9]\d{0,9}|flush)$/;
 
@@ -84,7 +108,8 @@ const OPERATIONS: Readonly<Record<AppliedOp, string | null>> = {
 };
 
 /** Whether a `touch`, `gat` or `mg` changed only the expiration time. One that removes the item is not a touch. */
-export function isTouch({ operation, before, after }: ItemChange): boolean {
+export function isTouch(item: ItemChange): item is ItemChange & { before: ItemState; after: ItemState } {
+  const { operation, before, after } = item;
   return before !== null && after !== null && (operation === 'touch' || operation === 'gat' || operation === 'mg');
 }
 
@@ -93,10 +118,10 @@ export class ChangeTracer implements ResultSink {
   readonly #machine: StateMachine;
   readonly #onChange: (change: Change) => void;
   readonly #transactionReader = new CommandReader();
+  readonly #metaBlock = new MetaBlock();
   #index = 0;
   #position = 0;
-  /** The command being executed, with the earlier state of the items that it may change. */
-  #running: { kind: Change['kind']; origin: Origin; items: Omit<ItemChange, 'after'>[] } | null = null;
+  #running: Running | null = null;
   /** The id of the command that scheduled the pending delayed flush; null if it precedes the base snapshot. */
   #flushId: string | null = null;
 
@@ -129,36 +154,45 @@ export class ChangeTracer implements ResultSink {
         this.#reportFlush(this.#flushId, origin, timeMs);
     } else if (command.op === Op.transaction) {
       const items = [];
+      const commands = [];
       for (let at = command.valueStart; at < command.valueStart + command.valueLength; ) {
         at = this.#transactionReader.read(payload, at);
+        commands.push({ op: this.#transactionReader.op, key: this.#transactionReader.key(payload) });
         items.push(...this.#capture(this.#transactionReader, payload));
       }
-      this.#running = { kind: 'transaction', origin, items };
+      this.#running = { kind: 'transaction', origin, items, commands, successCodes: WRITE_SUCCESS };
     } else {
-      this.#running = { kind: 'command', origin, items: this.#capture(command, payload) };
+      const successCodes = this.#successCodesOf(command, payload);
+      this.#running = { kind: 'command', origin, items: this.#capture(command, payload), commands: [], successCodes };
     }
   }
 
+  #successCodesOf({ op, valueStart }: Readonly<CommandReader>, payload: Buffer): readonly ResultCode[] {
+    if (op === Op.delete || op === Op.metaDelete) return DELETE_SUCCESS;
+    if (op !== Op.metaGet) return WRITE_SUCCESS;
+    // An `mg` that sets no TTL is a read, although it may go through the log.
+    this.#metaBlock.read(payload, valueStart);
+    return this.#metaBlock.has(MetaFlag.exptime) ? WRITE_SUCCESS : [];
+  }
+
   /** Called by the state machine after each command. */
-  result(position: number): void {
-    const running = this.#running;
+  result(position: number, code: ResultCode): void {
+    if (this.#running !== null) this.#reportCommand(this.#running, code);
     this.#running = null;
-    if (running !== null) {
-      const items = running.items
-        .map(({ key, operation, before }) => ({ key, operation, before, after: copyOf(this.#machine.get(key)) }))
-        .filter(({ before, after }) => !isSame(before, after));
-      const { kind, origin } = running;
-      if (items.length > 0)
-        this.#onChange({
-          id: this.#id(),
-          timeMs: Math.ceil(this.#machine.timeMs),
-          index: this.#index,
-          ...origin,
-          kind,
-          items,
-        });
-    }
     this.#position = position + 1;
+  }
+
+  #reportCommand({ kind, origin, commands, successCodes, items: captured }: Running, code: ResultCode): void {
+    const items: ItemChange[] = [];
+    const redundantWrites: ItemChange[] = [];
+    for (const { key, operation, before } of captured) {
+      const item = { key, operation, before, after: copyOf(this.#machine.get(key)) };
+      if (!isSame(before, item.after)) items.push(item);
+      else if (successCodes.includes(code)) redundantWrites.push(item);
+    }
+    if (items.length + redundantWrites.length === 0) return;
+    const timeMs = Math.ceil(this.#machine.timeMs);
+    this.#onChange({ id: this.#id(), index: this.#index, timeMs, ...origin, kind, items, redundantWrites, commands });
   }
 
   #capture(command: Readonly<CommandReader>, payload: Buffer): Omit<ItemChange, 'after'>[] {
@@ -176,7 +210,16 @@ export class ChangeTracer implements ResultSink {
           if (item.expiresAtMs > timeMs) yield { key, operation: 'flush_all', before: copyOf(item), after: null };
       },
     };
-    this.#onChange({ id, timeMs: Math.ceil(timeMs), index: this.#index, ...origin, kind: 'flush', items });
+    this.#onChange({
+      id,
+      timeMs: Math.ceil(timeMs),
+      index: this.#index,
+      ...origin,
+      kind: 'flush',
+      items,
+      redundantWrites: [],
+      commands: [],
+    });
   }
 
   #id(): string {

@@ -41,7 +41,8 @@ export function momentBefore(sinceMs: number, range: RestorableRange): Moment {
 }
 
 /**
- * Replays up to `target` and reports every change after `from`, and possibly earlier ones.
+ * Replays up to `target` and reports every change after `from`, and possibly earlier ones. This includes commands
+ * that have only redundant writes.
  * @throws RaftkvError see `replay`
  */
 export function replayChanges(
@@ -79,7 +80,10 @@ export async function listChanges(
   for (const range of overlappingRanges(history, selection)) {
     const from = momentBefore(sinceMs, range);
     const target = untilMs < range.lastTimeMs ? { timeMs: untilMs } : { index: range.lastIndex };
-    const report = (change: Change) => selectsChange(selection, change) && onChange(change);
+    const report = (change: Change) => {
+      const isRedundant = change.kind !== 'flush' && [...change.items].length === 0;
+      if (!isRedundant && selectsChange(selection, change)) onChange(change);
+    };
     ({ flushAtMs } = (await replayChanges(history, from, target, report, onProgress)).stateMachine);
   }
   return flushAtMs;

@@ -1,16 +1,10 @@
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { parseMetaFlags } from '../client/items.ts';
 import type { Sender } from '../client/nodes/failover.ts';
 import { base64Key } from '../memcached/encoding.ts';
+import { layOut, packBatches } from './batches.ts';
 import type { SpillFile } from './spill-file.ts';
-import {
-  commandCount,
-  type Group,
-  metaCommand,
-  needsBase64,
-  TransactionSize,
-  transactionCommands,
-  type Write,
-} from './writes.ts';
+import { exptimeOf, type Group, keepsTtl, metaCommand, needsBase64, transactionCommand, type Write } from './writes.ts';
 
 /** Performs the writes of an undo on a running cluster, packing as many groups as fit into each transaction. */
 
@@ -29,16 +23,26 @@ const TRANSACTIONS_IN_FLIGHT = 2;
 const CONDITION_FAILED = ['NOT_STORED', 'EXISTS', 'NOT_FOUND'];
 const META_CONDITION_FAILED = ['NS', 'EX', 'NF'];
 const COMMIT_END = /^(NOT_)?COMMITTED/;
+const LIST_END = /^EN/;
 
 /** @throws RaftkvError as `Sender.send`, once the other transactions in flight have finished */
 export async function applyUndo(groups: readonly Group[], job: ApplyJob): Promise<void> {
+  if (isAtomic(groups, job.itemBytesMax)) return writeGroups(groups, job);
+  // Freeing space first means that the store never holds more than it does at the start or at the end.
+  const grows = (group: Group) => group.reduce((sum, { growthBytes }) => sum + growthBytes, 0) > 0;
+  for (const phase of [groups.filter((group) => !grows(group)), groups.filter(grows)]) await writeGroups(phase, job);
+}
+
+async function writeGroups(groups: readonly Group[], job: ApplyJob): Promise<void> {
   const batches = packBatches(groups, job.itemBytesMax);
   // A worker that leaves the loop closes the shared generator, which also stops the others.
   const work = async () => {
     for (const batch of batches) {
       if (job.signal.aborted) return;
-      if (batch[0]?.some(needsBase64)) await allFinished(batch.map((group) => writeSeparately(group, job)));
-      else await writeAtomically(batch, job);
+      // No condition detects a touch, so look for one as late as possible.
+      const current = await dropChanged(batch, (write) => write.cas !== null && !keepsTtl(write), job);
+      if (current[0]?.some(needsBase64)) await allFinished(current.map((group) => writeSeparately(group, job)));
+      else await writeAtomically(current, job);
     }
   };
   await allFinished(Array.from({ length: TRANSACTIONS_IN_FLIGHT }, work));
@@ -46,27 +50,8 @@ export async function applyUndo(groups: readonly Group[], job: ApplyJob): Promis
 
 /** Whether `applyUndo` needs at most one write to the cluster for these groups. */
 export function isAtomic(groups: readonly Group[], itemBytesMax: number): boolean {
-  const size = new TransactionSize(itemBytesMax);
-  return groups.length <= 1 || groups.every((group) => size.add(group) && !group.some(needsBase64));
-}
-
-/** Yields batches that fit into a transaction. Keys that need base64 come last, in batches of their own. */
-function* packBatches(groups: readonly Group[], itemBytesMax: number): Generator<Group[]> {
-  for (const isBase64 of [false, true]) {
-    let batch: Group[] = [];
-    let size = new TransactionSize(itemBytesMax);
-    for (const group of groups) {
-      if (group.some(needsBase64) !== isBase64) continue;
-      if (!size.add(group)) {
-        yield batch;
-        batch = [];
-        size = new TransactionSize(itemBytesMax);
-        size.add(group);
-      }
-      batch.push(group);
-    }
-    if (batch.length > 0) yield batch;
-  }
+  const [first = []] = packBatches(groups, itemBytesMax);
+  return groups.length <= 1 || (first.length === groups.length && !first[0]?.some(needsBase64));
 }
 
 async function writeAtomically(batch: readonly Group[], job: ApplyJob): Promise<void> {
@@ -77,38 +62,58 @@ async function writeAtomically(batch: readonly Group[], job: ApplyJob): Promise<
       for (const group of groups) job.onOutcome(group, 'restored');
       return;
     }
+    job.onOutcome(rejected, 'changed');
+    const others = groups.filter((group) => group !== rejected);
     // A node reports only the first failed condition. Look up the other keys, rather than fail once for each.
-    const isCurrent = await Promise.all(
-      groups.map(async (group) => group !== rejected && (await Promise.all(group.map(holdsOn(job)))).every(Boolean)),
-    );
-    for (const [i, group] of groups.entries()) if (!isCurrent[i]) job.onOutcome(group, 'changed');
-    groups = groups.filter((_, i) => isCurrent[i]);
+    groups = await dropChanged(others, () => true, job);
   }
 }
 
 /** Sends the groups as one transaction. Returns the group whose condition failed, or null if it committed. */
 async function commit(groups: readonly Group[], { sender, values }: ApplyJob): Promise<Group | null> {
-  const body = `begin\r\n${groups.flatMap((group) => group.map((write) => transactionCommands(write, values))).join('')}`;
+  const writes = layOut(groups);
+  const body = `begin\r\n${writes.map((write) => transactionCommand(write, values)).join('')}`;
   const request = Buffer.from(`${body}commit\r\n`, 'latin1');
   // No key is in two requests at once, so the sender has no order to preserve.
   const { line } = await sender.send([], request, 'once', { lastLine: COMMIT_END, numberAt: body.length });
   if (line.startsWith('COMMITTED')) return null;
   const [, position = '0', reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
   if (!CONDITION_FAILED.includes(reason)) throw refusedError(reason);
-  let commands = 0;
-  for (const group of groups) {
-    for (const { action } of group) commands += commandCount(action);
-    if (commands >= Number(position)) return group;
-  }
-  throw refusedError(line);
+  const rejectedKey = writes[Number(position) - 1]?.key;
+  const rejected = groups.find((group) => group.some(({ key }) => key === rejectedKey));
+  if (rejected === undefined) throw refusedError(line);
+  return rejected;
 }
 
-/** Returns a check of a write's condition. It uses `me`, because `mg` could win the right to recache. */
-function holdsOn({ sender }: ApplyJob): (write: Write) => Promise<boolean> {
-  return async ({ key, cas }) => {
-    const { line } = await sender.send([], Buffer.from(`me ${base64Key(key)} b\r\n`), 'read');
-    return cas === null ? line === 'EN' : line.includes(` cas=${cas} `);
-  };
+/** Looks up the writes that `needsLookup` accepts. Reports the groups that have changed, and returns the others. */
+async function dropChanged(
+  groups: readonly Group[],
+  needsLookup: (write: Write) => boolean,
+  job: ApplyJob,
+): Promise<Group[]> {
+  const changed = new Set<Group>();
+  const lookups = groups.flatMap((group) =>
+    group.filter(needsLookup).map(async (write) => {
+      if (!(await isAsPlanned(write, job))) changed.add(group);
+    }),
+  );
+  await allFinished(lookups);
+  for (const group of changed) job.onOutcome(group, 'changed');
+  return groups.filter((group) => !changed.has(group));
+}
+
+/** Avoids `mg`, which could win the right to recache. `me` is cheaper than `list`, but has no exact expiration time. */
+async function isAsPlanned(write: Write, { sender }: ApplyJob): Promise<boolean> {
+  const { cas, exptime } = write;
+  const key = base64Key(write.key);
+  if (exptime === 0 || keepsTtl(write)) {
+    const { line } = await sender.send([], Buffer.from(`me ${key} b\r\n`), 'read');
+    if (cas === null) return line === 'EN';
+    return line.includes(` cas=${cas} `) && (keepsTtl(write) || line.includes(' exp=-1 '));
+  }
+  const { before } = await sender.send([], Buffer.from(`list ${key} o b e\r\n`), 'read', { lastLine: LIST_END });
+  const found = parseMetaFlags(before?.[0]?.line ?? '');
+  return found.get('c') === `${cas}` && exptimeOf(Number(found.get('e'))) === exptime;
 }
 
 /** @param group has a single write, because the plan skips larger groups with such keys */

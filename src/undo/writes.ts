@@ -1,4 +1,5 @@
 import { isTooLarge } from '../kv/items/store.ts';
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { TRANSACTION_COMMANDS_MAX, TRANSACTION_EXTRA_BYTES_MAX } from '../kv/operations/command-list.ts';
 import type { Cas } from '../kv/operations/operations.ts';
 import { absoluteExptime, base64Key } from '../memcached/encoding.ts';
@@ -11,8 +12,7 @@ export interface Target {
   readonly valueOffset: number;
   readonly valueBytes: number;
   readonly flags: number;
-  /** See `exptimeOf`. */
-  readonly exptime: number;
+  readonly expiresAtMs: number;
 }
 
 export interface Write {
@@ -20,6 +20,10 @@ export interface Write {
   readonly key: string;
   /** The condition: the item's current CAS value, or null if the item must not exist. */
   readonly cas: Cas | null;
+  /** The item's current expiration time (see `exptimeOf`), which a touch changes without changing the CAS value. */
+  readonly exptime: number;
+  /** How much the write adds to the size of the store; negative if it frees space. */
+  readonly growthBytes: number;
   /** The item to store. `keep` only checks the condition, for a key of a transaction that is already at its target. */
   readonly action: Target | 'delete' | 'keep';
 }
@@ -40,19 +44,21 @@ export function needsBase64({ key }: Write): boolean {
 /** Adds up the size of a transaction, as a node does. */
 export class TransactionSize {
   readonly #bytesMax: number;
-  #commands = 0;
-  #bytes = 0;
+  #commands: number;
+  #bytes: number;
 
-  constructor(itemBytesMax: number) {
+  /** @param reservedChecks the number of `check` commands to leave space for */
+  constructor(itemBytesMax: number, reservedChecks = 0) {
+    this.#commands = reservedChecks;
+    this.#bytes = reservedChecks * KEY_BYTES_MAX;
     this.#bytesMax = itemBytesMax + TRANSACTION_EXTRA_BYTES_MAX;
   }
 
   /** Adds the group, and returns whether the transaction is still within its limits. */
   add(group: Group): boolean {
     for (const { key, action } of group) {
-      const commands = commandCount(action);
-      this.#commands += commands;
-      this.#bytes += commands * key.length + (typeof action === 'object' ? action.valueBytes : 0);
+      this.#commands++;
+      this.#bytes += key.length + (typeof action === 'object' ? action.valueBytes : 0);
     }
     return this.#commands <= TRANSACTION_COMMANDS_MAX && this.#bytes <= this.#bytesMax;
   }
@@ -67,23 +73,27 @@ export function obstacleOf(group: Group, itemBytesMax: number): 'tooLarge' | 'un
   return group.length > 1 && group.some(needsBase64) ? 'unsupportedKey' : null;
 }
 
-/** A conditional delete takes two commands in a transaction: `check` and `delete`. */
-export function commandCount(action: Write['action']): number {
-  return action === 'delete' ? 2 : 1;
+/** Whether the write leaves the expiration time as it finds it, and so cannot overwrite a concurrent touch. */
+export function keepsTtl(write: Write): boolean {
+  const { action, exptime } = write;
+  if (typeof action !== 'object') return action === 'keep';
+  return exptimeOf(action.expiresAtMs) === exptime && !needsBase64(write);
 }
 
-/** Encodes a write as the commands of a transaction. */
-export function transactionCommands({ key, cas, action }: Write, values: SpillFile): string {
+/** Encodes a write as one command of a transaction. */
+export function transactionCommand(write: Write, values: SpillFile): string {
+  const { key, cas, action } = write;
   if (action === 'keep') return `check ${key} ${cas ?? 0}\r\n`;
-  if (action === 'delete') return `check ${key} ${cas}\r\ndelete ${key}\r\n`;
-  const fields = `${key} ${action.flags} ${action.exptime} ${action.valueBytes}`;
-  const line = cas === null ? `add ${fields}` : `cas ${fields} ${cas}`;
+  // With `check` and `delete`, reverting a transaction could take twice as many commands as a transaction may have.
+  if (action === 'delete') return `cas ${key} 0 -1 0 ${cas}\r\n\r\n`;
+  const fields = `${key} ${action.flags} ${exptimeOf(action.expiresAtMs)} ${action.valueBytes}`;
+  const line = cas === null ? `add ${fields}` : `cas ${fields} ${cas}${keepsTtl(write) ? ' keepttl' : ''}`;
   return `${line}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
 }
 
 /** Encodes a store or a delete as a meta command, which accepts any key. */
 export function metaCommand({ key, cas, action }: Write, values: SpillFile): string {
   if (typeof action !== 'object') return `md ${base64Key(key)} b C${cas}\r\n`;
-  const options = `b F${action.flags} T${action.exptime} ${cas === null ? 'ME' : `C${cas}`}`;
+  const options = `b F${action.flags} T${exptimeOf(action.expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
   return `ms ${base64Key(key)} ${action.valueBytes} ${options}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
 }

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { createClockBatch, createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
+import type { Result } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createVoterConfiguration, encodeConfiguration } from '../../src/raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, encodeLevelPayload, NO_DIGEST, sealEntry } from '../../src/raft/state/entry.ts';
@@ -23,12 +24,14 @@ export class RecordedHistory implements History {
   readonly machine = new StateMachine();
   readonly log: Entry[] = [];
   readonly bases: { index: number; timeMs: number; file: string | null }[] = [{ index: 0, timeMs: 0, file: null }];
+  /** The results of the commands in the last entry. */
+  results: Result[] = [];
   timeMs = START_MS;
   itemBytesMax = 1024 * 1024;
   storeBytesMax = 1024 * 1024 * 1024;
   readonly #configuration = createVoterConfiguration([PROPOSER], [], CLUSTER_ID);
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
-  readonly #sessionId: number;
+  #sessionId: number;
   #sequence = 0;
 
   constructor() {
@@ -42,7 +45,10 @@ export class RecordedHistory implements History {
     if (kind === 'data') stampBatchTime(bytes, ENTRY_HEADER_BYTES, this.timeMs);
     const entry = sealEntry(bytes, kind, TERM, this.log.length + 1, this.#logDigest());
     this.log.push(entry);
-    applyEntry(this.machine, entry);
+    this.results = [];
+    applyEntry(this.machine, entry, {
+      result: (_position, code, _item, text, detail) => this.results.push({ code, text, detail }),
+    });
     return entry.index;
   }
 
@@ -75,6 +81,15 @@ export class RecordedHistory implements History {
       for (let chunk = iterator.next(65_536); chunk !== null; chunk = iterator.next(65_536)) await write(chunk);
     });
     this.bases.push({ index, timeMs: this.machine.timeMs, file });
+  }
+
+  /** Continues as a cluster restored from a backup of the present: same items, no sessions and no earlier history. */
+  async restore(directory: string): Promise<void> {
+    this.machine.resetForNewCluster(this.machine.casCounter + 2 ** 40);
+    await this.takeBase(directory);
+    this.bases.splice(0, this.bases.length - 1);
+    this.#sessionId = this.append('data', createRegistrationBatch(ENTRY_HEADER_BYTES, PROPOSER, 1));
+    this.#sequence = 0;
   }
 
   get ranges(): RestorableRange[] {

@@ -31,9 +31,21 @@ afterAll(async () => {
 });
 
 function restore(key: string, cas: Write['cas'] = null, value = 'old'): Write {
-  const action = { valueOffset: values.add(value), valueBytes: value.length, flags: 0, exptime: 0 };
+  const action = {
+    valueOffset: values.add(value),
+    valueBytes: value.length,
+    flags: 0,
+    expiresAtMs: Number.POSITIVE_INFINITY,
+  };
   values.flush();
-  return { key, cas, action };
+  return { key, cas, action, exptime: 0, growthBytes: value.length };
+}
+
+const remove = (key: string, cas: Write['cas']): Write => ({ key, cas, action: 'delete', exptime: 0, growthBytes: -1 });
+
+async function casOf(key: string, exptime = 0): Promise<number> {
+  await client.set(key, 'bad', { exptime });
+  return Number((await client.gets(key))[0]?.unique);
 }
 
 function start(groups: readonly Group[], stopsAtFirstOutcome = false) {
@@ -59,17 +71,13 @@ function start(groups: readonly Group[], stopsAtFirstOutcome = false) {
 
 describe('applyUndo', () => {
   it('leaves keys alone that changed after the plan, along with their groups, and retries only once', async () => {
-    const casOf = async (key: string) => {
-      await client.set(key, 'bad');
-      return Number((await client.gets(key))[0]?.unique);
-    };
     const groups: Group[] = [
-      [{ key: 'unwanted', cas: await casOf('unwanted'), action: 'delete' }],
+      [remove('unwanted', await casOf('unwanted'))],
       [restore('created')],
       [restore('overwritten', await casOf('overwritten'))],
       [restore('intact', await casOf('intact'))],
-      [{ key: 'rewritten', cas: await casOf('rewritten'), action: 'delete' }],
-      [restore('partner'), { key: 'checked', cas: null, action: 'keep' }],
+      [remove('rewritten', await casOf('rewritten'))],
+      [restore('partner'), { ...restore('checked'), action: 'keep' }],
       [restore('with space')],
     ];
     const written = ['created', 'overwritten', 'rewritten', 'checked'];
@@ -79,17 +87,34 @@ describe('applyUndo', () => {
     await done;
     expect(run.restored).toEqual(['unwanted', 'intact']);
     expect(run.changed.sort()).toEqual([...written, 'partner', 'with space'].sort());
-    expect(run.transactions).toBe(2);
+    // One transaction frees space, and the other is sent twice.
+    expect(run.transactions).toBe(3);
     const found = await client.gets(...written, 'unwanted', 'partner', 'intact');
     expect(found.map(({ value }) => value)).toEqual(['newer', 'newer', 'newer', 'newer', 'old']);
   });
 
+  it('keeps a touch that arrives after the plan', async () => {
+    const exptime = Math.floor(Date.now() / 1000) + 100_000;
+    const groups = [
+      [restore('sameTtl', await casOf('sameTtl'))],
+      [remove('permanent', await casOf('permanent'))],
+      [{ ...restore('otherTtl', await casOf('otherTtl', exptime)), exptime }],
+      [{ ...remove('untouched', await casOf('untouched', exptime)), exptime }],
+    ];
+    const touched = ['sameTtl', 'permanent', 'otherTtl'];
+    for (const key of touched) await client.request(`touch ${key} 5999\r\n`);
+    const { run, done } = start(groups);
+    await done;
+    expect(run.restored).toEqual(['sameTtl', 'untouched']);
+    for (const key of touched) expect(await client.request(`mg ${key} t\r\n`)).toMatch(/^HD t5\d{3}$/);
+  });
+
   it('uses one transaction up to its limits', async () => {
-    const groups = Array.from({ length: 1001 }, (_, i) => [restore(`atomic${i}`)]);
+    const groups = Array.from({ length: 999 }, (_, i) => [restore(`atomic${i}`)]);
     expect([isAtomic(groups, ITEM_BYTES_MAX), isAtomic(groups.slice(1), ITEM_BYTES_MAX)]).toEqual([false, true]);
     const { run, done } = start(groups.slice(1));
     await done;
-    expect([run.transactions, run.restored.length]).toEqual([1, 1000]);
+    expect([run.transactions, run.restored.length]).toEqual([1, 998]);
   });
 
   it('stops when interrupted, and reports exactly the keys that it has written', async () => {
@@ -99,7 +124,7 @@ describe('applyUndo', () => {
       true,
     );
     await done;
-    expect(run.restored).toHaveLength(2000);
+    expect(run.restored).toHaveLength(2 * 998);
     expect((await client.gets(...keys)).map(({ key }) => key)).toEqual(run.restored);
   });
 

@@ -30,11 +30,14 @@ describe('planUndo', () => {
       { key: 'a', cause },
       { key: 'b', cause },
     ]);
-    expect(await undoIn(history, { ids: [`${mistake}.0`] }, true)).toMatchObject({ forced: 2, conflicts: [] });
+    expect(await undoIn(history, { ids: [`${mistake}.0`] }, { force: true })).toMatchObject({
+      forced: 2,
+      conflicts: [],
+    });
     expect(valuesOf(history)).toEqual({ c: 'unrelated' });
   });
 
-  it('ignores a touch in a later transaction, but not a set that only changes the TTL', async () => {
+  it('restores a value despite a touch in a later transaction, but not despite a set that only changes the TTL', async () => {
     const history = new RecordedHistory();
     history.write(set('a', 'good'), set('b', 'good'));
     history.timeMs++;
@@ -49,11 +52,13 @@ describe('planUndo', () => {
     const history = new RecordedHistory();
     const creating = (prefix: string, length: number) =>
       transactionOf(Array.from({ length }, (_, i) => set(`${prefix}${i}`, 'x')));
-    history.write(creating('fits', 500), creating('large', 501));
+    history.write(creating('fits', 1000), creating('large', 1000), transactionOf([set('large0', 'y'), set('z', 'y')]));
     const { skipped } = await undoIn(history, { sinceMs: START_MS });
-    expect(skipped).toHaveLength(501);
+    expect(skipped).toHaveLength(1001);
     expect(skipped[0]).toEqual({ key: 'large0', reason: 'tooLarge' });
-    expect(history.machine.items).toBe(501);
+    expect(history.machine.items).toBe(1001);
+    await undoIn(history, { sinceMs: START_MS }, { splitTransactions: true });
+    expect(history.machine.items).toBe(0);
   });
 
   it('skips an item that exceeds the current item size limit, and a transaction with a space in a key', async () => {
@@ -108,13 +113,71 @@ describe('planUndo', () => {
       await expect(undoIn(history, selection)).rejects.toMatchObject({ code: 'HISTORY_UNAVAILABLE' });
   });
 
-  it('can undo an undo', async () => {
+  it.each([
+    ['a touch', { op: Op.touch, key: 'session', exptime: 3600 }],
+    ['a gat', { op: Op.getAndTouch, key: 'session', exptime: 3600 }],
+  ])('restores the value of a session with the TTL that %s has given it since', async (_, renewal) => {
     const history = new RecordedHistory();
-    const index = history.write(set('a', 'old'), set('a', 'new'));
+    const index = history.write(set('session', 'good', 2), set('session', 'bad', 2), renewal);
+    history.advance(3000);
     await undoIn(history, { ids: [`${index}.1`] });
-    expect(valuesOf(history)).toEqual({ a: 'old' });
-    await undoIn(history, { ids: [`${history.log.length}.0`] });
-    expect(valuesOf(history)).toEqual({ a: 'new' });
+    expect(history.machine.get('session')).toMatchObject({ value: 'good', expiresAtMs: START_MS + 3_600_000 });
+  });
+
+  it('does not revive a token that its owner has let expire', async () => {
+    const history = new RecordedHistory();
+    const index = history.write(set('token', 'good'), set('token', 'bad'), { op: Op.touch, key: 'token', exptime: 1 });
+    history.advance(2000);
+    await undoIn(history, { ids: [`${index}.1`] });
+    expect(valuesOf(history)).toEqual({});
+  });
+
+  it('reverts the renewal of a hold only if it is selected by id', async () => {
+    const history = new RecordedHistory();
+    history.write(set('hold', 'x', 3));
+    history.advance(2000);
+    const check = { op: Op.check, key: 'hold', arg: BigInt(history.machine.casCounter) };
+    const index = history.write(transactionOf([check, { op: Op.touch, key: 'hold', exptime: 3 }]));
+    history.advance(2000);
+    await undoIn(history, { sinceMs: START_MS + 1 });
+    expect(valuesOf(history)).toEqual({ hold: 'x' });
+    await undoIn(history, { ids: [`${index}.0`] });
+    expect(valuesOf(history)).toEqual({});
+  });
+
+  it('includes a repeated write in the span, so that selecting the span finds no conflict', async () => {
+    const history = new RecordedHistory();
+    history.write(set('a', 'bad'));
+    history.timeMs += 5;
+    history.write(set('a', 'bad'));
+    expect((await undoIn(history, { prefix: 'a' })).span).toEqual({ firstMs: START_MS, lastMs: START_MS + 5 });
+  });
+
+  it('does not follow an undo made by 0.3.0 out of the prefix, and can split it', async () => {
+    const history = new RecordedHistory();
+    const items = [set('config:a', 'good'), set('orders:1', 'paid')];
+    history.write(...items);
+    const selection = { prefix: 'config:', sinceMs: ++history.timeMs };
+    const oldUndo = transactionOf(items.map((item) => ({ ...item, op: Op.add })));
+    history.write({ op: Op.flushAll }, oldUndo, set('config:a', 'bad'));
+    expect((await undoIn(history, selection)).skipped).toContainEqual({ key: 'orders:1', reason: 'possibleUndo' });
+    await undoIn(history, selection, { splitTransactions: true });
+    expect(valuesOf(history)).toEqual({ 'config:a': 'good', 'orders:1': 'paid' });
+  });
+
+  it.each([
+    ['old', 'new'],
+    ['old', 'new '],
+    ['old ', 'new'],
+  ])('restores %j keys in a store that %j keys have filled', async (old, added) => {
+    const history = Object.assign(new RecordedHistory(), { itemBytesMax: 60_000, storeBytesMax: 400_000 });
+    const items = (prefix: string) => Array.from({ length: 7 }, (_, i) => set(`${prefix}${i}`, 'x'.repeat(50_000)));
+    history.write(...items(old));
+    const before = valuesOf(history);
+    history.timeMs++;
+    history.write({ op: Op.flushAll }, ...items(added));
+    await undoIn(history, { sinceMs: history.timeMs });
+    expect(valuesOf(history)).toEqual(before);
   });
 });
 

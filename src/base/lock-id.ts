@@ -1,0 +1,16 @@
+/**
+ * The id at the start of a lock's value. It is a UUID of version 8 (custom) with a fixed first group, so that
+ * `raftkv undo` can tell a lock from data, including the UUIDs that applications store.
+ */
+
+const FIRST_GROUP = '10cc10cc';
+const LOCK_VALUE = new RegExp(`^${FIRST_GROUP}-[0-9a-f]{4}-8[0-9a-f-]{21}(?: |$)`);
+
+/** Converts a random UUID, keeping 90 of its random bits. */
+export function lockIdOf(uuid: string): string {
+  return uuid.replace(/^\w+-(\w+)-4/, `${FIRST_GROUP}-$1-8`);
+}
+
+export function isLock(item: { readonly value: string; readonly expiresAtMs: number }): boolean {
+  return Number.isFinite(item.expiresAtMs) && LOCK_VALUE.test(item.value);
+}
