@@ -47,6 +47,7 @@ export class KeyTracker {
   readonly doubtfulKeys = new Set<string>();
   changes = 0;
   span: { readonly firstMs: number; readonly lastMs: number } | null = null;
+  #hasSeenFlush = false;
   readonly #selection: Selection;
   readonly #options: TrackerOptions;
 
@@ -58,6 +59,7 @@ export class KeyTracker {
   add(change: Change): void {
     const isNamed = this.#selection.ids?.includes(change.id) ?? false;
     if (isNamed) this.seenIds.add(change.id);
+    this.#hasSeenFlush ||= change.kind === 'flush';
     const isMatch = selectsChange(this.#selection, change) && (isNamed || this.#options.force || !isRenewal(change));
     if (!isMatch && this.keys.size === 0) return;
     const ties = isMatch ? this.#selectedTies(change) : [];
@@ -92,7 +94,10 @@ export class KeyTracker {
     return (groups ?? [commands.map(({ key }) => key)]).filter((keys) => keys.some((key) => matching.has(key)));
   }
 
-  /** A transaction that reverts a selected change looks like an undo, so the keys that it adds may be unrelated. */
+  /**
+   * A transaction looks like an undo if it reverts a selected key, or re-creates one after a flush. The keys that it
+   * adds to the selection may then be unrelated.
+   */
   #noteDoubtfulKeys(items: readonly ItemChange[]): void {
     if (items.every((item) => selectsKey(this.#selection, item) || this.keys.has(item.key))) return;
     const { values } = this.#options;
@@ -100,7 +105,8 @@ export class KeyTracker {
       const tracked = this.keys.get(item.key);
       if (tracked === undefined || !selectsKey(this.#selection, item)) continue;
       values.flush();
-      if (isAtTarget(item.after, tracked.target, values)) this.doubtfulKeys.add(item.key);
+      const isRecreated = this.#hasSeenFlush && item.before === null;
+      if (isRecreated || isAtTarget(item.after, tracked.target, values)) this.doubtfulKeys.add(item.key);
     }
   }
 

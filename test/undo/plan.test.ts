@@ -161,6 +161,7 @@ describe('planUndo', () => {
     const oldUndo = transactionOf(items.map((item) => ({ ...item, op: Op.add })));
     history.write({ op: Op.flushAll }, oldUndo, set('config:a', 'bad'));
     expect((await undoIn(history, selection)).skipped).toContainEqual({ key: 'orders:1', reason: 'possibleUndo' });
+    expect((await undoIn(history, { prefix: 'config:' })).groups).toEqual([]);
     await undoIn(history, selection, { splitTransactions: true });
     expect(valuesOf(history)).toEqual({ 'config:a': 'good', 'orders:1': 'paid' });
   });

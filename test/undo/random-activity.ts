@@ -26,7 +26,7 @@ function randomRequest(cluster: ObservedCluster, ops: readonly Op[], keys: reado
   const [op, key, value] = [random.pick(ops), random.pick(keys), random.pick(VALUES)];
   const fields = { op, key, flags: random.pick([0, 0, 0, 1]), exptime: random.pick([0, 0, 0, 2, 5, 60, -1]) };
   const meta = {
-    asked: META_FLAGS.reduce<number>((all, flag) => all | (random.chance(0.4) ? flag : 0), 0),
+    flagBits: META_FLAGS.reduce<number>((all, flag) => all | (random.chance(0.4) ? flag : 0), 0),
     deltaLow: 1,
   };
   switch (op) {
@@ -39,7 +39,7 @@ function randomRequest(cluster: ObservedCluster, ops: readonly Op[], keys: reado
     case Op.metaSet:
       return { ...fields, value: metaValue({ ...meta, mode: random.pick(Object.values(MetaMode)) }, value) };
     case Op.metaGet:
-      return { ...fields, value: metaValue(meta), ...(!(meta.asked & MetaFlag.exptime) && { purpose: 'read' }) };
+      return { ...fields, value: metaValue(meta), ...(!(meta.flagBits & MetaFlag.exptime) && { purpose: 'read' }) };
     case Op.metaDelete:
     case Op.metaArithmetic:
       return { ...fields, value: metaValue(meta) };
@@ -73,7 +73,7 @@ function importItems(cluster: ObservedCluster): void {
   const { random } = cluster;
   for (const key of KEYS.filter(() => random.chance(0.6))) {
     const arg = cluster.casOf(key);
-    const value = metaValue(arg === 0n ? { mode: MetaMode.add } : { asked: MetaFlag.cas }, random.pick(['1', '7']));
+    const value = metaValue(arg === 0n ? { mode: MetaMode.add } : { flagBits: MetaFlag.cas }, random.pick(['1', '7']));
     cluster.send({ op: Op.metaSet, key, value, arg, author: 'deploy' });
   }
 }
