@@ -6,14 +6,14 @@
  * The IPC channel closes when this process exits, even if it is killed. The nodes then remove the directory and exit.
  */
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { RaftkvError } from '../base/errors.ts';
 import { rejectWindows } from '../base/platform.ts';
+import { makeTemporaryDirectory } from '../base/temporary-files.ts';
 import type { RaftkvClient } from '../client/api.ts';
 import { connect } from '../client/main.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
@@ -35,14 +35,18 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   rejectWindows(process.platform);
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
-  const block = await reservePorts(count * PORTS_PER_NODE);
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-'));
+  const folder = makeTemporaryDirectory('raftkv-');
+  const removeFolder = () => rmSync(folder, { recursive: true, force: true });
+  const block = await reservePorts(count * PORTS_PER_NODE).catch((error: unknown) => {
+    removeFolder();
+    throw error;
+  });
   const children = createChildren(folder);
   const clients = new Set<RaftkvClient>();
   const closeAll = async () => {
     // Concurrently, because a client would otherwise wait for a paused node to acknowledge the end of its session.
     await Promise.all([...[...clients].map((client) => client.close()), children.killAll()]);
-    rmSync(folder, { recursive: true, force: true });
+    removeFolder();
     block.release();
   };
   let closed: Promise<void> | null = null;
