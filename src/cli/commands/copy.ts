@@ -14,7 +14,7 @@ import { type CopyJob, listItems } from '../copy/listing.ts';
 import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from '../copy/report.ts';
 import { copyItems, type Logins, newCounts } from '../copy/run.ts';
 import { type CopyTarget, createTarget } from '../copy/target.ts';
-import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, print, printWildcardHint, UsageError } from '../terminal/output.ts';
 import { createProgressLine } from '../terminal/progress-line.ts';
 
 /**
@@ -38,8 +38,8 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   const source = await loadSourceAccess(options, config);
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
-  const sender = connectNodes(nodes);
   const file = new LineFile();
+  const sender = connectNodes(nodes);
   const stop = new AbortController();
   const interrupt = () => stop.abort();
   // The first Ctrl-C finishes the in-flight items and prints the summary. The second exits immediately.
@@ -52,6 +52,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
     const job = { source, prefix, file, itemBytesMax, logins, signal: stop.signal };
     const run = await runCopy(job, target, storeBytesMax, options, config.cluster);
+    if (run.listed === 0) printWildcardHint(options.prefix);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
     process.off('SIGINT', interrupt);

@@ -1,4 +1,5 @@
 import { bytesText, countText } from '../../page/model/text.ts';
+import { formatCountWithNoun } from '../terminal/output.ts';
 import type { CopyCounts } from './run.ts';
 
 /** Formats the progress and the final summary of `raftkv copy`. */
@@ -34,13 +35,13 @@ export function describeProgress({
   const settled = processedItemCount(counts);
   const perSecond = settled / Math.max(seconds, 0.001);
   const secondsLeft = Math.ceil((listed - settled) / Math.max(perSecond, 1));
-  return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} per second, ${secondsLeft} s left`;
+  return `${countText(settled)} of ${formatCountWithNoun(listed, 'item')}, ${countText(perSecond)} per second, ${secondsLeft} s left`;
 }
 
 export function describeRun(run: CopySummary): string {
   const { from, to, counts, listed, seconds, isDryRun } = run;
   const { added, replaced, unchanged, kept, gone, tooLarge, unreadable, bytes, leftOut } = counts;
-  const copied = `${countText(added + replaced)} items (${bytesText(bytes)})`;
+  const copied = `${formatCountWithNoun(added + replaced, 'item')} (${bytesText(bytes)})`;
   const headline = isDryRun
     ? `Would copy ${copied} from ${from} to cluster ${to}. Nothing was changed.`
     : `Copied ${copied} from ${from} to cluster ${to} in ${seconds.toFixed(1)} s.`;

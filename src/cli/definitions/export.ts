@@ -3,6 +3,7 @@ import { TIME_FORMATS } from '../../replay/times.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
 import { archiveOption, atOption } from '../undo/options.ts';
+import { offlineOption } from './archive.ts';
 
 /** Defines `raftkv export` and `raftkv import`. */
 export function addExportCommands(program: Command): void {
@@ -24,6 +25,7 @@ export function addExportCommands(program: Command): void {
       atOption("export a past moment, from the archive or the nodes' own files; `latest` for the end of the archive"),
     )
     .addOption(archiveOption())
+    .addOption(offlineOption())
     .examples(`
   $ raftkv export items.jsonl
   $ raftkv export --prefix config: > config.jsonl

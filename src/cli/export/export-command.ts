@@ -11,9 +11,16 @@ import { fileDisk } from '../../storage/disk/disk.ts';
 import { loadNodeAccess } from '../admin/client-access.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { parsePrefix } from '../admin/listing.ts';
-import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
+import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import { formatCountWithNoun, printBytes, printError, UsageError } from '../terminal/output.ts';
+import {
+  exitWhenOutputCloses,
+  formatCountWithNoun,
+  printBytes,
+  printError,
+  printWildcardHint,
+  UsageError,
+} from '../terminal/output.ts';
 import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { ExportedItems, type ItemSink } from './exported-items.ts';
@@ -64,6 +71,7 @@ export async function exportCommand(file: string, options: ExportOptions, comman
     printError(
       `Exported ${formatCountWithNoun(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`,
     );
+    if (count === 0) printWildcardHint(options.prefix);
   } finally {
     progress.end();
     items.clear();
@@ -81,8 +89,9 @@ function requireNewFile(file: string): void {
 async function readSource(options: ExportOptions, command: Command, sink: ItemSink): Promise<string> {
   const { backup, at, archive } = options;
   if (backup !== undefined) return readBackupFile(backup, sink);
-  if (at !== undefined) return readPastMoment({ config: loadOptionalConfig(options, command), archive }, at, sink);
+  if (at !== undefined) return readPastMoment(historyOptionsOf(options, command), at, sink);
   if (archive !== undefined) throw new UsageError('--archive needs --at, with a time or `latest`');
+  if (options.offline) throw new UsageError('--offline needs --at, with a time or `latest`');
   const config = loadClientConfig(options.config);
   await readCluster(await loadNodeAccess(config), sink);
   return `cluster ${config.cluster}`;
@@ -105,6 +114,7 @@ function* toChunks(lines: Iterable<string>, onChunk: (count: number) => void): G
 }
 
 async function writeToStdout(chunks: Iterable<Buffer>): Promise<void> {
+  exitWhenOutputCloses();
   for (const chunk of chunks) {
     printBytes(chunk);
     // Yielding lets a failed write end the process before it reports success.
