@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../base/errors.ts';
 import type { LogFrame } from '../server/admin/log-frames.ts';
+import { readSnapshotHeader, SNAPSHOT_HEADER_BYTES } from '../storage/snapshots/format.ts';
 import { advance, digestsConflict, type Position, splitEntries } from './entries.ts';
 import { SourceError, type SourceNode, type Survey } from './source.ts';
 
@@ -43,7 +44,7 @@ async function compareWithNode(node: SourceNode, position: Position): Promise<Co
       const end = advance(position, skipOverlap(node, position, entries), 0);
       return typeof end === 'string' ? { kind: 'diverged', error: divergedError(end) } : { kind: 'same' };
     }
-    return { kind: 'unknown', reason: `node ${node.id} has no entry to compare` };
+    return await compareWithSnapshot(node, position, stream.signal);
   } catch (error) {
     if (error instanceof SourceError) return { kind: 'unknown', reason: `node ${node.id}: ${error.message}` };
     if (error instanceof RaftkvError && error.code === 'DIVERGED') return { kind: 'diverged', error };
@@ -51,6 +52,23 @@ async function compareWithNode(node: SourceNode, position: Position): Promise<Co
   } finally {
     stream.abort();
   }
+}
+
+/** An idle node may have compacted its whole log. The header of its snapshot then has the last entry's digest. */
+async function compareWithSnapshot(node: SourceNode, position: Position, signal: AbortSignal): Promise<Comparison> {
+  let head = Buffer.alloc(0);
+  for await (const chunk of node.downloadSnapshot('stored', signal)) {
+    head = Buffer.concat([head, chunk]);
+    if (head.length >= SNAPSHOT_HEADER_BYTES) break;
+  }
+  const header = readSnapshotHeader(head);
+  if (header?.index !== position.index) return { kind: 'unknown', reason: `node ${node.id} has no entry to compare` };
+  requireSameDigest(header.logDigest, position);
+  return { kind: 'same' };
+}
+
+function requireSameDigest(found: number, { index, digest }: Position): void {
+  if (digestsConflict(found, digest)) throw divergedError(`entry ${index} differs from the archived one`);
 }
 
 /**
@@ -79,8 +97,7 @@ function overlapIndex({ firstLogIndex }: SourceNode, { index }: Position): numbe
 function skipOverlap(node: SourceNode, position: Position, entries: Buffer): Buffer {
   const [first] = splitEntries(entries);
   if (first === undefined || overlapIndex(node, position) > position.index) return entries;
-  if (digestsConflict(crc32(first), position.digest))
-    throw divergedError(`entry ${position.index} differs from the archived one`);
+  requireSameDigest(crc32(first), position);
   return entries.subarray(first.length);
 }
 

@@ -2,11 +2,13 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../src/archive/archiver.ts';
 import { chainsOf, problemsOf } from '../../src/archive/catalog.ts';
+import { compareWithCluster } from '../../src/archive/continuity.ts';
 import { fileName } from '../../src/archive/names.ts';
 import { isBaseDue, oldestBaseToKeep } from '../../src/archive/retention.ts';
 import { NO_SURVEY, SourceError, type SourceNode } from '../../src/archive/source.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
+import { digestOf } from '../../src/raft/state/entry.ts';
 import { until } from '../support/cluster.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { CLUSTER_ID, catalogOf, FOLDER, frameOf, type Recording, record, restore, snapshotOf } from './recording.ts';
@@ -172,6 +174,21 @@ describe('the archiver', () => {
     const { reach, bounds } = start([{ lastIndex: 10, from: future }]);
     await reach(10);
     expect(await bounds()).toEqual([[0, 10]]);
+  });
+});
+
+describe('comparing an archive with a cluster', () => {
+  it.each([
+    ['the last archived entry', { lastIndex: 16 }, ['same', 'diverged']],
+    ['only the next entry', { lastIndex: 20, snapshotIndex: 16 }, ['same', 'diverged']],
+    ['only a snapshot of that entry', { lastIndex: 16, snapshotIndex: 16 }, ['same', 'diverged']],
+    ['only later entries', { lastIndex: 30, snapshotIndex: 26 }, ['unknown', 'unknown']],
+    ['fewer entries, but no leader', { lastIndex: 10 }, ['unknown', 'unknown']],
+  ])('that has %s', async (_, node, expected) => {
+    const position = { index: 16, digest: recording.log.map(digestOf)[15] ?? 0, timeMs: 0 };
+    const compare = async (from: Recording) =>
+      (await compareWithCluster({ ...NO_SURVEY, nodes: [sourceNode({ ...node, from }, 1)] }, position)).kind;
+    expect([await compare(recording), await compare(await record('f'.repeat(32)))]).toEqual(expected);
   });
 });
 
