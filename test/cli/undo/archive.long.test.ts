@@ -1,7 +1,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
@@ -44,7 +44,15 @@ it('undoes a flush from the archive in two runs with an interruption, and restor
   expect((await cluster.command('snapshot', 'save', join(cluster.folder, 'empty.snapshot'))).code).toBe(0);
   const { change } = JSON.parse((await cluster.command('changes', '--since', beforeFlush, '--json')).stdout);
 
-  const first = start('undo', '--change', change, '--apply');
+  const archive = join(cluster.folder, 'archive');
+  /** Pastes the command printed below `heading` into a shell in another directory. */
+  const paste = async (output: string, heading: string) => {
+    const [, args] = new RegExp(`${heading}.*:\n  raftkv (.*)`).exec(output) ?? [];
+    expect(args).toContain('--archive');
+    return (await promisify(execFile)('sh', ['-c', `"$0" "$1" ${args}`, process.execPath, BIN], { cwd: scratch }))
+      .stdout;
+  };
+  const first = start('undo', '--change', change, '--archive', relative('.', archive), '--apply');
   while ((await countItems()) === 0 && first.child.exitCode === null);
   // Hold the node, so that the undo cannot finish before the signal arrives.
   cluster.pause(1);
@@ -55,9 +63,12 @@ it('undoes a flush from the archive in two runs with an interruption, and restor
   const restored = await countItems();
   expect(interrupted).toEqual({ code: 1, output: expect.stringContaining('The undo is incomplete') });
   expect(interrupted.output).toContain(`Restored ${restored.toLocaleString('en-US')} items`);
-  const second = await start('undo', '--change', change, '--apply').result;
-  expect(second.code).toBe(0);
-  expect(second.output).toContain(`Already in the earlier state: ${restored.toLocaleString('en-US')} items`);
+  const second = await paste(interrupted.output, 'To finish');
+  expect(second).toContain(`Already in the earlier state: ${restored.toLocaleString('en-US')} items`);
+  expect(await countItems()).toBe(ITEMS);
+  const reverted = await paste(second, 'To revert');
+  expect(await countItems()).toBe(restored);
+  await paste(reverted, 'To revert');
   expect(await countItems()).toBe(ITEMS);
 
   await client.set('last', 'write');

@@ -77,6 +77,14 @@ describe.each(['no logins', "the undo's own login"])('next to a client with %s',
     },
   );
 
+  it('a rerun spares a newer write even if its time is within --until', async () => {
+    await set('tie:bad');
+    const { stdout } = await cluster.command('undo', '--prefix', 'tie:');
+    await set('tie:good');
+    await runPrinted(stdout.replace(/--until \S+/, '--until 2999-01-01'), 'To undo exactly');
+    expect(await keysOf('tie:')).toEqual(['tie:good']);
+  });
+
   it('the revert command spares writes made during the undo', async () => {
     const expected = await fill('busy:');
     afterEachResponse(() => {
