@@ -65,6 +65,8 @@ export function printTextReport(report: UndoReport): void {
   }
   if (plan.skipped.length > 0)
     lines.push('To restore the keys of a transaction independently, add --split-transactions.');
+  if (plan.locks > 0)
+    lines.push(`Locks, which undo neither restores nor removes: ${formatCountWithNoun(plan.locks, 'item')}.`);
   if (plan.unchanged > 0) lines.push(`Already in the earlier state: ${formatCountWithNoun(plan.unchanged, 'item')}.`);
   if (plan.expired > 0) lines.push(`Expired by now, so not restored: ${formatCountWithNoun(plan.expired, 'item')}.`);
   if (plan.forced > 0) lines.push(`--force overrides the conflicts of ${formatCountWithNoun(plan.forced, 'item')}.`);
@@ -114,7 +116,7 @@ function formatResult({ key, cause, reason }: KeyResult): string {
 const PRINT_CHARACTERS = 64 * 1024;
 
 export function printJsonReport(report: UndoReport): void {
-  const { changes, span, unchanged, expired, forced, flushAtMs } = report.plan;
+  const { changes, span, unchanged, expired, forced, locks, flushAtMs } = report.plan;
   const summary = {
     applied: report.outcomes !== null,
     atomic: report.isAtomic,
@@ -127,6 +129,7 @@ export function printJsonReport(report: UndoReport): void {
       unchanged,
       expired,
       forced,
+      locks,
     },
     prefixes: prefixRows(report.plan, report.selection).map(({ prefix, counts }) => ({
       ...bytesField('prefix', prefix),

@@ -131,6 +131,14 @@ describe('raftkv undo', () => {
     expect((await shop.get('large2')) === large).toBe(true);
   });
 
+  it('reports the locks that it leaves alone', async () => {
+    const store = connect({ nodes: cluster.addresses, user: 'shop', password: passwordOf('shop') });
+    onTestFinished(() => store.close());
+    await store.tryLock('held:job');
+    expect((await undo('--prefix', 'held:')).counts).toMatchObject({ locks: 1, deleted: 0 });
+    expect((await cluster.command('undo', '--prefix', 'held:')).stdout).toMatch(/^Locks, .*: 1 item/m);
+  });
+
   it.each([
     [[], 2, 'select the changes to undo'],
     [['--prefix', '', '--until', '1m'], 2, 'select the changes to undo'],

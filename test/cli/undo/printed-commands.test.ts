@@ -137,6 +137,10 @@ describe.each(['no logins', "the undo's own login"])('next to a client with %s',
       'Warning: this undo changes 1 item outside --prefix, to keep transactions whole:',
       '  orders:1  delete',
     ]);
+    expect(JSON.parse((await cluster.command(...args, '--json', '--split-transactions')).stdout)).toMatchObject({
+      outsidePrefix: 0,
+      rerunCommand: expect.stringContaining('--split-transactions'),
+    });
     expect(JSON.parse((await cluster.command(...args, '--json', '--apply')).stdout)).toMatchObject({
       prefixes: [
         { prefix: 'orders:', delete: 1 },
