@@ -5,7 +5,7 @@ import { forEachPrefix, SEPARATORS_DEFAULT } from '../usage/prefix-tree.ts';
 /** The names are part of the JSON output. */
 export const ACTIONS = ['recreate', 'overwrite', 'delete', 'conflict', 'skip'] as const;
 export type Action = (typeof ACTIONS)[number];
-export type Counts = Record<Action, number>;
+type Counts = Record<Action, number>;
 
 /** Each key is counted in one row: that with the longest prefix of the key. */
 export interface PrefixRow {

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readBackup } from '../../../src/cli/commands/snapshot.ts';
 import { connect } from '../../../src/client/main.ts';
+import { tryLock } from '../../../src/coordination/main.ts';
 import { type Cluster, showLogOfFailure, until } from '../../support/cluster.ts';
 import type { MemcachedClient } from '../../support/memcached-client.ts';
 import { passwordOf } from '../../support/users.ts';
@@ -134,7 +135,8 @@ describe('raftkv undo', () => {
   it('reports the locks that it leaves alone', async () => {
     const store = connect({ nodes: cluster.addresses, user: 'shop', password: passwordOf('shop') });
     onTestFinished(() => store.close());
-    await store.tryLock('held:job');
+    const lock = await tryLock(store, 'held:job', { ttlSeconds: 600 });
+    onTestFinished(async () => void (await lock?.release()));
     expect((await undo('--prefix', 'held:')).counts).toMatchObject({ locks: 1, deleted: 0 });
     expect((await cluster.command('undo', '--prefix', 'held:')).stdout).toMatch(/^Locks, .*: 1 item/m);
   });

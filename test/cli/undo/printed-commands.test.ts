@@ -19,14 +19,14 @@ async function runPrinted(output: string, heading: string): Promise<string> {
   return stdout;
 }
 
-/** Calls `listener` between each response to the undo and its processing. */
+/** Calls `listener` between each response to a write of the undo and its processing. */
 function afterEachResponse(listener: () => unknown): void {
   const { applyUndo } = applying;
   const spy = vi.spyOn(applying, 'applyUndo').mockImplementation((groups, job) => {
     spy.mockRestore();
     const send: typeof job.sender.send = async (...args) => {
       const reply = await job.sender.send(...args);
-      await listener();
+      if (args[2] !== 'read') await listener();
       return reply;
     };
     return applyUndo(groups, { ...job, sender: { send } });
