@@ -91,6 +91,7 @@ describe('the image', () => {
       expect({ listenHost, clientPort, peerPort, adminPort }).toEqual({ listenHost: '0.0.0.0', ...PORTS });
       expect(services[host]).toMatchObject({
         hostname: host,
+        volumes: expect.arrayContaining(['/tmp']),
         environment: { RAFTKV_ID: `${id}`, RAFTKV_FLUSH_ENABLED: 'false' },
         ports: [`127.0.0.1:${clientPort + id - 1}:${clientPort}`],
         healthcheck: { test: ['CMD', 'node', '-e', expect.stringContaining(`http://127.0.0.1:${adminPort}/readyz`)] },
@@ -149,6 +150,12 @@ describe('the manifests for Kubernetes', () => {
   it('have only fields that Kubernetes knows, of the right types', () => {
     const patch = parse(readText(TLS_PATCH));
     expect(typeProblems([...manifests.map(typed('Whole')), typed('Part')(patch)])).toBe('');
+  });
+
+  it('give commands in a pod a writable temporary directory', () => {
+    const { containers, volumes } = find('StatefulSet').spec.template.spec;
+    expect(containers[0].volumeMounts).toContainEqual({ name: 'tmp', mountPath: '/tmp' });
+    expect(volumes).toContainEqual({ name: 'tmp', emptyDir: {} });
   });
 
   it('select the pods of the StatefulSet', () => {

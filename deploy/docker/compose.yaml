@@ -14,6 +14,7 @@ x-node: &node
   restart: unless-stopped
   # A graceful shutdown takes at most 5 seconds.
   stop_grace_period: 10s
+  # Each node has a volume at /tmp for the temporary files of commands such as `raftkv import` and `raftkv undo`.
   read_only: true
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
@@ -30,19 +31,19 @@ services:
     hostname: node-1
     environment: { RAFTKV_ID: '1', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11211:11211']
-    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-1:/var/lib/raftkv']
+    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-1:/var/lib/raftkv', /tmp]
   node-2:
     <<: *node
     hostname: node-2
     environment: { RAFTKV_ID: '2', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11212:11211']
-    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-2:/var/lib/raftkv']
+    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-2:/var/lib/raftkv', /tmp]
   node-3:
     <<: *node
     hostname: node-3
     environment: { RAFTKV_ID: '3', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11213:11211']
-    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-3:/var/lib/raftkv']
+    volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-3:/var/lib/raftkv', /tmp]
 
 volumes:
   data-1:

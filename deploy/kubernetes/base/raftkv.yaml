@@ -127,9 +127,13 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/raftkv }
             - { name: config, mountPath: /etc/raftkv }
+            - { name: tmp, mountPath: /tmp }
       volumes:
         - name: config
           configMap: { name: raftkv }
+        # For commands such as `raftkv import` and `raftkv undo`, whose temporary files must not fill the data volume.
+        - name: tmp
+          emptyDir: {}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
