@@ -14,13 +14,18 @@ const CLUSTER = 'shop';
 
 /** Returns a function that runs `raftkv` with a configuration of these client ports, logged in as `user`. */
 export function commandFor(ports: readonly number[], user?: string) {
+  const config = configFor(ports, user);
+  return (...args: string[]) => runCommandInProcess([...args, '--config', config]);
+}
+
+/** Writes a configuration file and returns its path. */
+export function configFor(ports: readonly number[], user?: string): string {
   // The commands never connect to the peer and admin ports.
   const nodes = ports.map((clientPort, i) => {
     return { id: i + 1, host: '127.0.0.1', clientPort, peerPort: 1 + 2 * i, adminPort: 2 + 2 * i };
   });
   const login = user === undefined ? {} : { authFile: tempFile(`${user}:${passwordOf(user)}\n`) };
-  const config = tempFile(JSON.stringify({ cluster: CLUSTER, nodes, ...login }));
-  return (...args: string[]) => runCommandInProcess([...args, '--config', config]);
+  return tempFile(JSON.stringify({ cluster: CLUSTER, nodes, ...login }));
 }
 
 export function tempFile(contents: string | Buffer): string {

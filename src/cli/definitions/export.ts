@@ -1,5 +1,6 @@
 import { Option } from 'commander';
 import { TIME_FORMATS } from '../../replay/times.ts';
+import { markPipeAsFailed } from '../export/pipe-output.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
 import { archiveOption, atOption } from '../undo/options.ts';
@@ -34,15 +35,28 @@ export function addExportCommands(program: Command): void {
 
 A time is ${TIME_FORMATS}.
 See docs/guides/export-and-import.md for the file format.`)
+    .exitOverride((error) => {
+      // An invalid command line never reaches the action.
+      if (error.exitCode !== 0) markPipeAsFailed();
+      throw error;
+    })
     .action(lazyAction(async () => (await import('../export/export-command.ts')).exportCommand));
 
   withConfigOption(program.command('import'))
-    .summary('load items from a JSON Lines file')
+    .summary('load items from an export, Consul or etcd')
     .description(
       'Loads items into a running cluster. It validates the whole file before the first write, keeps existing items ' +
         'unless you pass --overwrite, and is safe to run again.',
     )
-    .argument('<file>', 'a file in the format of `raftkv export`; - for standard input')
+    .argument('<file>', 'the file to import; - for standard input')
+    .addOption(
+      new Option(
+        '--format <format>',
+        'what wrote the file: `raftkv export`, `consul kv export` or `etcdctl get -w json`',
+      )
+        .choices(['jsonl', 'consul', 'etcd'])
+        .default('jsonl'),
+    )
     .option('--overwrite', 'replace existing items that have different contents', false)
     .option('--dry-run', 'report what would be imported without changing anything', false)
     .option('--json', 'print the output as JSON', false)
@@ -50,6 +64,7 @@ See docs/guides/export-and-import.md for the file format.`)
   $ raftkv import items.jsonl --dry-run
   $ raftkv import config.jsonl --overwrite
   $ gunzip -c orders.jsonl.gz | raftkv import -
+  $ consul kv export | raftkv import - --format consul
 
 Exits with 0 if every item was processed, otherwise 1. See docs/guides/export-and-import.md.`)
     .action(lazyAction(async () => (await import('../export/import-command.ts')).importCommand));

@@ -1,9 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { accessSync, constants, createWriteStream, existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { setImmediate as nextIteration } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { countText } from '../../page/model/text.ts';
@@ -13,19 +11,13 @@ import { loadClientConfig } from '../admin/client-config.ts';
 import { parsePrefix } from '../admin/listing.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { Command } from '../terminal/command.ts';
-import {
-  exitWhenOutputCloses,
-  formatCountWithNoun,
-  printBytes,
-  printError,
-  printWildcardHint,
-  UsageError,
-} from '../terminal/output.ts';
+import { formatCountWithNoun, printError, printWildcardHint, UsageError } from '../terminal/output.ts';
 import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { ExportedItems, type ItemSink } from './exported-items.ts';
 import { readCluster } from './live-source.ts';
 import { readBackupFile, readPastMoment } from './past-sources.ts';
+import { markPipeAsFailed, writeToStdout } from './pipe-output.ts';
 
 /**
  * `raftkv export`: writes the items of one moment as JSON Lines. The output starts only once all items have been read,
@@ -50,6 +42,19 @@ const FILE_MODE = 0o600;
 
 /** @throws RaftkvError FILE_EXISTS, or any error of the source; UsageError */
 export async function exportCommand(file: string, options: ExportOptions, command: Command): Promise<void> {
+  if (file !== STANDARD_OUTPUT) return exportItems(file, options, command);
+  const unwatch = beforeInterruption(markPipeAsFailed);
+  try {
+    await exportItems(file, options, command);
+  } catch (error) {
+    markPipeAsFailed();
+    throw error;
+  } finally {
+    unwatch();
+  }
+}
+
+async function exportItems(file: string, options: ExportOptions, command: Command): Promise<void> {
   const prefix = parsePrefix(options.prefix);
   if (file !== STANDARD_OUTPUT) requireNewFile(file);
   const items = new ExportedItems();
@@ -111,15 +116,6 @@ function* toChunks(lines: Iterable<string>, onChunk: (count: number) => void): G
   }
   onChunk(count);
   yield Buffer.from(chunk, 'latin1');
-}
-
-async function writeToStdout(chunks: Iterable<Buffer>): Promise<void> {
-  exitWhenOutputCloses();
-  for (const chunk of chunks) {
-    printBytes(chunk);
-    // Yielding lets a failed write end the process before it reports success.
-    await (process.stdout.writableNeedDrain ? once(process.stdout, 'drain') : nextIteration());
-  }
 }
 
 /** The file gets its name only once it is complete, because a truncated export would still be a valid one. */

@@ -21,6 +21,9 @@ export interface PortableItem {
 /** A line that is not a valid item. The message says why. */
 export class InvalidLineError extends Error {}
 
+/** A key with these bytes must be sent in base64, which only meta commands support. */
+export const NOT_IN_TEXT_KEY = /[\0-\x20\x7f]/;
+
 const FIELDS = ['key', 'keyBase64', 'value', 'valueBase64', 'flags', 'expiresAt'];
 /** HTTP listings include the CAS value, which cannot be carried over. */
 const IGNORED_FIELD = 'cas';
@@ -53,11 +56,10 @@ function formatBytes(name: string, bytes: Buffer): string {
 }
 
 /** An optional field that is null counts as absent, because data tools write missing columns that way. */
-type Fields = Readonly<Record<string, unknown>>;
+export type Fields = Readonly<Record<string, unknown>>;
 
 /** @throws InvalidLineError */
-export function parseItem(line: string): PortableItem {
-  const fields = parseFields(line);
+export function parseItem(fields: Fields): PortableItem {
   const key = parseBytes(fields, 'key');
   if (key.length === 0 || key.length > KEY_BYTES_MAX)
     throw new InvalidLineError(`the key has ${key.length} bytes, but must have 1 to ${KEY_BYTES_MAX}`);
@@ -69,9 +71,12 @@ export function parseItem(line: string): PortableItem {
   };
 }
 
-function parseFields(line: string): Fields {
+/** @throws InvalidLineError */
+export function parseFields(line: string): Fields {
   if (line.startsWith('['))
-    throw new InvalidLineError("expected an object, not an array; convert the file with jq -c '.[]'");
+    throw new InvalidLineError(
+      "expected an object, not an array; for a Consul dump, pass --format consul; only if the values are not in base64, convert the file with jq -c '.[]'",
+    );
   if (line === '{') throw new InvalidLineError('an item must be on a single line; convert the file with jq -c .');
   let parsed: unknown;
   try {

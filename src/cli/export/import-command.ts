@@ -9,19 +9,20 @@ import { LineFile } from '../copy/line-file.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../terminal/output.ts';
 import { createDelayedProgressLine, type ProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption, onFirstInterruption } from '../terminal/signals.ts';
-import { ImportInput } from './import-input.ts';
+import { type ImportFormat, ImportInput } from './import-input.ts';
 import { describeImport, type ImportSummary, importJson, isComplete } from './import-report.ts';
 import { type ImportJob, OutcomeTally, planImport, writeItems } from './import-run.ts';
 import { ImportTarget } from './import-target.ts';
 
 /**
- * `raftkv import`: loads JSON Lines into a running cluster. Only the last step changes anything.
+ * `raftkv import`: loads JSON Lines or another store's dump into a running cluster. Only the last step changes anything.
  *
  *   validate every line ─▶ compare with the cluster, check permissions and free space ─▶ write
  */
 
 export interface ImportOptions {
   readonly config: string;
+  readonly format: ImportFormat;
   readonly overwrite: boolean;
   readonly dryRun: boolean;
   readonly json: boolean;
@@ -35,13 +36,15 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
   const { itemBytesMax } = await readLimits(nodes);
+  const writes = new LineFile();
   const sender = connectNodes(nodes);
-  const input = new ImportInput();
+  const name = file === STANDARD_INPUT ? 'the input' : file;
+  const input = new ImportInput({ name, format: options.format, itemBytesMax });
   const progress = createDelayedProgressLine();
   const job: ImportJob = {
     target: new ImportTarget(sender, config.authFile !== undefined),
     shouldOverwrite: options.overwrite,
-    writes: new LineFile(),
+    writes,
     tally: new OutcomeTally(),
   };
   const summaryOf = (tally: OutcomeTally) => ({
@@ -59,11 +62,11 @@ export async function importCommand(file: string, options: ImportOptions): Promi
     printError('raftkv: interrupted; nothing was imported');
   });
   try {
-    await input.load(openInput(file), file === STANDARD_INPUT ? 'the input' : file, itemBytesMax, () =>
+    await input.load(openInput(file), () =>
       progress.show('validating', `validating: ${countText(input.distinctKeyCount)} items`),
     );
-    // In a pipe, this is how a failed export arrives.
-    if (input.distinctKeyCount === 0) printError('raftkv: warning: the input has no items');
+    progress.end();
+    for (const warning of input.warnings.messages()) printError(`raftkv: warning: ${warning}`);
     const planned = new OutcomeTally();
     const growthBytes = await planImport(job, input.items(), planned, () =>
       progress.show(

@@ -5,7 +5,7 @@ import type { Reply } from '../../client/nodes/reply-reader.ts';
 import { absoluteExptime, base64Key } from '../../memcached/encoding.ts';
 import { FLAG_UNSUPPORTED, parseListingLine } from '../admin/listing.ts';
 import { explainFullStore } from '../copy/target.ts';
-import { expirySeconds, type PortableItem } from './format.ts';
+import { expirySeconds, NOT_IN_TEXT_KEY, type PortableItem } from './format.ts';
 
 /** The requests that `raftkv import` sends to the cluster. */
 
@@ -20,8 +20,6 @@ const LIST_LAST_LINE_PATTERN = /^EN/;
 const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
 /** The error of an expiration time that is derived from a remaining TTL, which is rounded and read a little later. */
 const TTL_TOLERANCE_SECONDS = 2;
-/** Transactions have no base64 keys, so they cannot name keys with these bytes. */
-const NOT_IN_TRANSACTION = /[\0-\x20\x7f]/;
 
 export class ImportTarget {
   readonly #sender: Sender;
@@ -74,7 +72,8 @@ export class ImportTarget {
    * @throws RaftkvError ACCESS_REFUSED
    */
   async checkWritable(keys: readonly string[]): Promise<void> {
-    const names = keys.filter((key) => !NOT_IN_TRANSACTION.test(key));
+    // Transactions have no base64 keys.
+    const names = keys.filter((key) => !NOT_IN_TEXT_KEY.test(key));
     const [first] = names;
     if (!this.#canCheckPermissions || first === undefined) return;
     const commands = ['begin', `check ${first} 0`, `check ${first} 1`, ...names.map((name) => `touch ${name} 0`)];

@@ -63,7 +63,7 @@ function decodeLine(line: string, number: number): InputLine[] {
 }
 
 /** Converts UTF-16 input to UTF-8, and passes any other input through. */
-async function* toUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* toUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let convert: ((chunk: Buffer) => Buffer) | null = null;
   let head = Buffer.alloc(0);
   for await (const chunk of input) {

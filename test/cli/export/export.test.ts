@@ -68,6 +68,16 @@ describe('raftkv export', () => {
     });
   });
 
+  it('explains, like copy, that * is not a wildcard, unless the prefix matches', async () => {
+    const [source, target] = [await serveCluster(), await serveCluster()];
+    await source.send('set a*b 0 0 1\r\nx');
+    const copy = (prefix: string) => target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix);
+    expect((await source.run('export', '--prefix', 'b*')).stderr).toContain('not a wildcard');
+    expect((await source.run('export', '--prefix', 'a*')).stderr).not.toContain('wildcard');
+    expect((await copy('b*')).stderr).toContain('not a wildcard');
+    expect((await copy('a*')).stdout).toContain('Copied 1 item (');
+  });
+
   it('writes a private file, and never replaces one', async () => {
     const cluster = await serveCluster();
     await cluster.send(...SETS);

@@ -108,6 +108,17 @@ describe('raftkv import', () => {
     expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('gunzip -c');
   });
 
+  it('stops reading a file that is in another format', async () => {
+    const { stderr } = await importText(await serveCluster(), 'a,1\n'.repeat(2_000_000));
+    expect(stderr).toContain('at least 1,000 invalid lines');
+  });
+
+  it('imports keys that most clients cannot name, with a warning', async () => {
+    const text = `${line('city:New York', '1')}${line('a\nb', '1')}${line('voilà', '1')}{"keyBase64":"/w==","value":""}`;
+    const stderr = expect.stringMatching(/warning: the input has 3 keys with spaces.*"city:New York"/);
+    expect(await importText(await serveCluster(), text)).toMatchObject({ code: 0, added: 4, stderr });
+  });
+
   it('warns about an empty input', async () => {
     const warning = expect.stringContaining('the input has no items');
     expect(await importText(await serveCluster(), '\n')).toMatchObject({ code: 0, items: 0, stderr: warning });
