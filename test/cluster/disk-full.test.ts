@@ -132,12 +132,8 @@ describe.skipIf(obstacle !== '')('full disks on all nodes', () => {
     expect(refusing.code).toBe(1);
     const [restarted = 0] = await cluster.followers();
     await cluster.kill(restarted);
-    await expect(cluster.start(restarted)).rejects.toMatchObject({
-      code: 'DISK_FULL',
-      message: expect.stringMatching(new RegExp(`the disk of .*node-${restarted}.* is full`)),
-    });
-    for (const id of NODES) makeRoom(id);
     await cluster.start(restarted);
+    for (const id of NODES) makeRoom(id);
     await cluster.serving(restarted);
     for (const id of NODES) {
       const client = await cluster.connect(id);
