@@ -19,17 +19,16 @@ export const DUMP_COMMANDS: Readonly<Record<DumpFormat, string>> = {
 
 /** A dump is a single JSON document, which is parsed in memory. This is half of the longest string that V8 allows. */
 const DUMP_BYTES_MAX = 256 * 1024 * 1024;
+const UNCHANGED_REMEDY = 'Check that the command that wrote the dump succeeded, and import its output unchanged.';
 
 /** Returns the dump's items with the fields of an export, not yet validated. @throws RaftkvError IMPORT_INVALID */
 export async function readDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<Fields[]> {
   const convert = { consul: convertConsul, etcd: convertEtcd }[format];
   const items = convert(await readDocument(input));
   if (items !== null) return items;
-  const remedy = 'Check that the command succeeded, and import its output unchanged.';
-  throw dumpError(`is not the complete output of \`${DUMP_COMMANDS[format]}\``, remedy);
+  throw dumpError(`is not the output of \`${DUMP_COMMANDS[format]}\``, UNCHANGED_REMEDY);
 }
 
-/** Returns null if the input is not JSON. */
 async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
   const chunks: Buffer[] = [];
   let byteLength = 0;
@@ -44,8 +43,8 @@ async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
   try {
     // Trimming removes a byte-order mark.
     return JSON.parse(bytes.toString().trim());
-  } catch {
-    return null;
+  } catch (error) {
+    throw dumpError(`is not one complete JSON document (${String(error).replace(/\s+/g, ' ')})`, UNCHANGED_REMEDY);
   }
 }
 

@@ -37,8 +37,10 @@ describe.each(['consul', 'etcd'])('a dump of %s', (format) => {
   });
 
   it('is rejected if it is missing, truncated or something else', async () => {
-    for (const contents of ['', dump(format).slice(0, -3), '[{"key":"a","value":"true"}]', '[null]'])
-      await expectRejection(format, contents, 'is not the complete output');
+    for (const contents of ['', dump(format).slice(0, -3)])
+      await expectRejection(format, contents, 'is not one complete JSON document (SyntaxError');
+    for (const contents of ['[{"key":"a","value":"true"}]', '[null]'])
+      await expectRejection(format, contents, 'is not the output of');
   });
 
   it('may have no items', async () => {
