@@ -98,7 +98,7 @@ function openFolder(folder: ArchiveFolder): Opened {
 async function openWithNodes(
   cluster: RunningCluster | null,
   folder: ArchiveFolder | null,
-  { at, requirePresent }: HistoryOptions,
+  { at, requirePresent, onNote = printError }: HistoryOptions,
   startedAtMs: number,
 ): Promise<Opened> {
   if (cluster === null || cluster.survey.clusterId === '') throw noNodeError(cluster?.survey ?? NO_SURVEY);
@@ -108,8 +108,16 @@ async function openWithNodes(
   if (requirePresent && !reachesPresent) throw noLeaderError();
   const comparison = folder && (await compareHistories(cluster, folder.catalog));
   if (comparison?.kind === 'diverged') throw comparison.error;
-  const continued = folder === null || shouldLookBack(cluster, folder, at) ? null : folder.catalog;
-  const recent = await downloadRecent(source, survey, config.cluster, continued);
+  const downloadAfter = (archived: Catalog | null) => downloadRecent(source, survey, config.cluster, archived);
+  const recent =
+    folder !== null && shouldLookBack(cluster, folder, at)
+      ? await downloadAfter(null).catch((error: unknown) => {
+          // The older entries take far more temporary space than the newer ones, and the caller may not need them.
+          if (!(error instanceof RaftkvError)) throw error;
+          onNote(`Warning: the nodes' older entries are left out, because ${summaryOf(error)}.`);
+          return downloadAfter(folder.catalog);
+        })
+      : await downloadAfter(folder?.catalog ?? null);
   const merged = folder === null ? recent.catalog : mergeCatalogs(folder.catalog, recent.catalog);
   const completeUntilMs = reachesPresent ? startedAtMs : 0;
   // An undo concerns only the writes that this cluster has, and it has none from between a backup and its restore.
@@ -147,9 +155,14 @@ function fallBackToFolder(
     const choices = `To read ${folder.path} alone, add --offline. For the cluster's current state, omit --at.`;
     throw new RaftkvError('DIVERGED', error.message, `${choices} ${error.remedy}`);
   }
-  const reason = cluster?.survey.clusterId === '' ? describeNoNode(cluster.survey) : error.message.split(':\n', 1)[0];
+  const reason = cluster?.survey.clusterId === '' ? describeNoNode(cluster.survey) : summaryOf(error);
   onNote(`Using only the archive, because ${reason}.`);
   return openFolder(folder);
+}
+
+/** Leaves out the lines about individual nodes. */
+function summaryOf({ message }: RaftkvError): string {
+  return message.replace(/:\n.*/s, '');
 }
 
 /** Returns null if the cluster is not to be contacted, or the archive has to do without the operator's credentials. */

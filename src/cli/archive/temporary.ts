@@ -1,14 +1,12 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { type Catalog, chainsOf, readCatalog } from '../../archive/catalog.ts';
 import { copyLog } from '../../archive/log-copier.ts';
 import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
 import { ArchiveWriter } from '../../archive/writer.ts';
 import { systemClock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { explainFileError } from '../../base/file-errors.ts';
 import { silentLogger } from '../../base/logger.ts';
+import { explainTemporaryError, makeTemporaryDirectory } from '../../base/temporary-files.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 
@@ -38,7 +36,7 @@ export async function downloadRecent(
     return { catalog: { ...(await readCatalog(fileDisk, folder, clusterId)), clusterName }, remove };
   } catch (error) {
     remove();
-    throw explainFileError(error, folder) ?? error;
+    throw explainTemporaryError(error);
   }
 }
 
@@ -54,7 +52,7 @@ async function copyUntil(index: number, source: Source, writer: ArchiveWriter): 
 }
 
 function createTemporaryDirectory() {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-history-'));
+  const folder = makeTemporaryDirectory('raftkv-history-');
   const remove = () => {
     unwatch();
     process.off('exit', remove);

@@ -9,12 +9,12 @@ import {
   rmSync,
   statSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable } from '../../base/logger.ts';
+import { explainTemporaryError, makeTemporaryDirectory } from '../../base/temporary-files.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { SnapshotLoader } from '../../kv/snapshot.ts';
@@ -36,6 +36,7 @@ import {
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../admin/node-status.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
+import { readStateAt } from '../archive/state-at.ts';
 import { Command } from '../terminal/command.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
 import { jsonText, pluralize, print, printError, rethrowWithRemedy, UsageError } from '../terminal/output.ts';
@@ -138,17 +139,18 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
  * `raftkv snapshot save --at`: the cluster takes no snapshot, and need not be running if there is an archive.
  *
  *   replay ─▶ temporary directory ─▶ read back and verify ─▶ rename to FILE, or copy to standard output
- * @throws RaftkvError see `saveBackupAt`
+ * @throws RaftkvError see `readStateAt`
  */
 async function saveMoment(file: string, at: number | 'latest', source: HistoryOptions): Promise<void> {
   const isStream = file === STANDARD_STREAM_ARGUMENT;
-  const directory = mkdtempSync(isStream ? join(tmpdir(), 'raftkv-backup-') : `${file}.part-`);
+  const directory = isStream ? makeTemporaryDirectory('raftkv-backup-') : mkdtempSync(`${file}.part-`);
   const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
   const unwatch = beforeInterruption(removeDirectory);
   try {
     const tempFile = join(directory, 'backup');
-    const contents = await saveBackupAt(tempFile, at, source).catch((error) => {
-      throw explainFileError(error, directory) ?? error;
+    const past = await readStateAt(source, at);
+    const contents = await saveBackupAt(tempFile, past, source.config).catch((error) => {
+      throw isStream ? explainTemporaryError(error) : (explainFileError(error, directory) ?? error);
     });
     const size = `${(await readSnapshotFile(fileDisk, tempFile, () => {})).byteLength} bytes, verified`;
     if (isStream) {

@@ -2,6 +2,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } f
 import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ArchiveHistory } from '../../../src/archive/history.ts';
+import { SourceError } from '../../../src/archive/source.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { MemoryNode } from './memory-node.ts';
 import { World } from './world.ts';
@@ -65,6 +66,8 @@ it.each([0, 3, 6])('fails every check after a rollback and %i new writes, until 
   await world.runArchiver();
   world.node = new MemoryNode(files);
   for (let i = 0; i < n; i++) set('a', 'new');
+  // With 3 writes, both logs have the same length, and only the node's snapshot can tell them apart.
+  if (n === 3) world.node.compact();
   for (const check of ['status', 'verify'])
     expect(await world.command('archive', check)).toMatchObject({ code: 1, stdout: has('rolled back') });
   expect(await saveLatest()).toMatchObject({ code: 1, stderr: has('DIVERGED') });
@@ -140,6 +143,19 @@ describe('pruning', () => {
     await prune();
     expect((await world.exportAt(mistakeMs)).items).toEqual({ a: 'mistake' });
     expect((await world.command('changes')).stdout).toContain('set a');
+  });
+
+  it('still reaches the present if the older entries cannot be downloaded', async () => {
+    world.node.compact();
+    set('c', 'x');
+    await prune();
+    set('recent', 'x');
+    const downloadSnapshot = () => {
+      throw new SourceError('connection lost');
+    };
+    const failing = { ...world.node.asSource(), downloadSnapshot };
+    vi.spyOn(world.node, 'asSource').mockReturnValue(failing);
+    expect(await world.command('changes')).toMatchObject({ stdout: has('set recent'), stderr: has('are left out') });
   });
 
   it.each([
