@@ -36,13 +36,13 @@ import {
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../admin/node-status.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../archive/locate.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
-import { readStateAt } from '../archive/state-at.ts';
 import { Command } from '../terminal/command.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
 import { jsonText, pluralize, print, printError, rethrowWithRemedy, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { saveBackupAt } from '../undo/backup-at.ts';
+import { readStateAt } from '../undo/state-at.ts';
 import { bootstrapSettings } from './recover.ts';
 
 /** `raftkv snapshot save`, `restore` and `inspect`. A backup has the format of a node's snapshot file. */

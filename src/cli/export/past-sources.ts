@@ -1,9 +1,9 @@
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { HistoryOptions } from '../archive/open-history.ts';
-import { readStateAt } from '../archive/state-at.ts';
 import { readBackup } from '../commands/snapshot.ts';
 import { warnOfPendingFlush } from '../undo/replay-access.ts';
+import { readStateAt } from '../undo/state-at.ts';
 import type { ItemSink } from './exported-items.ts';
 
 /** The sources of `export --backup` and `export --at`. Each loads a whole store, and returns a description of it. */

@@ -1,9 +1,9 @@
 import type { Config } from '../../config/schema.ts';
 import { writeBackup } from '../../replay/backup.ts';
 import { formatTime } from '../../replay/times.ts';
-import type { PastState } from '../archive/state-at.ts';
 import { formatCountWithNoun } from '../terminal/output.ts';
 import { warnOfPendingFlush } from './replay-access.ts';
+import type { PastState } from './state-at.ts';
 
 /**
  * Writes a backup of a past moment to `path`, and returns a description of its contents.

@@ -5,9 +5,9 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { History } from '../../replay/history.ts';
 import { type Replayed, replay } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
-import { withHistory } from '../undo/replay-access.ts';
-import { type ArchiveFolder, endTimeOf } from './locate.ts';
-import type { HistoryOptions, OpenHistory } from './open-history.ts';
+import { type ArchiveFolder, endTimeOf } from '../archive/locate.ts';
+import type { HistoryOptions, OpenHistory } from '../archive/open-history.ts';
+import { withHistory } from './replay-access.ts';
 
 /** The `--at` option: rebuilds what a client would have read at that moment, or fails and says where to look. */
 
