@@ -10,7 +10,8 @@ import { toUtf8 } from './input-lines.ts';
  * values are in base64, and a value such as "true" is valid either way.
  */
 
-export type DumpFormat = 'consul' | 'etcd';
+type DumpFormat = 'consul' | 'etcd';
+export type ImportFormat = 'jsonl' | DumpFormat;
 
 export const DUMP_COMMANDS: Readonly<Record<DumpFormat, string>> = {
   consul: 'consul kv export',

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { DUMP_COMMANDS } from './dump-formats.ts';
+import { DUMP_COMMANDS, type ImportFormat } from './dump-formats.ts';
 
 /**
  * Recognizes another store's data in an input that was rejected. A user who fixed its lines one complaint at a time
@@ -41,7 +41,7 @@ const STORES = [
 /** Runs `read`, and replaces its IMPORT_INVALID error if the input is from another store than `format` says. */
 export async function explainForeignInput(
   input: AsyncIterable<Buffer>,
-  format: string,
+  format: ImportFormat,
   read: (input: AsyncIterable<Buffer>) => Promise<void>,
 ): Promise<void> {
   let head = '';

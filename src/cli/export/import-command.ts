@@ -9,13 +9,14 @@ import { LineFile } from '../copy/line-file.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../terminal/output.ts';
 import { createDelayedProgressLine, type ProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption, onFirstInterruption } from '../terminal/signals.ts';
-import { type ImportFormat, ImportInput } from './import-input.ts';
+import type { ImportFormat } from './dump-formats.ts';
+import { ImportInput } from './import-input.ts';
 import { describeImport, type ImportSummary, importJson, isComplete } from './import-report.ts';
 import { type ImportJob, OutcomeTally, planImport, writeItems } from './import-run.ts';
 import { ImportTarget } from './import-target.ts';
 
 /**
- * `raftkv import`: loads JSON Lines or another store's dump into a running cluster. Only the last step changes anything.
+ * `raftkv import`: loads an export or a dump into a running cluster. Only the last step changes anything.
  *
  *   validate every line ─▶ compare with the cluster, check permissions and free space ─▶ write
  */

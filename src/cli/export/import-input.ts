@@ -2,7 +2,7 @@ import { previewValue, RaftkvError } from '../../base/errors.ts';
 import { countText } from '../../page/model/text.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { formatCountWithNoun, keyText } from '../terminal/output.ts';
-import { type DumpFormat, readDump } from './dump-formats.ts';
+import { type ImportFormat, readDump } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
 import { expirySeconds, type Fields, InvalidLineError, type PortableItem, parseFields, parseItem } from './format.ts';
 import { ImportWarnings } from './import-warnings.ts';
@@ -19,8 +19,6 @@ const LINE_EXTRA_BYTES = 4_096;
 const PROBLEMS_SHOWN_MAX = 10;
 /** An input with this many problems is probably the wrong file, so the rest of it is not read. */
 const PROBLEMS_MAX = 1_000;
-
-export type ImportFormat = 'jsonl' | DumpFormat;
 
 interface InputOptions {
   /** Describes the input in errors. */

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../../base/errors.ts';
 import { formatCountWithNoun, keyText } from '../terminal/output.ts';
+import type { ImportFormat } from './dump-formats.ts';
 import { NOT_IN_TEXT_KEY, type PortableItem } from './format.ts';
-import type { ImportFormat } from './import-input.ts';
 
 /** An entry of `consul kv export`, as `jq -c '.[]'` prints it. An export has the flags after the value. */
 const CONSUL_LINE = /^\{"key":".*","flags":\d+,"value":"([A-Za-z0-9+/]*=*)"\}$/;
