@@ -28,7 +28,7 @@ const END_TO_END = [
   'test/cluster/**/*.test.ts',
   'test/clients/**/*.test.ts',
   'test/docs/**/*.test.ts',
-  'test/cli/spawner/spawner.test.ts',
+  'test/cli/commands/spawn/spawner.test.ts',
   'test/deploy.test.ts',
   'test/fixtures/data.test.ts',
   'test/fuzz/differential.test.ts',

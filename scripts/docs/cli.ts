@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
+import { describeCommands } from '../../src/cli/commands/cli/store-commands.ts';
 import { createProgram } from '../../src/cli/program.ts';
-import { describeCommands } from '../../src/cli/shell/store-commands.ts';
 import { code, escapeHtml, table } from './markdown.ts';
 
 /** Generates the sections of docs/reference/cli.md from the command definitions, which also produce `--help`. */

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
+import { pause } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { isError, RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
-import { pause } from '../client/pause.ts';
 import type { RestorableRange } from '../replay/history.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { bytesOf, chainsOf, rangeOf } from './catalog.ts';

@@ -1,7 +1,7 @@
 import { offlineOption } from './definitions/archive.ts';
+import { archiveOption, atOption } from './definitions/history-options.ts';
 import { type Command, lazyAction } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
-import { archiveOption, atOption } from './undo/options.ts';
 
 /** Options and help texts of `member`, `upgrade`, `permissions`, `copy`, `log`, `snapshot` and `recover`. */
 
@@ -26,7 +26,7 @@ See docs/guides/membership.md for step-by-step instructions.`);
     .description(
       'Lists the members as the leader sees them: voters, learners, and how far each has replicated the log.',
     )
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberListCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberListCommand));
 
   withAddressOptions(withChangeOptions(member.command('add')))
     .summary('add a node')
@@ -36,13 +36,13 @@ See docs/guides/membership.md for step-by-step instructions.`);
     )
     .argument('<id>', 'id of the new node', parseId)
     .option('--learner', 'keep the node a non-voting learner until `raftkv member promote`', false)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberAddCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberAddCommand));
 
   withChangeOptions(member.command('remove'))
     .summary('remove a node')
     .description('Removes a node. If the node is running, it logs the removal and exits.')
     .argument('<id>', 'id of the node', parseId)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberRemoveCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberRemoveCommand));
 
   withAddressOptions(withChangeOptions(member.command('replace')))
     .summary('replace a node with a new one')
@@ -51,7 +51,7 @@ See docs/guides/membership.md for step-by-step instructions.`);
     )
     .argument('<old>', 'id of the node to remove, which may be down', parseId)
     .argument('<new>', 'id of the new node', parseId)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberReplaceCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberReplaceCommand));
 
   withAddressOptions(withChangeOptions(member.command('update')))
     .summary('change the address of a node')
@@ -60,13 +60,13 @@ See docs/guides/membership.md for step-by-step instructions.`);
         'configuration file. The node keeps its data and its vote.',
     )
     .argument('<id>', 'id of the node', parseId)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberUpdateCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberUpdateCommand));
 
   withChangeOptions(member.command('promote'))
     .summary('promote a learner to voter')
     .description('Promotes a node that was added with --learner to voter. It must have caught up.')
     .argument('<id>', 'id of the learner', parseId)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).memberPromoteCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).memberPromoteCommand));
 }
 
 /** Defines `raftkv upgrade` and its subcommands. */
@@ -86,7 +86,7 @@ export function addUpgradeCommands(program: Command): void {
   $ raftkv upgrade finish
 
 Fails if a member is unreachable or still runs an older release. See docs/guides/upgrading.md for the upgrade procedure.`)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).upgradeFinishCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).upgradeFinishCommand));
 }
 
 /** Defines `raftkv permissions` and its subcommands. */
@@ -156,7 +156,7 @@ export function addCopyCommand(program: Command): void {
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    show what has changed since the last copy
 
 Exits with 0 if the cluster has all items, otherwise 1. See docs/guides/migrating-from-memcached.md.`)
-    .action(lazyAction(async () => (await import('./commands/copy.ts')).copyCommand));
+    .action(lazyAction(async () => (await import('./commands/copy/copy.ts')).copyCommand));
 }
 
 /** Defines the commands that work with data files: `raftkv log`, `raftkv snapshot` and `raftkv recover`. */
@@ -232,7 +232,7 @@ function addSnapshotCommands(program: Command): void {
   $ raftkv snapshot save --stale rescue.snapshot       after losing the majority
   $ raftkv snapshot save --at 10m before.snapshot      the state of ten minutes ago
   $ raftkv snapshot save --at latest --archive /mnt/copy --offline last.snapshot`)
-    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotSaveCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot/snapshot.ts')).snapshotSaveCommand));
 
   withConfigOption(snapshot.command('restore'))
     .summary('create a new cluster from a backup')
@@ -247,7 +247,7 @@ function addSnapshotCommands(program: Command): void {
   $ raftkv snapshot restore backup.snapshot --config examples/five-nodes.json
   $ raftkv snapshot restore backup.snapshot --id 2             run only on node 2's machine
   $ gunzip -c backup.gz | raftkv snapshot restore -`)
-    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotRestoreCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot/snapshot.ts')).snapshotRestoreCommand));
 
   snapshot
     .command('inspect')
@@ -255,7 +255,7 @@ function addSnapshotCommands(program: Command): void {
     .description('Verifies a backup and summarizes its contents.')
     .argument('<file>', 'a file written by `raftkv snapshot save`; - for standard input')
     .option('--json', 'print the output as JSON', false)
-    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotInspectCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot/snapshot.ts')).snapshotInspectCommand));
 }
 
 function addRecoverCommand(program: Command): void {

@@ -1,6 +1,6 @@
 import { runNode } from '../node/run-node.ts';
 import { nodeCommand } from './commands/node.ts';
-import { withNodeCommand } from './node-usage.ts';
+import { withNodeCommand } from './definitions/node.ts';
 import { newProgram, runCommandLine } from './run.ts';
 
 /** Runs `raftkv node` without loading the other commands, which would slow down every node's startup. */

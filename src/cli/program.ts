@@ -1,6 +1,5 @@
 import { fileURLToPath } from 'node:url';
 import { Argument, InvalidArgumentError, Option } from 'commander';
-import { OPERATIONS, type WeightedOperation } from './bench/workload.ts';
 import {
   addCopyCommand,
   addMemberCommands,
@@ -9,15 +8,16 @@ import {
   addUpgradeCommands,
   withMemberOptions,
 } from './command-groups.ts';
+import { OPERATIONS, type WeightedOperation } from './commands/bench/workload.ts';
 import type { InitOptions } from './commands/init.ts';
 import { addArchiveCommands } from './definitions/archive.ts';
 import { addExportCommands } from './definitions/export.ts';
+import { withNodeCommand } from './definitions/node.ts';
 import { addSlowlogCommands } from './definitions/slowlog.ts';
 import { addUndoCommands } from './definitions/undo.ts';
 import { addUsageCommands } from './definitions/usage.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
 import { groupCommands } from './help/groups.ts';
-import { withNodeCommand } from './node-usage.ts';
 import { newProgram } from './run.ts';
 import { type Command, lazyAction } from './terminal/command.ts';
 import {
@@ -89,7 +89,7 @@ function addSpawnCommand(program: Command): void {
       // Fork the script that started this process, because it ignores SIGUSR1 earlier in startup than this file does.
       const script = process.argv[1] ?? fileURLToPath(import.meta.url);
       const isDefault = command.getOptionValueSource('config') === 'default';
-      await (await import('./commands/spawn.ts')).spawnCommand(options, script, isDefault);
+      await (await import('./commands/spawn/spawn.ts')).spawnCommand(options, script, isDefault);
     });
 }
 
@@ -122,7 +122,7 @@ Exits with 0 if the cluster accepts reads and writes, otherwise 1. With --strict
   $ raftkv top --once
 
 It gets the whole cluster's state from one node, and fails over to the next if that node goes down.`)
-    .action(lazyAction(async () => (await import('./commands/top.ts')).topCommand));
+    .action(lazyAction(async () => (await import('./commands/top/top.ts')).topCommand));
 
   withConfigOption(program.command('cli'))
     .summary('read and write items')
@@ -148,7 +148,7 @@ It gets the whole cluster's state from one node, and fails over to the next if t
   $ raftkv cli help set
 
 Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.`)
-    .action(lazyAction(async () => (await import('./commands/cli.ts')).cliCommand));
+    .action(lazyAction(async () => (await import('./commands/cli/cli.ts')).cliCommand));
 
   addCopyCommand(program);
   addBenchCommand(program);
@@ -165,7 +165,7 @@ Exits with 0 if the command succeeded, and 1 if it failed, found nothing or chan
   $ raftkv check --json | jq .nodes
 
 Exits with 0 if all members have the same digest, otherwise 1.`)
-    .action(lazyAction(async () => (await import('./commands/member.ts')).checkCommand));
+    .action(lazyAction(async () => (await import('./commands/member/member.ts')).checkCommand));
 }
 
 function addBenchCommand(program: Command): void {
@@ -206,7 +206,7 @@ function addBenchCommand(program: Command): void {
 
 With --rate, latency includes the time that a request waits to be sent because the servers are slow.
 Exits with 1 if any request failed. See docs/reference/benchmarks.md for the methodology.`)
-    .action(lazyAction(async () => (await import('./commands/bench.ts')).benchCommand));
+    .action(lazyAction(async () => (await import('./commands/bench/bench.ts')).benchCommand));
 }
 
 /** Defines the commands that create the files for a new cluster. */
@@ -263,7 +263,7 @@ function addSetupCommands(program: Command): void {
   $ raftkv certs --renew                           before the certificates expire
 
 The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
-    .action(lazyAction(async () => (await import('./commands/certs.ts')).certsCommand));
+    .action(lazyAction(async () => (await import('./commands/certs/certs.ts')).certsCommand));
 }
 
 function parseHosts(text: string): string[] {

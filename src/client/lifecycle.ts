@@ -1,7 +1,8 @@
 /** Shutdown of a client: open → closing (new calls are rejected, pending ones may drain) → closed. */
+
+import { liftListenerLimit } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
-import { liftListenerLimit } from './pause.ts';
 
 export class Lifecycle {
   readonly #closingController = new AbortController();

@@ -3,6 +3,8 @@
  * (docs/reference/memcached-protocol.md, Listing and following). `nodes/subscription-stream.ts` keeps the stream
  * connected, and `mirror.ts` holds the items.
  */
+
+import { liftListenerLimit } from '../base/abort.ts';
 import type { RaftkvError } from '../base/errors.ts';
 import type { Subscription } from './api.ts';
 import { itemFromMetaFlags } from './items.ts';
@@ -13,7 +15,6 @@ import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import { SubscriptionStream } from './nodes/subscription-stream.ts';
 import { IdleTimer } from './nodes/timers.ts';
-import { liftListenerLimit } from './pause.ts';
 
 /**
  * Resolves when the initial items have arrived. The subscription lasts until any of `signals` is aborted.

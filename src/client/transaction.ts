@@ -4,6 +4,8 @@
  * Of two conflicting transactions one always commits, because only a successful write can invalidate the other's reads.
  * Retries use exponential backoff with jitter.
  */
+
+import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { RaftkvTransaction, TransactionOptions, UpdateOptions } from './api.ts';
 import {
   checkFunction,
@@ -20,7 +22,6 @@ import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { notDoneError } from './nodes/outcomes.ts';
-import { pause, unlessAborted, withAnySignal } from './pause.ts';
 import { TurnQueue } from './turn-queue.ts';
 
 type Settings = Pick<ClientSettings, 'clock' | 'random' | 'timeoutMs'>;

@@ -1,5 +1,5 @@
 /** A first-in, first-out mutex for the calls of one client that would otherwise compete in the cluster. */
-import { onAbort } from './pause.ts';
+import { onAbort } from '../base/abort.ts';
 
 export class TurnQueue {
   /** The functions that start each waiter's turn, in order. */

@@ -1,8 +1,9 @@
 /** Leader election among applications: the leader is whoever holds a lock, and candidates wait for that lock. */
+
+import { pause, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { pause, withAnySignal } from '../client/pause.ts';
 import type { Lock } from './lock.ts';
 import { awaitRelease, type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
 

@@ -5,11 +5,12 @@
  * The item belongs to the holder that wrote it last, which is recognized by the cas unique. In a graceful reload, a new
  * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
  */
+
+import { onAbort } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Item } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { onAbort } from '../client/pause.ts';
 import { renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { renewalIntervalMs } from './held-items.ts';

@@ -1,7 +1,8 @@
 /** Waits for an item to disappear, using a subscription with polling as a fallback. */
+
+import { pause, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import type { Client, Copy } from '../client/api.ts';
-import { pause, withAnySignal } from '../client/pause.ts';
 
 /** The poll interval with a subscription, which can miss an expiry for up to a minute if very many items expire. */
 const SUBSCRIBED_POLL_MS = 5_000;

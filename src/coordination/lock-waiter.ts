@@ -4,8 +4,9 @@
  * The calls of one client queue locally, so only one of them at a time competes in the cluster or holds the lock. The
  * competing calls of different clients take tickets (`tickets.ts`). A waiter whose turn has not come only reads.
  */
+
+import { onAbort, pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
-import { onAbort, pause, unlessAborted, withAnySignal } from '../client/pause.ts';
 import { TurnQueue } from '../client/turn-queue.ts';
 import type { Context } from './context.ts';
 import { ItemWatch } from './item-watch.ts';

@@ -3,12 +3,12 @@
  * renewed. Its cas unique at creation is the fencing token, because cas uniques increase with every write.
  */
 import { randomUUID } from 'node:crypto';
+import { onAbort } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
 import type { Client, Item } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { onAbort } from '../client/pause.ts';
 import { renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { renewalIntervalMs } from './held-items.ts';

@@ -9,9 +9,10 @@
  * ticket costs a write or some delay, and nothing else. That is also why version 0.2.0 can share the item, although it
  * writes an empty value to announce a waiter and deletes the item when that waiter gets the lock.
  */
+
+import { pause } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from '../client/api.ts';
-import { pause } from '../client/pause.ts';
 import type { Context } from './context.ts';
 
 /** A snapshot of the queue. The tickets from `served + 1` to `issued` are waiting. */

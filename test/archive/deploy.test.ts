@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
-import { ARCHIVE_METRICS } from '../../src/cli/archive/metrics.ts';
+import { ARCHIVE_METRICS } from '../../src/cli/commands/archive/metrics.ts';
 import { loadConfig } from '../../src/config/load.ts';
 
 /** The archiver's files in `deploy` agree with the settings, the metrics and the guide. */

@@ -6,7 +6,7 @@ import { newClient, serveStore } from '../support/client-port.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../support/fake-replica.ts';
 import { credentialsOf, passwordOf, type UserTable } from '../support/users.ts';
-import { type Script, serveScript } from './copy/scripted-server.ts';
+import { type Script, serveScript } from './commands/copy/scripted-server.ts';
 
 /** Runs commands that use only the client port, against servers in the test's process. All is gone after the test. */
 

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { startClusterWithUsers } from '../cli/undo/cluster-with-users.ts';
+import { startClusterWithUsers } from '../cli/commands/undo/cluster-with-users.ts';
 
 /**
  * Runs the `tested` commands of docs/guides/undo.md on a three-node cluster, after making the mistakes that the guide

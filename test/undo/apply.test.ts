@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { connectNodes } from '../../src/cli/copy/access.ts';
+import { connectNodes } from '../../src/cli/commands/copy/access.ts';
 import type { Sender } from '../../src/client/nodes/failover.ts';
 import { applyUndo, isAtomic } from '../../src/undo/apply.ts';
 import { SpillFile } from '../../src/undo/spill-file.ts';

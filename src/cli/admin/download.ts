@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { RaftkvError } from '../../base/errors.ts';
+import { bytesText } from '../../base/format.ts';
 import type { NodeConfig } from '../../config/schema.ts';
-import { bytesText } from '../../page/model/text.ts';
 import { terminalProgressLine } from '../terminal/progress-line.ts';
 import {
   type AdminAddress,

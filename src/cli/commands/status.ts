@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
+import { bytesText } from '../../base/format.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { bytesText } from '../../page/model/text.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';

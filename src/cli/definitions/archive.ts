@@ -27,7 +27,7 @@ export function addArchiveCommands(program: Command): void {
   $ raftkv archive run
   $ raftkv archive run --archive /mnt/backup/raftkv
   $ RAFTKV_ARCHIVE_DIR=/mnt/backup/raftkv RAFTKV_ARCHIVE_KEEP_DAYS=30 raftkv archive run`)
-    .action(lazyAction(async () => (await import('../archive/run.ts')).archiveRunCommand));
+    .action(lazyAction(async () => (await import('../commands/archive/run.ts')).archiveRunCommand));
 
   withArchiveOptions(archive.command('status'))
     .summary('show what the archive can restore')
@@ -43,7 +43,7 @@ export function addArchiveCommands(program: Command): void {
 
 Exits with 0 if the archive is up to date. Exits with 1 if it is behind, a file is damaged or missing, or the cluster
 was rolled back or cannot be reached.`)
-    .action(lazyAction(async () => (await import('../archive/status.ts')).archiveStatusCommand));
+    .action(lazyAction(async () => (await import('../commands/archive/status.ts')).archiveStatusCommand));
 
   withArchiveOptions(archive.command('verify'))
     .summary('replay the whole archive and compare it with the cluster')
@@ -58,7 +58,7 @@ was rolled back or cannot be reached.`)
   $ raftkv archive verify --archive /mnt/copy --offline      check a copy on its own
 
 Exits with 0 if the archive is intact. Exits with 1 if it is damaged, or the running cluster has a different history.`)
-    .action(lazyAction(async () => (await import('../archive/verify.ts')).archiveVerifyCommand));
+    .action(lazyAction(async () => (await import('../commands/archive/verify.ts')).archiveVerifyCommand));
 }
 
 export function offlineOption(): Option {

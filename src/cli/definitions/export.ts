@@ -1,10 +1,10 @@
 import { Option } from 'commander';
 import { TIME_FORMATS } from '../../replay/times.ts';
-import { markPipeAsFailed } from '../export/pipe-output.ts';
+import { markPipeAsFailed } from '../files/pipe-output.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
-import { archiveOption, atOption } from '../undo/options.ts';
 import { offlineOption } from './archive.ts';
+import { archiveOption, atOption } from './history-options.ts';
 
 /** Defines `raftkv export` and `raftkv import`. */
 export function addExportCommands(program: Command): void {
@@ -40,7 +40,7 @@ See docs/guides/export-and-import.md for the file format.`)
       if (error.exitCode !== 0) markPipeAsFailed();
       throw error;
     })
-    .action(lazyAction(async () => (await import('../export/export-command.ts')).exportCommand));
+    .action(lazyAction(async () => (await import('../commands/export/export.ts')).exportCommand));
 
   withConfigOption(program.command('import'))
     .summary('load items from an export, Consul or etcd')
@@ -67,5 +67,5 @@ See docs/guides/export-and-import.md for the file format.`)
   $ consul kv export | raftkv import - --format consul
 
 Exits with 0 if every item was processed, otherwise 1. See docs/guides/export-and-import.md.`)
-    .action(lazyAction(async () => (await import('../export/import-command.ts')).importCommand));
+    .action(lazyAction(async () => (await import('../commands/import/import.ts')).importCommand));
 }

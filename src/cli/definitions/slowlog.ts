@@ -28,5 +28,5 @@ export function addSlowlogCommands(program: Command): void {
   $ raftkv slowlog
   $ raftkv slowlog --clients                       find a client that floods the cluster
   $ raftkv slowlog --limit 1000 --json`)
-    .action(lazyAction(async () => (await import('../slowlog/slowlog-command.ts')).slowlogCommand));
+    .action(lazyAction(async () => (await import('../commands/slowlog/slowlog.ts')).slowlogCommand));
 }

@@ -1,8 +1,8 @@
 import { TIME_FORMATS } from '../../replay/times.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
-import { archiveOption, parseCounter, parseTimeOption } from '../undo/options.ts';
 import { offlineOption } from './archive.ts';
+import { archiveOption, parseCounter, parseTimeOption } from './history-options.ts';
 
 const NOTES = `A time is ${TIME_FORMATS}.
 See docs/guides/undo.md.`;
@@ -25,7 +25,7 @@ export function addUndoCommands(program: Command): void {
   $ raftkv changes --user deploy --since 14:02 --until 14:05
 
 ${NOTES}`)
-    .action(lazyAction(async () => (await import('../undo/changes-command.ts')).changesCommand));
+    .action(lazyAction(async () => (await import('../commands/changes.ts')).changesCommand));
 
   withSelectionOptions(program.command('undo'))
     .summary('revert selected changes in the running cluster')
@@ -50,7 +50,7 @@ ${NOTES}`)
 --apply prints a command that repeats exactly the same selection, and one that reverts the undo.
 Exits with 1 if --apply was interrupted or had to skip items; conflicts alone do not count as a failure.
 ${NOTES}`)
-    .action(lazyAction(async () => (await import('../undo/undo-command.ts')).undoCommand));
+    .action(lazyAction(async () => (await import('../commands/undo/undo.ts')).undoCommand));
 }
 
 function withSelectionOptions(command: Command): Command {

@@ -1,6 +1,6 @@
+import { SEPARATORS_DEFAULT } from '../commands/usage/prefix-tree.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { integerParser, withConfigOption } from '../terminal/options.ts';
-import { SEPARATORS_DEFAULT } from '../usage/prefix-tree.ts';
 
 const TOP_DEFAULT = 10;
 /** The tree has three levels of this many prefixes each, so this bounds its memory. */
@@ -29,5 +29,5 @@ export function addUsageCommands(program: Command): void {
   $ raftkv usage
   $ raftkv usage sessions:                         look into one prefix
   $ raftkv usage --seconds 10                      find hot keys and busy users`)
-    .action(lazyAction(async () => (await import('../usage/usage-command.ts')).usageCommand));
+    .action(lazyAction(async () => (await import('../commands/usage/usage.ts')).usageCommand));
 }

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
+import { countText } from '../../base/format.ts';
 import { printable } from '../../base/logger.ts';
-import { countText } from '../../page/model/text.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 

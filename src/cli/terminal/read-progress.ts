@@ -1,7 +1,7 @@
 import { lstatSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { bytesText } from '../../base/format.ts';
 import { createReadOnlyDisk } from '../../offline/directory.ts';
-import { bytesText } from '../../page/model/text.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
 import { createProgressLine, INITIAL_DELAY_MS, type ProgressLine } from './progress-line.ts';
 

@@ -1,5 +1,5 @@
+import { capitalize, countText, nodesText } from '../../base/format.ts';
 import type { Campaign, Election, LeaderLossCause } from './election.ts';
-import { capitalize, countText, nodesText } from './text.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
 

@@ -1,6 +1,6 @@
+import { countText, nodesText } from '../../base/format.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
-import { countText, nodesText } from './text.ts';
 
 /** Summarizes the health of the cluster for the top of the live page and of `raftkv top`. */
 

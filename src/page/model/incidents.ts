@@ -1,8 +1,8 @@
+import { countText, millisecondsText } from '../../base/format.ts';
 import type { TransferReason } from '../../raft/state/types.ts';
 import { explainStall } from '../../server/diagnostics/stall-detector.ts';
 import type { MemberEvent } from '../../server/feed/incident-log.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
-import { countText, millisecondsText } from './text.ts';
 
 /**
  * The incidents on the live page's timeline. Each node reports only what it saw, and forgets it on restart, so the page

@@ -1,6 +1,6 @@
+import { countText, listText, millisecondsText, nodesText } from '../../base/format.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
-import { countText, listText, millisecondsText, nodesText } from './text.ts';
 
 /**
  * The path of one message through the cluster, modeled as a space-time diagram with one lane per node and time running

@@ -1,6 +1,6 @@
+import { bytesText, countText, durationText, millisecondsText, UNKNOWN_PLACEHOLDER } from '../../base/format.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
-import { bytesText, countText, durationText, millisecondsText, UNKNOWN_PLACEHOLDER } from './text.ts';
 
 /** The text of each cell in the node table, shared by the live page and `raftkv top`. */
 

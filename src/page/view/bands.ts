@@ -1,5 +1,5 @@
+import { capitalize, nodesText } from '../../base/format.ts';
 import type { LeadershipPeriod, Outage } from '../model/leadership.ts';
-import { capitalize, nodesText } from '../model/text.ts';
 import { createElement, setText } from './elements.ts';
 
 /**

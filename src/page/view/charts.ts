@@ -1,4 +1,3 @@
-import type { HistoryPoint } from '../model/history.ts';
 import {
   bytesText,
   countText,
@@ -6,7 +5,8 @@ import {
   rateText,
   shortCountText,
   UNKNOWN_PLACEHOLDER,
-} from '../model/text.ts';
+} from '../../base/format.ts';
+import type { HistoryPoint } from '../model/history.ts';
 
 /** Defines the charts on the live page's timeline: their titles, series, colors and value formats. */
 

@@ -1,8 +1,8 @@
+import { millisecondsText, timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { nonlinearTimeScale } from '../model/elastic-time.ts';
 import { type Campaign, type Election, findLastElection, type RoundTrip } from '../model/election.ts';
 import { type ElectionPhase, electionPhases } from '../model/election-phases.ts';
-import { millisecondsText, timeText } from '../model/text.ts';
 import { createElement, createSvg, requireElement, setText } from './elements.ts';
 import {
   createDiagramHost,

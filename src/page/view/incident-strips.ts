@@ -1,5 +1,5 @@
+import { timeText } from '../../base/format.ts';
 import { type Incident, layOutMarkers, type Marker } from '../model/incidents.ts';
-import { timeText } from '../model/text.ts';
 import { createElement, remPixels, setText } from './elements.ts';
 
 /** Renders the timeline's incidents twice: as a list of sentences, newest first, and as labels on the time axis. */

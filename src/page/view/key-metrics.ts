@@ -1,6 +1,6 @@
+import { countText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { highestCommitIndex } from '../model/node-cells.ts';
-import { countText } from '../model/text.ts';
 import { requireElement, setText } from './elements.ts';
 
 /**

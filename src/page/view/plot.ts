@@ -1,5 +1,5 @@
 import uPlot from 'uplot';
-import { durationText } from '../model/text.ts';
+import { durationText } from '../../base/format.ts';
 import type { Chart, Series } from './charts.ts';
 import { remPixels, themeColor } from './elements.ts';
 

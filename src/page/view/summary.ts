@@ -1,6 +1,6 @@
+import { toSentence } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { buildHeadline } from '../model/headline.ts';
-import { toSentence } from '../model/text.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './elements.ts';
 
 /** Renders the top of the live page: the cluster's health summary and its list of problems. */

@@ -1,10 +1,10 @@
 import type uPlot from 'uplot';
+import { timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
 import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
 import { type Incident, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
 import { findOutages, leadershipsBetween, recordElections } from '../model/leadership.ts';
-import { timeText } from '../model/text.ts';
 import { createTimelineStrip, leaderSegment, outageSegment } from './bands.ts';
 import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';

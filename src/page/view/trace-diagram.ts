@@ -1,6 +1,6 @@
+import { millisecondsText, timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { buildMessageTrace, type FollowerRoundTrip, type MessageTrace } from '../model/message-trace.ts';
-import { millisecondsText, timeText } from '../model/text.ts';
 import { createSvg, requireElement, setText } from './elements.ts';
 import {
   createDiagramHost,

@@ -5,7 +5,7 @@ import type { Clock } from '../../../src/base/clock.ts';
 import { type FeedEvent, subscribeToFeed } from '../../../src/cli/admin/feed-client.ts';
 import type { ClusterView } from '../../../src/server/feed/types.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
-import { viewAfter } from '../top/views.ts';
+import { viewAfter } from '../commands/top/views.ts';
 
 const ending: (() => void)[] = [];
 afterEach(() => {

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createClusterSource } from '../../../src/cli/archive/cluster-source.ts';
+import { createClusterSource } from '../../../src/cli/history/cluster-source.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { startCluster, until } from '../../support/cluster.ts';
 

@@ -4,8 +4,8 @@ import { createServer } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createVerifyingDial } from '../../../src/cli/admin/cluster-check.ts';
 import { connectServer, type ServerAccess } from '../../../src/cli/admin/text-connection.ts';
-import { createGenerator } from '../../../src/cli/bench/generator.ts';
-import { serveScript } from '../copy/scripted-server.ts';
+import { createGenerator } from '../../../src/cli/commands/bench/generator.ts';
+import { serveScript } from '../commands/copy/scripted-server.ts';
 
 describe.each([
   ['copy', (access: ServerAccess) => connectServer(access)],

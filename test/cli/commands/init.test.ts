@@ -3,7 +3,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { certsCommand } from '../../../src/cli/commands/certs.ts';
+import { certsCommand } from '../../../src/cli/commands/certs/certs.ts';
 import { createLocalCluster, type InitOptions, ignoreInGit, initCommand } from '../../../src/cli/commands/init.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { type PortBlock, reservePorts } from '../../../src/library/ports.ts';

@@ -30,7 +30,7 @@ import {
   snapshotInspectCommand,
   snapshotRestoreCommand,
   snapshotSaveCommand,
-} from '../../../src/cli/commands/snapshot.ts';
+} from '../../../src/cli/commands/snapshot/snapshot.ts';
 import { describeError, UsageError } from '../../../src/cli/terminal/output.ts';
 import { Store } from '../../../src/kv/items/store.ts';
 import type { MachineState } from '../../../src/kv/machine-state.ts';

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { loadNodeAccess } from '../../../src/cli/admin/client-access.ts';
-import { createGenerator } from '../../../src/cli/bench/generator.ts';
-import { connectNodes } from '../../../src/cli/copy/access.ts';
+import { createGenerator } from '../../../src/cli/commands/bench/generator.ts';
+import { connectNodes } from '../../../src/cli/commands/copy/access.ts';
 import { createProgram } from '../../../src/cli/program.ts';
 import type { Command } from '../../../src/cli/terminal/command.ts';
 import { loadConfig } from '../../../src/config/load.ts';
@@ -12,7 +12,7 @@ import { serveStore } from '../../support/client-port.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { type Cluster, startCluster, untilHighestLevel } from '../../support/cluster.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
-import { serveScript } from '../copy/scripted-server.ts';
+import { serveScript } from './copy/scripted-server.ts';
 import { createFakeAdmin } from './fake-admin.ts';
 
 const HOST = '127.0.0.1';
@@ -59,7 +59,7 @@ const COMMAND_LINES = [
 ];
 /** These read a configuration, but send no requests to a running cluster. */
 const LOCAL_COMMANDS = ['spawn', 'node', 'permissions check', 'certs', 'snapshot restore', 'recover'];
-/** These treat another cluster as an unreachable one, and go on. test/cli/archive covers them. */
+/** These treat another cluster as an unreachable one, and go on. The tests in archive/ cover them. */
 const ARCHIVE_COMMANDS = ['archive run', 'archive status', 'archive verify'];
 
 describe('a command whose configuration has the ports of another cluster', () => {

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { withNodeCommand } from '../../../src/cli/node-usage.ts';
+import { withNodeCommand } from '../../../src/cli/definitions/node.ts';
 import { newProgram } from '../../../src/cli/run.ts';
 import { idInHostName, nodeArguments } from '../../../src/cli/terminal/options.ts';
 

@@ -1,0 +1,197 @@
+import { hostAndPort } from '../../../base/addresses.ts';
+import { RaftkvError } from '../../../base/errors.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
+import { type LoadConnection, openLoadConnection } from './connection.ts';
+import type { Outcome } from './reply-scanner.ts';
+import type { Request } from './workload.ts';
+
+/** The load generator: keeps a pool of connections open, fills their pipelines, and matches replies to requests. */
+
+/** One stage of a benchmark run. It supplies the requests and handles their replies. */
+interface LoadPhase {
+  /** The maximum number of in-flight requests per connection. */
+  readonly pipelineDepth: number;
+  /** Returns the next request, the `performance.now()` time at which it will be due, or null if there are no more. */
+  nextRequest(nowMs: number): Request | number | null;
+  /** Called with the reply to a request, or with `error` and the reason if its connection broke. */
+  onReply(request: Request, outcome: Outcome, line: string, nowMs: number): void;
+}
+
+export interface LoadGenerator {
+  /** Runs a phase. Resolves once the phase has ended and no requests are in flight. */
+  run(phase: LoadPhase): Promise<void>;
+  /** Ends the current phase, so that no more requests are sent. */
+  stop(): void;
+  close(): void;
+}
+
+interface ConnectionState {
+  /** Null while connecting or reconnecting. */
+  connection: LoadConnection | null;
+  /** In-flight requests, oldest first. */
+  readonly requests: Request[];
+}
+
+const RECONNECT_DELAY_MS = 100;
+const IDLE_PHASE: LoadPhase = { pipelineDepth: 0, nextRequest: () => null, onReply() {} };
+
+/**
+ * Opens `count` connections, spread across the servers. A connection that breaks later reconnects to the next server,
+ * so a run can measure the impact of a node failure.
+ * @throws RaftkvError ACCESS_REFUSED; PEER_UNREACHABLE if no server is usable
+ */
+export async function createGenerator(servers: readonly ServerAccess[], count: number): Promise<LoadGenerator> {
+  const states: ConnectionState[] = Array.from({ length: count }, () => ({ connection: null, requests: [] }));
+  const open = new Set<LoadConnection>();
+  let phase: LoadPhase = IDLE_PHASE;
+  let isPhaseOver = true;
+  let inFlight = 0;
+  let finish = () => {};
+  let wakeTimer: NodeJS.Timeout | undefined;
+  /** Round-robin position: the connection that gets the next due request. */
+  let cursor = 0;
+  let isClosed = false;
+
+  const cancelWake = () => {
+    clearTimeout(wakeTimer);
+    wakeTimer = undefined;
+  };
+  const finishIfDone = () => {
+    if (isPhaseOver && inFlight === 0) finish();
+  };
+  /** Sends up to `limit` requests on one connection. Returns whether more requests may be due now. */
+  const fillPipeline = (state: ConnectionState, limit: number, nowMs: number): boolean => {
+    const { connection, requests } = state;
+    if (connection === null) return true;
+    const lengthMax = Math.min(phase.pipelineDepth, requests.length + limit);
+    let text = '';
+    let hasMore = true;
+    while (!isPhaseOver && hasMore && requests.length < lengthMax) {
+      const next = phase.nextRequest(nowMs);
+      if (next === null) isPhaseOver = true;
+      else if (typeof next === 'number') {
+        hasMore = false;
+        wakeTimer ??= setTimeout(sendDueRequests, next - nowMs);
+      } else {
+        requests.push(next);
+        inFlight++;
+        text += next.text;
+      }
+    }
+    if (text !== '') connection.send(text);
+    return hasMore && !isPhaseOver;
+  };
+  /** Distributes the requests that are due across the connections, round-robin. */
+  const sendDueRequests = () => {
+    wakeTimer = undefined;
+    const nowMs = performance.now();
+    for (let passes = 0; passes < phase.pipelineDepth; passes++) {
+      for (let i = 0; i < states.length; i++) {
+        const state = states[cursor++ % states.length];
+        if (state !== undefined && !fillPipeline(state, 1, nowMs)) return;
+      }
+    }
+  };
+
+  const connect = (state: ConnectionState, server: number, onConnectResult: (failure: RaftkvError | null) => void) => {
+    const access = servers[server % servers.length];
+    if (access === undefined || isClosed) return;
+    let nowMs = 0;
+    const connection = openLoadConnection(access, {
+      onReady() {
+        state.connection = connection;
+        onConnectResult(null);
+        fillPipeline(state, phase.pipelineDepth, performance.now());
+      },
+      onReply(outcome, line) {
+        const request = state.requests.shift();
+        if (request === undefined) throw new Error('the server sent a reply without a request');
+        inFlight--;
+        // Read the clock once for all replies that arrived together.
+        if (nowMs === 0) nowMs = performance.now();
+        phase.onReply(request, outcome, line, nowMs);
+      },
+      onRead() {
+        fillPipeline(state, phase.pipelineDepth, nowMs === 0 ? performance.now() : nowMs);
+        nowMs = 0;
+        finishIfDone();
+      },
+      hasPendingRequests: () => state.requests.length > 0,
+      onClosed(cause, isLoginRejected) {
+        open.delete(connection);
+        state.connection = null;
+        const reason = `${formatAddress(access)}: ${cause}`;
+        onConnectResult(isLoginRejected ? loginError(reason) : unreachableError(reason));
+        const lost = state.requests.splice(0);
+        inFlight -= lost.length;
+        for (const request of lost) phase.onReply(request, 'error', reason, performance.now());
+        finishIfDone();
+        if (!isClosed) setTimeout(() => connect(state, server + 1, onConnectResult), RECONNECT_DELAY_MS);
+      },
+    });
+    open.add(connection);
+  };
+  const close = () => {
+    isClosed = true;
+    cancelWake();
+    for (const connection of open) connection.destroy();
+  };
+
+  const failures = await Promise.all(
+    states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult), servers)),
+  );
+  const [failure] = failures.filter((each) => each !== null);
+  if (failure !== undefined && (failure.code === 'ACCESS_REFUSED' || !failures.includes(null))) {
+    close();
+    throw failure;
+  }
+  return {
+    run(next) {
+      return new Promise((resolve) => {
+        finish = () => {
+          finish = () => {};
+          phase = IDLE_PHASE;
+          resolve();
+        };
+        phase = next;
+        isPhaseOver = false;
+        sendDueRequests();
+        finishIfDone();
+      });
+    },
+    stop() {
+      isPhaseOver = true;
+      cancelWake();
+      finishIfDone();
+    },
+    close,
+  };
+}
+
+export const formatAddress = ({ address }: ServerAccess) => hostAndPort(address.host, address.port);
+
+/** Resolves with null once the connection is ready, or with the last error once every server has failed. */
+function waitForFirstConnect(
+  start: (onResult: (failure: RaftkvError | null) => void) => void,
+  servers: readonly ServerAccess[],
+): Promise<RaftkvError | null> {
+  return new Promise((resolve) => {
+    let failures = 0;
+    start((failure) => {
+      failures++;
+      if (failure === null || failure.code === 'ACCESS_REFUSED' || failures >= servers.length) resolve(failure);
+    });
+  });
+}
+
+function loginError(cause: string): RaftkvError {
+  return new RaftkvError('ACCESS_REFUSED', `the login was rejected: ${cause}`, 'Check the user and the password.');
+}
+
+function unreachableError(cause: string): RaftkvError {
+  return new RaftkvError(
+    'PEER_UNREACHABLE',
+    `no server is available: ${cause}`,
+    'Start a server, or select a different one with --server or --config.',
+  );
+}

@@ -1,0 +1,99 @@
+import { readFileSync } from 'node:fs';
+import { systemClock, systemRandom } from '../../../base/clock.ts';
+import { createClient } from '../../../client/client.ts';
+import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
+import { loadClientConfig } from '../../admin/client-config.ts';
+import { createVerifyingDial, verifyCluster } from '../../admin/cluster-check.ts';
+import { EXIT_FAILURE, EXIT_OK, print, printBytes, printError, rethrowWithRemedy } from '../../terminal/output.ts';
+import { listKeys } from './keys.ts';
+import { runLines, runShell } from './shell.ts';
+import {
+  describeCommands,
+  runStoreCommand,
+  type StoreContext,
+  type StoreResult,
+  takesValue,
+} from './store-commands.ts';
+import { ShellTransaction } from './transaction.ts';
+import type { StoreRequest } from './words.ts';
+
+/**
+ * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
+ * it starts an interactive shell on a terminal, or otherwise runs each line of standard input as a command.
+ */
+
+export interface CliOptions {
+  readonly config: string;
+  readonly json: boolean;
+  readonly ttl?: number;
+  readonly keepTtl?: boolean;
+  readonly file?: string;
+}
+
+/** Request timeout. Kept short because a user is waiting. */
+const TIMEOUT_MS = 5_000;
+const STANDARD_INPUT = 0;
+
+/** Returns the exit code, which indicates failure if a command fails, finds nothing or changes nothing. */
+export async function cliCommand(words: readonly string[], options: CliOptions): Promise<number> {
+  // `help` works without a configuration file.
+  if (words[0] === 'help') {
+    print(`${describeCommands(words[1])}\n`);
+    return EXIT_OK;
+  }
+  const config = loadClientConfig(options.config);
+  const nodes = await loadNodeAccess(config);
+  await verifyCluster(nodes);
+  const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS };
+  const client = createClient(settings, systemClock, systemRandom, { dial: createVerifyingDial(nodes) });
+  const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
+  const transaction = new ShellTransaction(client);
+  const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal) =>
+    runAndPrint({ client, keys, transaction, signal }, request, options.json, valueSuffix);
+  const onFailure = async (line: string) => {
+    if (await transaction.handleFailedLine(line))
+      printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
+  };
+  const run = async () => {
+    if (words.length > 0) return runWith('')(buildRequest(words, options), new AbortController().signal);
+    const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
+    return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);
+  };
+  try {
+    const exitCode = await run();
+    if (transaction.items === null && !transaction.hasFailed) return exitCode;
+    await transaction.abort();
+    printError('nothing was changed, because the transaction ended without `commit`');
+    return EXIT_FAILURE;
+  } finally {
+    client.close();
+  }
+}
+
+/** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
+function buildRequest(words: readonly string[], { ttl, keepTtl, file }: CliOptions): StoreRequest {
+  const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
+  if (file === undefined && !isFromStdin) return { words, ttlSeconds: ttl, keepTtl };
+  const fileValue = readFileSync(file === undefined || file === '-' ? STANDARD_INPUT : file);
+  return { words: isFromStdin ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, fileValue };
+}
+
+/** Runs one command and prints its result. `valueSuffix` is appended to a raw value when stdout is not a terminal. */
+async function runAndPrint(
+  context: Omit<StoreContext, 'show'>,
+  request: StoreRequest,
+  asJson: boolean,
+  valueSuffix: string,
+): Promise<number> {
+  const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
+    print(`${asJson ? JSON.stringify(json) : text}\n`);
+  const result = await runStoreCommand(request, { ...context, show }).catch(
+    rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'),
+  );
+  const { text, value, isSuccess } = result;
+  if (asJson) show(result);
+  else if (value !== undefined && !process.stdout.isTTY) printBytes(Buffer.concat([value, Buffer.from(valueSuffix)]));
+  else if (isSuccess) show(result);
+  else printError(text);
+  return isSuccess ? EXIT_OK : EXIT_FAILURE;
+}

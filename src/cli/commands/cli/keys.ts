@@ -1,0 +1,82 @@
+import { isUtf8 } from 'node:buffer';
+import { RaftkvError } from '../../../base/errors.ts';
+import { encodePrefixArgument } from '../../../client/listing.ts';
+import { replyError } from '../../admin/any-node.ts';
+import { connectServer, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
+import { decodeKey } from '../copy/listing.ts';
+import { quoteWordIfNeeded } from './words.ts';
+
+/** Lists keys for the shell's `keys` command and for tab completion. */
+
+const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect as another user.';
+
+/**
+ * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.
+ * The listing may stop early once it has more than `countMax` keys.
+ * @throws RaftkvError see `TextConnection.send` and `replyError`
+ */
+export async function listKeys(
+  nodes: readonly ServerAccess[],
+  prefix: string,
+  countMax = Number.POSITIVE_INFINITY,
+): Promise<string[]> {
+  let failure: unknown;
+  for (const node of nodes) {
+    try {
+      const keys = await listOnNode(node, prefix, countMax);
+      return keys.sort().map(formatKey);
+    } catch (error) {
+      if (!(error instanceof RaftkvError) || error.code === 'ACCESS_REFUSED') throw error;
+      failure = error;
+    }
+  }
+  throw failure;
+}
+
+/** Lists the keys on one node, as latin1 strings (one character per byte). */
+async function listOnNode(node: ServerAccess, prefix: string, countMax: number): Promise<string[]> {
+  const server = await connectServer(node);
+  try {
+    return (await listPages(server, prefix, countMax)) ?? (await dumpKeys(server, prefix));
+  } finally {
+    server.close();
+  }
+}
+
+/** Pages through `list`. Returns null if the node runs an older version that lacks the command. */
+async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
+  const keys: string[] = [];
+  for (let last = 'EN m', afterFlag = ''; last === 'EN m' && keys.length <= countMax; ) {
+    await server.send(`list ${encodePrefixArgument(prefix)} b${afterFlag}\r\n`, (line) => {
+      const [, key] = /^HD k([^ ]+)/.exec(line) ?? [];
+      last = line;
+      if (key === undefined) return true;
+      afterFlag = ` A${key}`;
+      keys.push(Buffer.from(key, 'base64').toString('latin1'));
+      return false;
+    });
+    if (last.startsWith('ERROR')) return null;
+    if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
+  }
+  return keys;
+}
+
+async function dumpKeys(server: TextConnection, prefix: string): Promise<string[]> {
+  const keys: string[] = [];
+  const start = Buffer.from(prefix).toString('latin1');
+  await server.send('lru_crawler metadump all\r\n', (line) => {
+    const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
+    if (line === 'OK' || line === 'END') return line === 'END';
+    if (listed === undefined) throw replyError(line, DENIED_REMEDY);
+    const key = decodeKey(listed);
+    if (key.startsWith(start)) keys.push(key);
+    return false;
+  });
+  return keys;
+}
+
+/** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
+function formatKey(key: string): string {
+  const bytes = Buffer.from(key, 'latin1');
+  return isUtf8(bytes) ? quoteWordIfNeeded(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
+}

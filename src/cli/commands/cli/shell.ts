@@ -1,0 +1,141 @@
+import { RaftkvError } from '../../../base/errors.ts';
+import { describeError, EXIT_FAILURE, EXIT_OK, outputClosed, printError } from '../../terminal/output.ts';
+import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
+import { historyFile, openHistory } from './history.ts';
+import { COMMAND_NAMES } from './store-commands.ts';
+import { parseRequest, readWords, type StoreRequest } from './words.ts';
+
+/** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
+
+/** The callbacks and settings that the shell needs from `raftkv cli`. */
+export interface ShellContext {
+  readonly cluster: string;
+  /** Runs one command and returns its exit code. */
+  run(request: StoreRequest, signal: AbortSignal): Promise<number>;
+  /** Called after a line has failed and its error has been printed. */
+  onFailure?(line: string): Promise<void>;
+  /** Lists the keys that start with `prefix`, quoted for the shell. May stop early after more than `countMax`. */
+  keys(prefix: string, countMax?: number): Promise<string[]>;
+}
+
+/** The maximum number of tab completions offered. */
+const COMPLETIONS_MAX = 100;
+/** Timeout for fetching keys during tab completion. Kept short because the user is waiting. */
+const COMPLETION_TIMEOUT_MS = 1_000;
+
+/** Runs the commands in `input` in order, continuing after errors. Returns the highest exit code. */
+export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
+  let exitCode = EXIT_OK;
+  const signal = new AbortController().signal;
+  for await (const text of readRequests(readLines(input))) {
+    if (outputClosed.aborted && text.trim() !== '') {
+      const message = 'the process reading the output closed the pipe, so the remaining commands were not run';
+      throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
+    }
+    exitCode = Math.max(exitCode, await runText(text, context, signal));
+  }
+  return exitCode;
+}
+
+/** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
+export async function runShell(context: ShellContext, terminal = promptStreams()): Promise<number> {
+  const history = openHistory(historyFile(process.env));
+  /** The lines entered so far of a command with an unclosed quote. */
+  let pendingInput = '';
+  const shell = openLineEditor({
+    ...terminal,
+    history: history.lines,
+    completer: (line: string) => completeLine(line, context.keys),
+  });
+  const prompt = () => {
+    shell.setPrompt(pendingInput === '' ? `${context.cluster}> ` : '… ');
+    shell.prompt();
+  };
+  /** Set while a command is running. Ctrl-C aborts that command, or otherwise discards the current input. */
+  let running: AbortController | null = null;
+  shell.on('SIGINT', () => {
+    if (running !== null) {
+      running.abort();
+      return;
+    }
+    terminal.output.write(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
+    pendingInput = '';
+    // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
+    for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
+    prompt();
+  });
+  let isClosed = false;
+  shell.once('close', () => {
+    isClosed = true;
+  });
+  terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
+  prompt();
+  for await (const line of shell) {
+    history.add(line);
+    const text = pendingInput === '' ? line : `${pendingInput}\n${line}`;
+    if (/^\s*(exit|quit)\s*$/.test(text)) {
+      shell.close();
+      return EXIT_OK;
+    }
+    pendingInput = readWords(text) === null ? text : '';
+    if (pendingInput === '') {
+      running = new AbortController();
+      await runText(text, context, running.signal);
+      running = null;
+    }
+    if (!isClosed) prompt();
+  }
+  // Ctrl-D leaves the cursor on the prompt line.
+  terminal.output.write('\n');
+  return EXIT_OK;
+}
+
+async function runText(text: string, { run, onFailure }: ShellContext, signal: AbortSignal): Promise<number> {
+  try {
+    const request = parseRequest(text);
+    return request.words.length === 0 ? EXIT_OK : await run(request, signal);
+  } catch (error) {
+    printError(describeError(error));
+    await onFailure?.(text);
+    return EXIT_FAILURE;
+  }
+}
+
+/** Splits only at line feeds. node:readline would also split at characters that a value may contain. */
+async function* readLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
+  const decoder = new TextDecoder();
+  let partialLine = '';
+  for await (const chunk of input) {
+    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split('\n');
+    partialLine = lines.pop() ?? '';
+    yield* lines;
+  }
+  partialLine += decoder.decode();
+  if (partialLine !== '') yield partialLine;
+}
+
+/** Yields one command per line, joining lines while a quote is unclosed. */
+async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  let pendingInput = '';
+  for await (const line of lines) {
+    const text = pendingInput + line.replace(/\r$/, '');
+    pendingInput = readWords(text) === null ? `${text}\n` : '';
+    if (pendingInput === '') yield text;
+  }
+  if (pendingInput !== '') yield pendingInput;
+}
+
+/** The node:readline completer. Returns the candidates for the last word, and that word. */
+export async function completeLine(line: string, keys: ShellContext['keys']): Promise<[string[], string]> {
+  const word = /[^ \t]*$/.exec(line)?.[0] ?? '';
+  const isCommand = line.trimStart() === word || /^\s*help\s/.test(line);
+  const candidates = isCommand ? COMMAND_NAMES : await knownKeys(word, keys);
+  const matches = candidates.filter((candidate) => candidate.startsWith(word)).slice(0, COMPLETIONS_MAX);
+  return [matches.map((candidate) => `${candidate} `), word];
+}
+
+/** Returns the keys that match `word`, or none if the lookup fails or times out. */
+async function knownKeys(word: string, keys: ShellContext['keys']): Promise<readonly string[]> {
+  const timeout = new Promise<string[]>((resolve) => void setTimeout(resolve, COMPLETION_TIMEOUT_MS, []).unref());
+  return Promise.race([keys(readWords(word)?.[0] ?? '', COMPLETIONS_MAX).catch(() => []), timeout]);
+}

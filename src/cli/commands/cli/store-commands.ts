@@ -1,0 +1,332 @@
+import { isUtf8 } from 'node:buffer';
+import { didYouMean, previewValue } from '../../../base/errors.ts';
+import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api.ts';
+import { outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import type { ItemOperations, ShellTransaction } from './transaction.ts';
+import { quoteWordIfNeeded, type StoreRequest } from './words.ts';
+
+/** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
+
+/** The result of a command. */
+export interface StoreResult {
+  /** The human-readable output. */
+  readonly text: string;
+  /** The output for `--json`. */
+  readonly json: unknown;
+  /** False if the item was missing or a precondition did not hold. */
+  readonly isSuccess: boolean;
+  /** The raw value, if the command read exactly one item. */
+  readonly value?: Buffer;
+}
+
+/** The dependencies passed to every command. */
+export interface StoreContext {
+  readonly client: Client;
+  /** The transaction that `begin` opens. */
+  readonly transaction: ShellTransaction;
+  /** Lists the keys that start with `prefix`, quoted for the shell. */
+  keys(prefix: string): Promise<string[]>;
+  /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
+  show(result: Pick<StoreResult, 'text' | 'json'>): void;
+  readonly signal: AbortSignal;
+}
+
+interface StoreCommand {
+  /** Shown in the help, and also parsed to determine the allowed argument count and options. */
+  readonly usage: string;
+  readonly summary: string;
+  readonly example: string;
+  /** The command may run inside a transaction, where `items` operates on that transaction. */
+  readonly isAllowedInTransaction?: true;
+  run(
+    context: StoreContext & { readonly items: ItemOperations },
+    args: readonly (string | Buffer)[],
+    write: SetOptions,
+  ): Promise<StoreResult>;
+}
+
+const OPTION_USAGE = / \[--.*/;
+const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
+
+const COMMANDS: Readonly<Record<string, StoreCommand>> = {
+  get: {
+    usage: 'get <key>...',
+    summary: 'show the value of one or more items',
+    example: 'get a',
+    isAllowedInTransaction: true,
+    async run({ items: store }, args) {
+      const keys = args.map(argumentText);
+      const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
+      const [first] = items;
+      return {
+        text: items.map(({ key, item }) => describeItem(items.length > 1 ? `${key}: ` : '', item)).join('\n'),
+        json: items.length > 1 ? items.map(itemToJson) : first && itemToJson(first),
+        isSuccess: items.every(({ item }) => item !== null),
+        ...(items.length === 1 && first?.item && { value: first.item.value }),
+      };
+    },
+  },
+  set: {
+    usage: 'set <key> <value> [--ttl <seconds> | --keep-ttl]',
+    summary: 'store a value',
+    example: 'set a "hello world" --ttl 60',
+    isAllowedInTransaction: true,
+    async run({ items }, [key, value = ''], write) {
+      await items.set(argumentText(key), value, write);
+      return successOrFailureResult(true, 'stored', '');
+    },
+  },
+  add: {
+    usage: 'add <key> <value> [--ttl <seconds>]',
+    summary: 'store a value only if the key does not exist',
+    example: 'add a hello',
+    isAllowedInTransaction: true,
+    run: async ({ items }, [key, value = ''], write) =>
+      successOrFailureResult(
+        await items.add(argumentText(key), value, write),
+        'stored',
+        'not stored: the key has a value',
+      ),
+  },
+  cas: {
+    usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl]',
+    summary: 'store a value only if the item still has the cas unique that `get` showed',
+    example: 'cas a 1234 hello',
+    run: async ({ client }, [key, unique, value = ''], write) =>
+      successOrFailureResult(
+        await client.cas(argumentText(key), value, argumentText(unique), write),
+        'stored',
+        'not stored: the item has changed or is gone',
+      ),
+  },
+  delete: {
+    usage: 'delete <key>',
+    summary: 'remove an item',
+    example: 'delete a',
+    isAllowedInTransaction: true,
+    run: async ({ items }, [key]) =>
+      successOrFailureResult(await items.delete(argumentText(key)), 'deleted', 'not found'),
+  },
+  incr: {
+    usage: 'incr <key> [<by>] [--ttl <seconds>]',
+    summary: 'increment a counter, which starts at 0',
+    example: 'incr visits 10',
+    isAllowedInTransaction: true,
+    run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), parseAmount(argumentText(by)), write),
+  },
+  decr: {
+    usage: 'decr <key> [<by>] [--ttl <seconds>]',
+    summary: 'decrement a counter, but not below 0',
+    example: 'decr stock',
+    isAllowedInTransaction: true,
+    run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), -parseAmount(argumentText(by)), write),
+  },
+  touch: {
+    usage: 'touch <key> [--ttl <seconds>]',
+    summary: 'set the TTL of an item; without --ttl, the item never expires',
+    example: 'touch a --ttl 60',
+    run: async ({ client }, [key], { ttlSeconds }) =>
+      successOrFailureResult(await client.touch(argumentText(key), ttlSeconds), 'touched', 'not found'),
+  },
+  keys: {
+    usage: 'keys [<prefix>]',
+    summary: 'list all keys, or those with a prefix',
+    example: 'keys session:',
+    async run({ keys }, [prefix]) {
+      const found = await keys(argumentText(prefix));
+      if (found.length === 0) printWildcardHint(argumentText(prefix));
+      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isSuccess: true };
+    },
+  },
+  list: {
+    usage: 'list [<prefix>]',
+    summary: 'show all items, or those with a key prefix, in key order',
+    example: 'list config:',
+    async run({ client, show, signal }, [prefix]) {
+      let count = 0;
+      for (let after: string | undefined; !signal.aborted && !outputClosed.aborted; ) {
+        const page = await client.list(argumentText(prefix), after === undefined ? {} : { after });
+        if (page.size === 0) break;
+        for (const [key, item] of page) show(formatItem(key, item));
+        count += page.size;
+        after = [...page.keys()].at(-1);
+      }
+      if (count === 0) printWildcardHint(argumentText(prefix));
+      return { text: pluralize(count, 'item'), json: { count }, isSuccess: true };
+    },
+  },
+  follow: {
+    usage: 'follow [<prefix>]',
+    summary: 'show all items, or those with a key prefix, then stream their changes until Ctrl-C',
+    example: 'follow config:',
+    async run({ client, show, signal: interrupted }, [prefix]) {
+      const signal = AbortSignal.any([interrupted, outputClosed]);
+      try {
+        const copy = await client.follow(argumentText(prefix), { signal });
+        if (copy.items.size === 0) printWildcardHint(argumentText(prefix));
+        for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
+      } catch (error) {
+        if (!signal.aborted) throw error;
+      }
+      return successOrFailureResult(true, 'stopped', '');
+    },
+  },
+  begin: {
+    usage: 'begin',
+    summary: 'start a transaction: the commands up to `commit` take effect atomically',
+    example: 'begin',
+    async run({ transaction }) {
+      await transaction.begin();
+      return successOrFailureResult(true, 'begun: what you write waits for `commit`', '');
+    },
+  },
+  commit: {
+    usage: 'commit',
+    summary: 'commit the transaction, unless an item that it read has changed',
+    example: 'commit',
+    isAllowedInTransaction: true,
+    run: async ({ transaction }) =>
+      successOrFailureResult(
+        await transaction.commit(),
+        'committed',
+        'nothing was changed, because something that was read has changed',
+      ),
+  },
+  abort: {
+    usage: 'abort',
+    summary: 'discard the transaction',
+    example: 'abort',
+    isAllowedInTransaction: true,
+    async run({ transaction }) {
+      await transaction.abort();
+      return successOrFailureResult(true, 'nothing was changed', '');
+    },
+  },
+  watch: {
+    usage: 'watch',
+    summary: 'show the writes of all clients as they happen, until Ctrl-C',
+    example: 'watch',
+    async run({ client, show, signal }) {
+      await client.watch((change) => {
+        const { timeMs, command, key, status, valueBytes } = change;
+        show({
+          text: `${new Date(timeMs).toISOString()}  ${command} ${formatChangeKey(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
+          json: change,
+        });
+      }, signal);
+      return successOrFailureResult(true, 'stopped', '');
+    },
+  },
+};
+
+export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help'];
+
+/** Runs one command. @throws UsageError, or any RaftkvError from the client */
+export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
+  const { words, ttlSeconds, keepTtl = false, fileValue } = request;
+  const [name = '', ...rest] = words;
+  if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
+  const command = findCommand(name);
+  const args = fileValue === undefined ? rest : [...rest, fileValue];
+  const { min, max, takesTtl, takesKeepTtl, takesFile } = parseUsage(command);
+  const hasInvalidOption =
+    (ttlSeconds !== undefined && !takesTtl) ||
+    (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
+    (fileValue !== undefined && !takesFile);
+  if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
+  const { transaction, client } = context;
+  if (transaction.hasFailed && name !== 'commit' && name !== 'abort')
+    throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
+  if (transaction.items !== null && !command.isAllowedInTransaction)
+    throw new UsageError(`${name} is not allowed in a transaction`);
+  const items = transaction.items ?? client;
+  return command.run({ ...context, items }, args, {
+    ...(ttlSeconds !== undefined && { ttlSeconds }),
+    ...(keepTtl && { keepTtl }),
+  });
+}
+
+function parseUsage({ usage }: StoreCommand) {
+  const [, ...words] = usage.replace(OPTION_USAGE, '').split(' ');
+  return {
+    min: words.filter((word) => word.startsWith('<')).length,
+    max: usage.endsWith('...') ? Number.POSITIVE_INFINITY : words.length,
+    takesTtl: usage.includes('--ttl'),
+    takesKeepTtl: usage.includes('--keep-ttl'),
+    takesFile: words.includes('<value>'),
+  };
+}
+
+/** Returns the help for one command, or a list of all commands. @throws UsageError if there is no such command */
+export function describeCommands(name?: string): string {
+  if (name !== undefined) {
+    const command = findCommand(name);
+    const { usage, summary, example } = command;
+    const file = parseUsage(command).takesFile ? '\n--file <path> reads the value from a file instead.' : '';
+    return `${usage}\n${summary}${file}\nExample: ${example}`;
+  }
+  const rows = Object.values(COMMANDS).map(({ usage, summary }) => [usage, summary] as const);
+  const width = Math.max(...rows.map(([usage]) => usage.length));
+  return rows.map(([usage, summary]) => `${usage.padEnd(width)}  ${summary}`).join('\n');
+}
+
+function findCommand(name: string): StoreCommand {
+  const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined;
+  if (command !== undefined) return command;
+  const suggestion = didYouMean(name, COMMAND_NAMES);
+  throw new UsageError(
+    `there is no command ${previewValue(name)}${suggestion === '' ? `; there are ${COMMAND_NAMES.join(', ')}` : suggestion}`,
+  );
+}
+
+/** Whether the command takes a value and the last of the given words is in the value's position. */
+export function takesValue([name = '', ...args]: readonly string[]): boolean {
+  const { takesFile, max } = parseUsage(findCommand(name));
+  return takesFile && args.length === max;
+}
+
+/** Decodes and quotes the key of a change event, which is percent-encoded. */
+function formatChangeKey(listed: string): string {
+  try {
+    return quoteWordIfNeeded(decodeURIComponent(listed));
+  } catch {
+    return listed;
+  }
+}
+
+function successOrFailureResult(isSuccess: boolean, successText: string, failureText: string): StoreResult {
+  return { text: isSuccess ? successText : failureText, json: { done: isSuccess }, isSuccess };
+}
+
+async function count(items: ItemOperations, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
+  const value = (await items.incr(key, by, write)).toString();
+  // Use a string, because JSON numbers are exact only up to 2^53.
+  return { text: value, json: { value }, isSuccess: true };
+}
+
+function parseAmount(text: string): bigint {
+  if (!/^\d{1,20}$/.test(text)) throw new UsageError(`the amount must be a non-negative integer, not "${text}"`);
+  return BigInt(text);
+}
+
+function describeItem(label: string, item: Item | null): string {
+  if (item === null) return `${label}not found`;
+  const { value, flags, ttlSeconds, unique } = item;
+  const expiry = ttlSeconds === null ? 'never expires' : `expires in ${ttlSeconds} s`;
+  let text = isUtf8(value) ? value.toString() : '(not text: write it to a file, or use --json)';
+  // When listing several items, quote a multiline value so that it cannot be mistaken for the next item.
+  if (label !== '' && text.includes('\n')) text = quoteWordIfNeeded(text);
+  const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
+  return `${label}${text}\n  ${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
+}
+
+function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
+  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, item), json: itemToJson({ key, item }) };
+}
+
+function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
+  if (item === null) return { key, found: false };
+  const { value, ...rest } = item;
+  const encoding = isUtf8(value) ? 'utf8' : 'base64';
+  return { key, found: true, value: value.toString(encoding), encoding, ...rest };
+}

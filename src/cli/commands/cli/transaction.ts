@@ -1,0 +1,119 @@
+import type { Client, Transaction } from '../../../client/api.ts';
+import { UsageError } from '../../terminal/output.ts';
+
+/** The single-item operations that work both inside and outside a transaction. */
+export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
+
+interface OpenTransaction {
+  readonly items: ItemOperations;
+  /** Lets the transaction callback return, which commits the writes. */
+  readonly commit: () => void;
+  readonly abortController: AbortController;
+  /** Resolves to false on a conflict, that is, if an item that was read has changed. */
+  readonly outcome: Promise<boolean>;
+}
+
+/** Adapts the callback-based `Client.transact` to the shell's `begin`, `commit` and `abort` commands. */
+export class ShellTransaction {
+  readonly #client: Client;
+  /** `failed` lasts until `commit` or `abort`, so that the remaining lines do not run outside the transaction. */
+  #state: OpenTransaction | 'failed' | 'none' = 'none';
+
+  constructor(client: Client) {
+    this.#client = client;
+  }
+
+  /** Null unless a transaction is open and has not failed. */
+  get items(): ItemOperations | null {
+    return typeof this.#state === 'object' ? this.#state.items : null;
+  }
+
+  get hasFailed(): boolean {
+    return this.#state === 'failed';
+  }
+
+  /** Aborts the transaction that a failed line belonged to or tried to start. Returns whether there was one. */
+  async handleFailedLine(line: string): Promise<boolean> {
+    if (this.items !== null) await this.abort();
+    else if (this.hasFailed || !/^\s*begin\b/.test(line)) return false;
+    this.#state = 'failed';
+    return true;
+  }
+
+  /** @throws RaftkvError see `Client.transact` */
+  async begin(): Promise<void> {
+    const stop = new AbortController();
+    let commit = () => {};
+    const committed = new Promise<void>((resolve) => {
+      commit = resolve;
+    });
+    let begin = (_: ItemOperations) => {};
+    const begun = new Promise<ItemOperations>((resolve) => {
+      begin = resolve;
+    });
+    let runs = 0;
+    const work = async (transaction: Transaction) => {
+      // `transact` reruns the callback after a conflict, but the user's commands cannot be replayed.
+      if (++runs > 1) return false;
+      begin(itemOperations(transaction));
+      await committed;
+      return true;
+    };
+    const outcome = this.#client.transact(work, { signal: stop.signal });
+    const items = await Promise.race([begun, outcome.then(() => null)]);
+    if (items !== null) this.#state = { items, commit, abortController: stop, outcome };
+  }
+
+  /** Returns false if an item that was read has changed. @throws UsageError; RaftkvError see `Client.transact` */
+  commit(): Promise<boolean> {
+    const open = this.#takeOpenTransaction();
+    if (open === 'failed') throw new UsageError('nothing was changed, because a line of the transaction failed');
+    open.commit();
+    return open.outcome;
+  }
+
+  /** @throws UsageError if no transaction is open */
+  async abort(): Promise<void> {
+    const open = this.#takeOpenTransaction();
+    if (open === 'failed') return;
+    open.abortController.abort();
+    await open.outcome.catch(() => {});
+  }
+
+  #takeOpenTransaction(): OpenTransaction | 'failed' {
+    const open = this.#state;
+    if (open === 'none') throw new UsageError('no transaction is open; start one with `begin`');
+    this.#state = 'none';
+    return open;
+  }
+}
+
+function itemOperations(transaction: Transaction): ItemOperations {
+  const { getItem } = transaction;
+  return {
+    getItem,
+    async set(key, value, options) {
+      transaction.set(key, value, options);
+    },
+    async add(key, value, options) {
+      if ((await getItem(key)) !== null) return false;
+      transaction.set(key, value, options);
+      return true;
+    },
+    async delete(key) {
+      if ((await getItem(key)) === null) return false;
+      transaction.delete(key);
+      return true;
+    },
+    async incr(key, by = 1, options) {
+      const item = await getItem(key);
+      const text = item?.value.toString() ?? '0';
+      if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is not a number`);
+      const sum = BigInt(text.trim()) + BigInt(by);
+      const value = sum < 0n ? 0n : BigInt.asUintN(64, sum);
+      const { flags, ttlSeconds } = item ?? { flags: 0, ttlSeconds: options?.ttlSeconds ?? null };
+      transaction.set(key, `${value}`, { flags, ...(ttlSeconds !== null && { ttlSeconds: Math.max(1, ttlSeconds) }) });
+      return value;
+    },
+  };
+}

@@ -1,0 +1,93 @@
+import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
+import { systemClock, systemRandom } from '../../../base/clock.ts';
+import { parseAddress } from '../../../client/arguments.ts';
+import type { NodeAddress } from '../../../client/nodes/connection.ts';
+import { createSender, type Sender } from '../../../client/nodes/failover.ts';
+import type { Config } from '../../../config/schema.ts';
+import { identityCheck, readLogin } from '../../admin/admin-client.ts';
+import { withAnyNode } from '../../admin/any-node.ts';
+import { createVerifyingDial } from '../../admin/cluster-check.ts';
+import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
+import { UsageError } from '../../terminal/output.ts';
+
+/** Connection setup for the source and the target of `raftkv copy`. */
+
+export interface SourceOptions {
+  /** The source's address, as host:port. */
+  readonly from: string;
+  readonly fromAuthFile?: string;
+  /** The path of a CA file, or true to use the CA from the cluster configuration. */
+  readonly fromTls?: string | true;
+}
+
+/** Long enough for a copy to survive the restart of a target node. */
+const TARGET_TIMEOUT_MS = 60_000;
+const NODE_TIMEOUT_MS = 3_000;
+
+/** @throws UsageError if `from` is not a valid address; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
+export async function loadSourceAccess(
+  { from, fromAuthFile, fromTls }: SourceOptions,
+  config: Config,
+): Promise<ServerAccess> {
+  const login = fromAuthFile === undefined ? null : await readLogin(fromAuthFile);
+  return {
+    address: parseSourceAddress(from),
+    login: login && `${login.user} ${login.password}`,
+    tls: fromTls === undefined ? null : await sourceTls(fromTls, config),
+  };
+}
+
+function parseSourceAddress(from: string): NodeAddress {
+  try {
+    return parseAddress(from);
+  } catch {
+    throw new UsageError(`--from: "${from}" is not a valid address; use host:port, as in 10.0.0.1:11211`);
+  }
+}
+
+/**
+ * Also accepts this cluster's node certificates, which an older cluster may share and which need not match the host.
+ */
+async function sourceTls(fromTls: string | true, config: Config): Promise<ConnectionOptions> {
+  const { readCaBundle, readOperatorTls } = await import('../../../config/tls-files.ts');
+  const own = fromTls === true ? {} : { ca: readCaBundle(fromTls) };
+  if (config.tls === undefined) return own;
+  return {
+    ...readOperatorTls(config.tls, config),
+    ...own,
+    checkServerIdentity: (host, certificate) =>
+      identityCheck(config.cluster, config.nodes)(host, certificate) && checkServerIdentity(host, certificate),
+  };
+}
+
+export function connectNodes(nodes: readonly ServerAccess[]): Sender {
+  const [{ tls, login } = { tls: null, login: null }] = nodes;
+  return createSender({
+    nodes: nodes.map(({ address }) => address),
+    tls,
+    login,
+    timeoutMs: TARGET_TIMEOUT_MS,
+    nodeTimeoutMs: NODE_TIMEOUT_MS,
+    clock: systemClock,
+    random: systemRandom,
+    hasSession: false,
+    dial: createVerifyingDial(nodes),
+  });
+}
+
+/**
+ * Reads the size limits and the store's size from a running node, because the operator's configuration file may have
+ * different values.
+ * @throws RaftkvError see `withAnyNode`
+ */
+export function readLimits(nodes: readonly ServerAccess[]) {
+  return withAnyNode(nodes, async (server) => {
+    const stats = await readStats(server, 'stats');
+    const settings = await readStats(server, 'stats settings');
+    return {
+      storeBytes: Number(stats.get('bytes')),
+      storeBytesMax: Number(stats.get('limit_maxbytes')),
+      itemBytesMax: Number(settings.get('item_size_max')),
+    };
+  });
+}

@@ -1,0 +1,118 @@
+import { randomUUID } from 'node:crypto';
+import { RaftkvError } from '../../../base/errors.ts';
+import { bytesText } from '../../../base/format.ts';
+import { KEY_BYTES_MAX } from '../../../kv/operations/batch.ts';
+import { loadNodeAccess } from '../../admin/client-access.ts';
+import { loadClientConfig } from '../../admin/client-config.ts';
+import { verifyCluster } from '../../admin/cluster-check.ts';
+import { parsePrefix } from '../../admin/listing.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
+import { LineFile } from '../../files/line-file.ts';
+import { EXIT_FAILURE, EXIT_OK, print, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { createProgressLine } from '../../terminal/progress-line.ts';
+import { connectNodes, loadSourceAccess, readLimits, type SourceOptions } from './access.ts';
+import { openItemReader } from './item-reader.ts';
+import { type CopyJob, listItems } from './listing.ts';
+import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from './report.ts';
+import { copyItems, type Logins, newCounts } from './run.ts';
+import { type CopyTarget, createTarget } from './target.ts';
+
+/**
+ * `raftkv copy`: imports the items of a memcached server or another raftkv cluster.
+ *
+ *   list the source's keys ─▶ temporary file ─▶ read values in batches ─▶ store each unless the target's is newer
+ */
+
+export interface CopyOptions extends SourceOptions {
+  readonly config: string;
+  readonly prefix?: string;
+  readonly overwrite: boolean;
+  readonly dryRun: boolean;
+  readonly json: boolean;
+}
+
+/** Returns the exit code, which indicates failure if the target is missing any item that it should have. */
+export async function copyCommand(options: CopyOptions): Promise<number> {
+  const prefix = parsePrefix(options.prefix);
+  const config = loadClientConfig(options.config);
+  const source = await loadSourceAccess(options, config);
+  const nodes = await loadNodeAccess(config);
+  await verifyCluster(nodes);
+  const file = new LineFile();
+  const sender = connectNodes(nodes);
+  const stop = new AbortController();
+  const interrupt = () => stop.abort();
+  // The first Ctrl-C finishes the in-flight items and prints the summary. The second exits immediately.
+  process.once('SIGINT', interrupt);
+  try {
+    const target = createTarget(sender, options.overwrite, options.dryRun);
+    const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
+    if (!options.dryRun)
+      await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
+    const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
+    const job = { source, prefix, file, itemBytesMax, logins, signal: stop.signal };
+    const run = await runCopy(job, target, storeBytesMax, options, config.cluster);
+    if (run.listed === 0) printWildcardHint(options.prefix);
+    return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
+  } finally {
+    process.off('SIGINT', interrupt);
+    sender.close();
+    file.close();
+  }
+}
+
+async function runCopy(
+  job: CopyJob & Logins,
+  target: CopyTarget,
+  storeBytesMax: number,
+  { from, dryRun: isDryRun, json }: CopyOptions,
+  cluster: string,
+): Promise<CopySummary> {
+  const progress = createProgressLine(process.stderr);
+  const neededBytes = await listItems(job, (what) => progress.show('listing', what));
+  progress.end();
+  if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
+  if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);
+
+  const counts = newCounts();
+  const startMs = performance.now();
+  const runSoFar = (): CopySummary => {
+    const seconds = (performance.now() - startMs) / 1000;
+    return { from, to: cluster, counts, listed: job.file.lineCount, seconds, isDryRun };
+  };
+  try {
+    await copyItems(job, target, counts, () => progress.show('copying', describeProgress(runSoFar())));
+  } finally {
+    progress.end();
+    // Print the summary even after a failure: the copied items remain, and another run resumes from there.
+    print(json ? `${JSON.stringify(summaryToJson(runSoFar()))}\n` : `${describeRun(runSoFar())}\n`);
+  }
+  return runSoFar();
+}
+
+/** @throws UsageError if the source is the target, where --overwrite would copy each item onto itself */
+async function rejectSelfCopy(source: ServerAccess, target: CopyTarget, prefix: string, what: string): Promise<void> {
+  // The user may have access to the prefix only.
+  const key = `${prefix}raftkv-copy:${randomUUID()}`;
+  // Without the check, the worst case is a copy that rewrites the items with their own contents.
+  if (key.length > KEY_BYTES_MAX) return;
+  const reader = await openItemReader(source);
+  try {
+    const name = reader.encodeKey(key);
+    if (name === null) return;
+    await target.withTemporaryItem(name, async (value) => {
+      const [found] = await reader.read([{ key, name, expiresAt: null, itemBytes: 0 }]);
+      if (found?.value.toString() === value) throw new UsageError(what);
+    });
+  } finally {
+    reader.close();
+  }
+}
+
+function targetTooSmallError(neededBytes: number, storeBytesMax: number): RaftkvError {
+  return new RaftkvError(
+    'REQUEST_REFUSED',
+    `the items need ${bytesText(neededBytes)}, and the target holds at most ${bytesText(storeBytesMax)}; nothing was copied`,
+    'Raise limits.storeBytesMax on all nodes, and give them enough memory: see docs/guides/sizing.md.',
+  );
+}

@@ -1,0 +1,131 @@
+import { createReadStream, statSync } from 'node:fs';
+import { RaftkvError } from '../../../base/errors.ts';
+import { bytesText, countText } from '../../../base/format.ts';
+import { loadNodeAccess } from '../../admin/client-access.ts';
+import { loadClientConfig } from '../../admin/client-config.ts';
+import { verifyCluster } from '../../admin/cluster-check.ts';
+import { LineFile } from '../../files/line-file.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../../terminal/output.ts';
+import { createDelayedProgressLine, type ProgressLine } from '../../terminal/progress-line.ts';
+import { beforeInterruption, onFirstInterruption } from '../../terminal/signals.ts';
+import { connectNodes, readLimits } from '../copy/access.ts';
+import type { ImportFormat } from './dump-formats.ts';
+import { ImportInput } from './input.ts';
+import { describeImport, type ImportSummary, importJson, isComplete } from './report.ts';
+import { type ImportJob, OutcomeTally, planImport, writeItems } from './run.ts';
+import { ImportTarget } from './target.ts';
+
+/**
+ * `raftkv import`: loads an export or a dump into a running cluster. Only the last step changes anything.
+ *
+ *   validate every line ─▶ compare with the cluster, check permissions and free space ─▶ write
+ */
+
+export interface ImportOptions {
+  readonly config: string;
+  readonly format: ImportFormat;
+  readonly overwrite: boolean;
+  readonly dryRun: boolean;
+  readonly json: boolean;
+}
+
+const STANDARD_INPUT = '-';
+
+/** Returns the exit code. @throws RaftkvError IMPORT_INVALID, REQUEST_REFUSED, ACCESS_REFUSED and others; UsageError */
+export async function importCommand(file: string, options: ImportOptions): Promise<number> {
+  const config = loadClientConfig(options.config);
+  const nodes = await loadNodeAccess(config);
+  await verifyCluster(nodes);
+  const { itemBytesMax } = await readLimits(nodes);
+  const writes = new LineFile();
+  const sender = connectNodes(nodes);
+  const name = file === STANDARD_INPUT ? 'the input' : file;
+  const input = new ImportInput({ name, format: options.format, itemBytesMax });
+  const progress = createDelayedProgressLine();
+  const job: ImportJob = {
+    target: new ImportTarget(sender, config.authFile !== undefined),
+    shouldOverwrite: options.overwrite,
+    writes,
+    tally: new OutcomeTally(),
+  };
+  const summaryOf = (tally: OutcomeTally) => ({
+    cluster: config.cluster,
+    items: input.distinctKeyCount,
+    tally,
+    isDryRun: options.dryRun,
+  });
+  const report = (summary: ImportSummary) => {
+    progress.end();
+    print(options.json ? jsonText(importJson(summary)) : describeImport(summary));
+  };
+  const unwatch = beforeInterruption(() => {
+    progress.end();
+    printError('raftkv: interrupted; nothing was imported');
+  });
+  try {
+    await input.load(openInput(file), () =>
+      progress.show('validating', `validating: ${countText(input.distinctKeyCount)} items`),
+    );
+    progress.end();
+    for (const warning of input.warnings.messages()) printError(`raftkv: warning: ${warning}`);
+    const planned = new OutcomeTally();
+    const growthBytes = await planImport(job, input.items(), planned, () =>
+      progress.show(
+        'comparing',
+        `comparing: ${countText(planned.total)} of ${countText(input.distinctKeyCount)} items`,
+      ),
+    ).catch(addNothingImported);
+    input.close();
+    requireCapacity(growthBytes, await readLimits(nodes));
+    unwatch();
+    const summary = summaryOf(options.dryRun ? planned : job.tally);
+    // Report after a failure too, because the items that were written remain.
+    await (options.dryRun ? Promise.resolve() : writeUntilInterrupted(job, input.distinctKeyCount, progress)).finally(
+      () => report(summary),
+    );
+    return isComplete(summary) ? EXIT_OK : EXIT_FAILURE;
+  } finally {
+    unwatch();
+    progress.end();
+    sender.close();
+    input.close();
+    job.writes.close();
+  }
+}
+
+function openInput(file: string): AsyncIterable<Buffer> {
+  if (file === STANDARD_INPUT) {
+    if (!process.stdin.isTTY) return process.stdin;
+    throw new UsageError('expected JSON Lines on standard input, as in `gunzip -c FILE | raftkv import -`');
+  }
+  if (statSync(file).isDirectory()) throw new UsageError(`${file} is a directory, not a file`);
+  return createReadStream(file);
+}
+
+/** The first signal lets the writes in flight finish, so that the summary is exact. The second exits immediately. */
+async function writeUntilInterrupted(job: ImportJob, items: number, progress: ProgressLine): Promise<void> {
+  const stop = new AbortController();
+  const unwatch = onFirstInterruption(() => stop.abort());
+  try {
+    await writeItems(job, stop.signal, () =>
+      progress.show('writing', `writing: ${countText(job.tally.total)} of ${countText(items)} items`),
+    );
+  } finally {
+    unwatch();
+  }
+}
+
+function addNothingImported(error: unknown): never {
+  if (!(error instanceof RaftkvError)) throw error;
+  throw new RaftkvError(error.code, `${error.message}; nothing was imported`, error.remedy, error);
+}
+
+function requireCapacity(growthBytes: number, limits: { storeBytes: number; storeBytesMax: number }): void {
+  const freeBytes = Math.max(0, limits.storeBytesMax - limits.storeBytes);
+  if (growthBytes <= freeBytes) return;
+  throw new RaftkvError(
+    'REQUEST_REFUSED',
+    `the items need ${bytesText(growthBytes)}, but the store has ${bytesText(freeBytes)} free; nothing was imported`,
+    'Raise limits.storeBytesMax on all nodes, or remove items. `raftkv usage` shows what takes the space.',
+  );
+}

@@ -1,0 +1,107 @@
+import { RaftkvError } from '../../../base/errors.ts';
+import { joinWithCrlf } from '../../../client/items.ts';
+import type { Sender } from '../../../client/nodes/failover.ts';
+import type { Reply } from '../../../client/nodes/reply-reader.ts';
+import { absoluteExptime, base64Key } from '../../../memcached/encoding.ts';
+import { FLAG_UNSUPPORTED, parseListingLine } from '../../admin/listing.ts';
+import { expirySeconds, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
+import { explainFullStore } from '../copy/target.ts';
+
+/** The requests that `raftkv import` sends to the cluster. */
+
+/** An item in the cluster, compared with the one to import. */
+export interface ExistingItem {
+  readonly cas: string;
+  readonly valueBytes: number;
+  readonly isIdentical: boolean;
+}
+
+const LIST_LAST_LINE_PATTERN = /^EN/;
+const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
+/** The error of an expiration time that is derived from a remaining TTL, which is rounded and read a little later. */
+const TTL_TOLERANCE_SECONDS = 2;
+
+export class ImportTarget {
+  readonly #sender: Sender;
+  #expiryFlag: 'e' | 't' = 'e';
+  #canCheckPermissions: boolean;
+
+  /** @param canCheckPermissions whether the cluster might deny a write */
+  constructor(sender: Sender, canCheckPermissions: boolean) {
+    this.#sender = sender;
+    this.#canCheckPermissions = canCheckPermissions;
+  }
+
+  /**
+   * Returns null if the key does not exist. Avoids `mg`, which could win the right to recache a stale item.
+   * @throws RaftkvError see `Sender.send`
+   */
+  async find(item: PortableItem): Promise<ExistingItem | null> {
+    const key = base64Key(item.key);
+    // Most keys of an import are new, and `me` is much cheaper than a listing.
+    if ((await this.#sender.send([key], joinWithCrlf([`me ${key} b`]), 'read')).line === 'EN') return null;
+    const [reply] = await this.#listExactKey(key);
+    const value = reply?.values.get('');
+    if (reply === undefined || value === undefined) return null;
+    const { cas, flags, expiresAtMs } = parseListingLine(reply.line);
+    const [found, wanted] = [exptimeOf(expiresAtMs), exptimeOf(item.expiresAtMs)];
+    const isSameExpiry = Math.abs(found - wanted) <= (this.#expiryFlag === 'e' ? 0 : TTL_TOLERANCE_SECONDS);
+    return {
+      cas,
+      valueBytes: value.length,
+      isIdentical: isSameExpiry && flags === item.flags && value.equals(item.value),
+    };
+  }
+
+  /**
+   * Returns false if the key has changed since it was looked up. The write is always conditional, because a plain `set`
+   * that a full store rejects would delete the old value.
+   * @param cas the CAS value of the item to replace; null if the key must not exist
+   * @throws RaftkvError REQUEST_REFUSED if the store is full; see `Sender.send`
+   */
+  async write({ key, value, flags, expiresAtMs }: PortableItem, cas: string | null): Promise<boolean> {
+    const name = base64Key(key);
+    const line = `ms ${name} ${value.length} b F${flags} T${exptimeOf(expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
+    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'repeatable').catch(explainFullStore);
+    return reply.line === 'HD';
+  }
+
+  /**
+   * Checks that the user may write `keys`, with a transaction whose two conditions contradict each other. The node
+   * authorizes all of its commands, but it can never commit.
+   * @throws RaftkvError ACCESS_REFUSED
+   */
+  async checkWritable(keys: readonly string[]): Promise<void> {
+    // Transactions have no base64 keys.
+    const names = keys.filter((key) => !NOT_IN_TEXT_KEY.test(key));
+    const [first] = names;
+    if (!this.#canCheckPermissions || first === undefined) return;
+    const commands = ['begin', `check ${first} 0`, `check ${first} 1`, ...names.map((name) => `touch ${name} 0`)];
+    const body = `${commands.join('\r\n')}\r\n`;
+    const shape = { lastLine: COMMIT_LAST_LINE_PATTERN, numberAt: body.length };
+    try {
+      await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'repeatable', shape);
+    } catch (error) {
+      if (!(error instanceof RaftkvError) || error.code !== 'NOT_DONE') throw error;
+      // A cluster without transactions is too old to have permissions. If it is down instead, the next request fails.
+      this.#canCheckPermissions = false;
+    }
+  }
+
+  async #listExactKey(key: string): Promise<readonly Reply[]> {
+    const flag = this.#expiryFlag;
+    try {
+      const request = joinWithCrlf([`list ${key} o b v f ${flag}`]);
+      return (await this.#sender.send([key], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN })).before ?? [];
+    } catch (error) {
+      if (flag === 't' || !(error instanceof RaftkvError) || !error.message.includes(FLAG_UNSUPPORTED)) throw error;
+      this.#expiryFlag = 't';
+      return this.#listExactKey(key);
+    }
+  }
+}
+
+/** Returns the exptime for an expiration time in the future: a Unix time, or 0 for never. */
+function exptimeOf(expiresAtMs: number): number {
+  return absoluteExptime(expirySeconds(expiresAtMs));
+}

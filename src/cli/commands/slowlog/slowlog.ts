@@ -1,0 +1,29 @@
+import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
+import { loadOperatorAccess } from '../../admin/admin-client.ts';
+import { loadClientConfig } from '../../admin/client-config.ts';
+import { jsonText, print } from '../../terminal/output.ts';
+import { queryNodes } from './query-nodes.ts';
+import { describeClients, describeSlowLog, mergeClients, mergeSlowLogs } from './report.ts';
+
+/** `raftkv slowlog`: shows the slow requests and stalls of all nodes or, with `--clients`, their busiest clients. */
+
+export interface SlowlogOptions {
+  readonly config: string;
+  readonly node?: number;
+  readonly clients: boolean;
+  readonly limit: number;
+  readonly json: boolean;
+}
+
+/** @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED; UsageError */
+export async function slowlogCommand({ node, clients, limit, json, ...options }: SlowlogOptions): Promise<void> {
+  const config = loadClientConfig(options.config);
+  const scope = { config, access: await loadOperatorAccess(config), node };
+  if (clients) {
+    const report = mergeClients(await queryNodes<ClientsBody>(scope, '/clients', 'clients'));
+    print(json ? jsonText(report) : describeClients(report));
+  } else {
+    const report = mergeSlowLogs(await queryNodes<SlowLogBody>(scope, '/slowlog', 'requests'), limit);
+    print(json ? jsonText(report) : describeSlowLog(report));
+  }
+}

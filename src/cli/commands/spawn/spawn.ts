@@ -1,0 +1,150 @@
+import { existsSync } from 'node:fs';
+import { styleText } from 'node:util';
+import { type Clock, systemClock } from '../../../base/clock.ts';
+import { RaftkvError } from '../../../base/errors.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { loadConfig, nodeDirectory } from '../../../config/load.ts';
+import type { Config } from '../../../config/schema.ts';
+import { describeLiveLockHolder } from '../../../offline/directory.ts';
+import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../../terminal/log.ts';
+import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
+import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
+import { installSignalHandlers } from '../../terminal/signals.ts';
+import { createLocalCluster, ignoreInGit } from '../init.ts';
+import { describeCluster, pageAddress, type SpawnedCluster } from './spawned-cluster.ts';
+import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
+import { type ChildId, childName } from './supervisor.ts';
+import { TerminalLog } from './terminal-log.ts';
+
+/** `raftkv spawn`: runs a whole cluster on this machine until Ctrl-C or SIGTERM. */
+
+const NODE_COLORS = ['cyan', 'magenta', 'yellow', 'green', 'blue', 'red'] as const;
+const SPAWNER_NAME = 'raftkv';
+
+/**
+ * Resolves once the node processes have been started.
+ * @param script the CLI's entry point, which is forked for each node
+ * @param isDefault whether `config` is the default path rather than the user's choice; a missing file is created only
+ * in that case
+ */
+export async function spawnCommand(given: CommonOptions, script: string, isDefault: boolean): Promise<void> {
+  const isNew = isDefault && !existsSync(given.config);
+  const options = isNew ? { ...given, config: LOCAL_CONFIG_FILE } : given;
+  if (isNew) await createLocalCluster(LOCAL_CONFIG_FILE);
+  const { config, file, warnings } = loadConfig({ file: options.config, environment: process.env, flags: options });
+  const onTerminal = process.stdout.isTTY === true;
+  const format = onTerminal ? await terminalFormat(config) : jsonFormat;
+  const { write } = createOutput();
+  const show = (line: string, source: LineSource) => write(format(line, source));
+  const isVerbose = (): boolean => logger.isLevelEnabled('debug');
+  const terminalLog = onTerminal ? new TerminalLog({ clock: systemClock, isVerbose, show }) : null;
+  const onLine = terminalLog?.write.bind(terminalLog) ?? show;
+  const ownOutput = { write: (line: string) => onLine(line.trimEnd(), { nodeId: 0, stream: 'stdout' }) };
+  const logger = createLogger(config.logLevel, {}, ownOutput);
+  for (const warning of warnings) logger.warn({}, warning);
+
+  if (isDefault && options.config === LOCAL_CONFIG_FILE) {
+    const what = isNew ? 'created' : 'using';
+    logger.info({}, `no cluster.json here: ${what} ${LOCAL_CONFIG_FILE}; data in ${config.dataDir}`);
+  }
+  await requireClusterStopped(config, systemClock, logger);
+  ignoreInGit(config.dataDir);
+  if (config.archive !== undefined) ignoreInGit(config.archive.dir);
+
+  if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
+  const spawner = startSpawner({
+    config,
+    script,
+    argumentsFor: (id) =>
+      id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
+    clock: systemClock,
+    logger,
+    onLine,
+    onServing(view) {
+      terminalLog?.enter('serving');
+      if (onTerminal) write(describeCluster(config, view, options.config));
+      else logger.info(servingFields(config, view), 'the cluster is serving');
+    },
+    onAllFailedToStart() {
+      logger.error({}, 'no node can start; exiting');
+      process.exit(EXIT_FAILURE);
+    },
+  });
+
+  let stopping = false;
+  const stop = async (reason: string) => {
+    if (stopping) {
+      logger.warn({}, `${reason} again: killing all nodes`);
+      spawner.kill();
+      return;
+    }
+    stopping = true;
+    terminalLog?.enter('stopping');
+    // The terminal has echoed ^C without a line break.
+    if (onTerminal && reason === 'SIGINT') write('\n');
+    logger.info({ reason }, `stopping all nodes; ${onTerminal ? 'press Ctrl-C' : 'repeat the signal'} to kill them`);
+    const clean = await spawner.stop();
+    logger.info({}, clean ? 'all nodes stopped' : 'all nodes stopped, but not all of them cleanly');
+    process.exit(clean ? EXIT_OK : EXIT_FAILURE);
+  };
+  const reload = () => {
+    reloadLogLevel(logger, options);
+    spawner.reload();
+  };
+  installSignalHandlers((reason) => void stop(reason), reload);
+  // The reader has closed the pipe, as in `raftkv spawn | head`.
+  process.stdout.once('error', () => void stop('closed output'));
+}
+
+function archiverArguments(file: string, { logLevel }: CommonOptions): string[] {
+  return ['archive', 'run', '--config', file, ...(logLevel === undefined ? [] : ['--log-level', logLevel])];
+}
+
+/** How long to wait for a previous cluster to exit. A node whose spawner was killed shuts down within 5 s. */
+const STOPPING_MS_MAX = 6_000;
+const STOPPING_CHECK_INTERVAL_MS = 250;
+
+/**
+ * Guards against starting the same cluster twice. Resolves as soon as any node's data directory is unlocked, which is
+ * normally immediately.
+ * @throws RaftkvError DATA_DIR_LOCKED if all data directories stay locked
+ */
+export async function requireClusterStopped(config: Config, clock: Clock, logger: Logger): Promise<void> {
+  for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {
+    const holders = config.nodes.map(({ id }) => describeLiveLockHolder(nodeDirectory(config, id)));
+    if (holders.includes(null)) return;
+    const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]}`;
+    if (waitedMs >= STOPPING_MS_MAX) {
+      const remedy = 'Use the running cluster (see `raftkv status`), or stop it first.';
+      throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
+    }
+    if (waitedMs === 0) logger.warn({}, `${what}; waiting ${STOPPING_MS_MAX / 1000} s in case it is stopping`);
+    await new Promise<void>((resolve) => void clock.after(STOPPING_CHECK_INTERVAL_MS, resolve));
+  }
+}
+
+function servingFields(config: Config, view: SpawnedCluster): object {
+  const nodes = config.nodes.map(({ id, host, clientPort, peerPort, adminPort, httpPort }) => ({
+    id,
+    host,
+    clientPort,
+    peerPort,
+    adminPort,
+    httpPort,
+    state: view.stateOf(id),
+  }));
+  return { cluster: config.cluster, leader: view.leader, page: pageAddress(config, view), nodes };
+}
+
+async function terminalFormat({ nodes, archive }: Config): Promise<LineFormat> {
+  const useColors = supportsColor(process.stdout);
+  const nameOf = (nodeId: ChildId) => (nodeId === 0 ? SPAWNER_NAME : childName(nodeId));
+  const ids: ChildId[] = [0, ...nodes.map(({ id }) => id), ...(archive ? ['archiver' as const] : [])];
+  const width = Math.max(...ids.map((id) => nameOf(id).length));
+  const pretty = await createPretty(useColors);
+  return prettyFormat(pretty, (nodeId) => {
+    const prefix = `${nameOf(nodeId).padEnd(width)} | `;
+    const color = NODE_COLORS[nodes.findIndex(({ id }) => id === nodeId) % NODE_COLORS.length];
+    return useColors && color !== undefined ? styleText(color, prefix) : prefix;
+  });
+}

@@ -1,0 +1,119 @@
+import { hostAndPort } from '../../../base/addresses.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { shellQuote } from '../../../base/errors.ts';
+import { printable } from '../../../base/logger.ts';
+import type { Config, NodeConfig } from '../../../config/schema.ts';
+import { formatTable } from '../../terminal/output.ts';
+import type { Supervisor } from './supervisor.ts';
+
+/**
+ * Aggregates the states that the spawned nodes report, detects when the cluster is serving, and formats its summary.
+ */
+
+/** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
+const STRAGGLER_WAIT_MS_MAX = 1_500;
+
+export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid'>;
+
+/** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
+export class SpawnedCluster {
+  readonly #nodes: ReadonlyMap<number, SpawnedNode>;
+  readonly #clock: Clock;
+  readonly #onServing: () => void;
+  #hasAnnouncedServing = false;
+  #cancelWait: (() => void) | undefined;
+
+  constructor(nodes: ReadonlyMap<number, SpawnedNode>, clock: Clock, onServing: () => void) {
+    this.#nodes = nodes;
+    this.#clock = clock;
+    this.#onServing = onServing;
+  }
+
+  /** The leader reported for the highest term; 0 if none is known. */
+  get leader(): number {
+    const known = [...this.#nodes.values()].map(({ leadership }) => leadership).filter(({ leader }) => leader !== 0);
+    return known.sort((a, b) => b.term - a.term)[0]?.leader ?? 0;
+  }
+
+  stateOf(nodeId: number): Supervisor['state'] {
+    return this.#nodes.get(nodeId)?.state ?? 'down';
+  }
+
+  pidOf(nodeId: number): number | undefined {
+    return this.#nodes.get(nodeId)?.pid;
+  }
+
+  close(): void {
+    this.#hasAnnouncedServing = true;
+    this.#cancelWait?.();
+  }
+
+  /**
+   * Calls `onServing` if the cluster is now serving. Must be called whenever a node's state changes.
+   * @param hasTimedOut whether the wait for the remaining nodes has expired
+   */
+  checkServing(hasTimedOut = false): void {
+    if (hasTimedOut) this.#cancelWait = undefined;
+    const members = [...this.#nodes.values()].filter(({ state }) => state !== 'removed');
+    const serving = members.filter(({ state }) => state === 'serving').length;
+    if (this.#hasAnnouncedServing || serving <= members.length / 2) return;
+    if (serving < members.length && !hasTimedOut) {
+      this.#cancelWait ??= this.#clock.after(STRAGGLER_WAIT_MS_MAX, () => this.checkServing(true));
+      return;
+    }
+    this.close();
+    this.#onServing();
+  }
+}
+
+/** Formats the node table and sample commands for a terminal. `file` is the path of the configuration. */
+export function describeCluster(config: Config, view: SpawnedCluster, file: string): string {
+  const leader = view.leader;
+  const hasHttp = config.nodes.some(({ httpPort }) => httpPort !== undefined);
+  const rows = config.nodes.map((node) => [
+    String(node.id),
+    String(view.pidOf(node.id) ?? '-'),
+    hostAndPort(node.host, node.clientPort),
+    String(node.peerPort),
+    String(node.adminPort),
+    ...(hasHttp ? [String(node.httpPort ?? '')] : []),
+    node.id === leader ? 'leads' : view.stateOf(node.id) === 'serving' ? 'follows' : view.stateOf(node.id),
+  ]);
+  const table = formatTable([['node', 'pid', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
+  // The netcat example does not work with TLS or passwords.
+  const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
+  const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
+  const option = `--config ${shellQuote(file)}`;
+  const tryIt = isOpen && node !== undefined ? sampleLine(node) : `raftkv cli set a hello ${option}`;
+  const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
+  return `
+Cluster ${config.cluster} is serving.
+
+${indent(table)}
+
+Config:   ${printable(file)}
+Data:     ${printable(config.dataDir)}
+Watch it: ${watchIt}
+Try it:
+${indent(tryIt)}
+
+Press Ctrl-C to stop. The data is kept.
+
+`;
+}
+
+/** Returns the URL of a serving node's live page, or null if there is none or it requires a client certificate. */
+export function pageAddress(config: Config, view: SpawnedCluster): string | null {
+  const security = config.tls?.admin ?? 'plain';
+  const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
+  if (security === 'mutual' || node === undefined) return null;
+  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.adminPort)}/`;
+}
+
+function sampleLine({ host, clientPort }: NodeConfig): string {
+  return `printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc ${host} ${clientPort}`;
+}
+
+function indent(text: string): string {
+  return text.replaceAll(/^/gm, '  ');
+}

@@ -1,0 +1,68 @@
+import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
+import { replyError, withAnyNode } from '../../admin/any-node.ts';
+import { type ListingEntry, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
+import { keepLargest, PrefixTree, type PrefixUsage } from './prefix-tree.ts';
+
+/** Measures what fills the store, from a listing of keys and sizes. It requests one page at a time. */
+
+/** What to look at, and in how much detail. */
+export interface Scope {
+  /** A latin1 string (one character per byte). */
+  readonly prefix: string;
+  /** The characters that end a prefix. */
+  readonly separators: string;
+  /** The maximum length of each list. */
+  readonly top: number;
+}
+
+export interface LargeItem {
+  readonly key: string;
+  readonly bytes: number;
+  /** Unix time in milliseconds; `Infinity` if the item never expires. */
+  readonly expiresAtMs: number;
+}
+
+export interface StoreUsage {
+  /** The whole store, regardless of the prefix. */
+  readonly store: { readonly items: number; readonly bytes: number; readonly bytesMax: number };
+  readonly tree: PrefixUsage;
+  readonly largest: readonly LargeItem[];
+}
+
+const DENIED_REMEDY = 'Name a prefix that this user may read, or set RAFTKV_AUTH_FILE to another login.';
+
+/** If a node fails, the next one continues after the last key. @throws RaftkvError see `withAnyNode` */
+export function scanStore(
+  nodes: readonly ServerAccess[],
+  { prefix, separators, top }: Scope,
+  onProgress: (items: number, storeItems: number) => void,
+): Promise<StoreUsage> {
+  const tree = new PrefixTree(prefix, separators, top);
+  const largest: LargeItem[] = [];
+  let lastKey = '';
+  let items = 0;
+  const addItem = ({ key, valueBytes, expiresAtMs }: ListingEntry) => {
+    const bytes = key.length + valueBytes + STORE_OVERHEAD_BYTES_PER_ITEM;
+    tree.add(key, bytes, !Number.isFinite(expiresAtMs));
+    keepLargest(largest, { key, bytes, expiresAtMs }, top);
+    lastKey = key;
+    items++;
+  };
+  return withAnyNode(nodes, async (server) => {
+    const readStore = async () => {
+      const stats = await readStats(server, 'stats');
+      const stat = (name: string) => Number(stats.get(name));
+      return { items: stat('curr_items'), bytes: stat('bytes'), bytesMax: stat('limit_maxbytes') };
+    };
+    const { items: storeItems } = await readStore();
+    let lastLine = MORE_PAGES;
+    while (lastLine === MORE_PAGES) {
+      lastLine = await listPage(server, prefix, lastKey, 's t', addItem);
+      onProgress(items, storeItems);
+    }
+    if (lastLine !== 'EN') throw replyError(lastLine, DENIED_REMEDY);
+    // Read the totals again: unlike a listing, `stats` does not wait for the node to catch up.
+    return { store: await readStore(), tree: tree.finish(), largest };
+  });
+}

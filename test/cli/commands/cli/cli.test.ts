@@ -1,0 +1,100 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { cliCommand } from '../../../../src/cli/commands/cli/cli.ts';
+import { serveStore } from '../../../support/client-port.ts';
+import { closedPort } from '../../../support/closed-port.ts';
+import { runCommandInProcess } from '../../../support/command-in-process.ts';
+import { serveScript } from '../copy/scripted-server.ts';
+import { createFakeAdmin } from '../fake-admin.ts';
+
+/** Writes the configuration of a single-node cluster with this client port. */
+async function writeConfig(clientPort: number): Promise<string> {
+  const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1, replica: null } }));
+  onTestFinished(admin.close);
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-cli-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const config = join(folder, 'cluster.json');
+  const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: closedPort(), adminPort: admin.port };
+  writeFileSync(config, JSON.stringify({ cluster: 'demo', nodes: [node] }));
+  return config;
+}
+
+describe('raftkv cli', () => {
+  it('suggests `raftkv status` when a request could not be executed', async () => {
+    const port = await serveScript((line) => {
+      if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
+      if (line === 'x') return '';
+      return line.startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n';
+    });
+    const config = await writeConfig(port);
+    await expect(cliCommand(['set', 'a', 'x'], { config, json: false })).rejects.toMatchObject({
+      code: 'NOT_DONE',
+      remedy: 'Run `raftkv status` to diagnose the problem.',
+    });
+  });
+
+  it('fails if a transaction ends without its `commit`', async () => {
+    const config = await writeConfig((await serveStore()).port);
+    const { code, stderr } = await runCommandInProcess(['cli', '--config', config, 'begin']);
+    expect([code, stderr]).toEqual([1, 'nothing was changed, because the transaction ended without `commit`\n']);
+  });
+});
+
+describe('raftkv cli keys', () => {
+  it('suggests `raftkv status` if the cluster is down', async () => {
+    const { code, stderr } = await runCommandInProcess([
+      'cli',
+      'keys',
+      '--config',
+      await writeConfig(await closedPort(1)),
+    ]);
+    expect([code, stderr]).toEqual([1, expect.stringContaining('Run `raftkv status`')]);
+    expect(stderr).not.toContain('--from');
+  });
+});
+
+describe('a raftkv cli transaction', () => {
+  /** Runs the lines as standard input, and returns the keys in the store afterward. */
+  async function run(...lines: string[]) {
+    const { port, replica } = await serveStore();
+    const input = Readable.from([Buffer.from(lines.join('\n'))]);
+    vi.spyOn(process, 'stdin', 'get').mockReturnValue(input as typeof process.stdin);
+    const result = await runCommandInProcess(['cli', '--config', await writeConfig(port)]);
+    return { ...result, keys: [...replica.view.entries()].map(([key]) => key).sort() };
+  }
+
+  it.each([
+    'set b Spring sale',
+    'sett b 1',
+    'set b 1 --ttl soon',
+    'set b 1 --unknown',
+    'set b --file /nonexistent/file',
+    'set "a key" 1',
+    'get "a key"',
+    'incr a',
+    'touch a',
+    'begin',
+    'commit now',
+  ])('is aborted by the failed line `%s`, and skips the lines up to `commit`', async (line) => {
+    const { code, stdout, stderr, keys } = await run('begin', 'set a x', line, 'set c 1', 'commit', 'set after 1');
+    expect([code, keys]).toEqual([1, ['after']]);
+    expect(stdout).not.toContain('committed');
+    expect(stderr).toContain('nothing was changed, because a line of the transaction failed');
+  });
+
+  it('is aborted by an unclosed quote', async () => {
+    expect(await run('begin', 'set a 1', 'set b "x', 'set c 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+  });
+
+  it.each(['begin now', 'begin --unknown'])('skips its lines if `%s` fails', async (line) => {
+    expect(await run(line, 'set a 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+  });
+
+  it('does not affect the next transaction, and survives a read that finds nothing', async () => {
+    const { keys } = await run('begin', 'oops', 'set a 1', 'abort', 'begin', 'get none', 'set b 1', 'commit');
+    expect(keys).toEqual(['b']);
+  });
+});

@@ -1,0 +1,46 @@
+import { Readable } from 'node:stream';
+import { describe, expect, it } from 'vitest';
+import { readLines } from '../../../../src/cli/commands/import/input-lines.ts';
+
+async function linesOf(bytes: Buffer, chunkBytes: number) {
+  const chunks = [];
+  for (let at = 0; at < bytes.length; at += chunkBytes) chunks.push(bytes.subarray(at, at + chunkBytes));
+  const lines = [];
+  for await (const batch of readLines(Readable.from(chunks), 20)) lines.push(...batch);
+  return lines;
+}
+
+const TEXT = '{"é🙂"}\n\n  \n{"\u2028b"}\n';
+const utf16 = (text: string) => Buffer.from(text, 'utf16le');
+
+describe.each([1, 3, 1000])('import input in chunks of %i bytes', (chunkBytes) => {
+  it.each([
+    ['UTF-8', Buffer.from(TEXT)],
+    ['no final line break', Buffer.from(TEXT.trimEnd())],
+    ['byte-order marks', Buffer.from(TEXT.replaceAll('{', '\ufeff{'))],
+    ['CRLF and Ctrl-Z', Buffer.from(`${TEXT.replaceAll('\n', '\r\n')}\x1a`)],
+    ['CR', Buffer.from(TEXT.replaceAll('\n', '\r'))],
+    ['UTF-16LE', utf16(`\ufeff${TEXT.replaceAll('\n', '\r\n')}`)],
+    ['UTF-16BE', utf16(`\ufeff${TEXT}`).swap16()],
+    ['UTF-16LE without a mark', utf16(TEXT)],
+    ['UTF-16BE without a mark', utf16(TEXT).swap16()],
+  ])('is read with %s', async (_, bytes) => {
+    expect(await linesOf(bytes, chunkBytes)).toEqual([
+      { number: 1, text: '{"é🙂"}' },
+      { number: 4, text: '{"\u2028b"}' },
+    ]);
+  });
+
+  it('reports lines that are too long or not UTF-8, and continues', async () => {
+    expect(await linesOf(Buffer.from(`${'x'.repeat(21)}\n\xe9\nok`, 'latin1'), chunkBytes)).toEqual([
+      { number: 1, problem: 'longer than 20 B' },
+      { number: 2, problem: expect.stringContaining('not valid UTF-8') },
+      { number: 3, text: 'ok' },
+    ]);
+  });
+
+  it('may be empty, but not truncated UTF-16', async () => {
+    expect(await linesOf(Buffer.alloc(0), chunkBytes)).toEqual([]);
+    await expect(linesOf(utf16(TEXT).subarray(0, -1), chunkBytes)).rejects.toMatchObject({ code: 'IMPORT_INVALID' });
+  });
+});
