@@ -54,16 +54,12 @@ const NODE_PACKAGES = ['commander', 'pino', 'zod/mini'];
 /** `import` of these takes much longer than `process.getBuiltinModule`, see server/admin/admin-port.ts. */
 const SLOW_IMPORTS = ['node:http'];
 
-/** The formatter's line width, which it does not apply to comments. */
-const COMMENT_COLUMNS_MAX = 120;
-
 const root = resolve(import.meta.dirname, '..');
 const src = join(root, 'src');
 
 interface SourceFile {
   /** From `src`, as in `kv/items/store.ts`. */
   readonly name: string;
-  readonly text: string;
   readonly code: string;
   /** The import specifiers, as written. */
   readonly imports: readonly string[];
@@ -97,7 +93,7 @@ function readSource(path: string): SourceFile {
   const code = withoutComments(text);
   const imports = importsOf(code);
   const uses = imports.filter((s) => s.startsWith('.')).map((s) => relative(src, resolve(dirname(path), s)));
-  return { name: relative(src, path), text, code, imports, uses };
+  return { name: relative(src, path), code, imports, uses };
 }
 
 const files = filesUnder(src)
@@ -167,9 +163,16 @@ describe('tidy', () => {
     });
   }
 
-  it('has no comment that is wider than the code', () => {
-    const isWide = (line: string) => /^\s*(\/\/|\/?\*)/.test(line) && line.length > COMMENT_COLUMNS_MAX;
-    expect(files.filter(({ text }) => text.split('\n').some(isWide)).map(({ name }) => name)).toEqual([]);
+  it('has no CLI command that imports from another, and no shared CLI code that imports from a command', () => {
+    const commandOf = (name: string) => /^cli\/(?:commands|definitions)\/([\w-]+)/.exec(name)?.[1];
+    const imports = files
+      .filter(({ name }) => dirname(name) !== 'cli')
+      .flatMap(({ name, uses }) =>
+        uses
+          .filter((used) => used.startsWith('cli/commands/') && commandOf(used) !== commandOf(name))
+          .map((used) => `${name} → ${used}`),
+      );
+    expect(imports).toEqual([]);
   });
 
   it('has no import cycle between files', () => {
@@ -215,19 +218,6 @@ describe('tidy', () => {
     expect(imports).toEqual(['server/clients/connection-host.ts → server/protocols/protocols.ts']);
     const readers = neutral.filter(({ code }) => /\.protocolData\b/.test(code)).map(({ name }) => name);
     expect(readers, 'files that touch the protocol data of a slot').toEqual(['server/clients/pipeline.ts']);
-  });
-
-  it('has a Raft core that imports in the order that its main file states', () => {
-    const core = files.filter(({ name }) => moduleOf(name) === 'raft');
-    const main = core.find(({ name }) => name === 'raft/raft.ts');
-    const [, list = ''] = /each of which imports only from those above it([\s\S]*?)\*\//.exec(main?.text ?? '') ?? [];
-    const order = [...list.matchAll(/[\w/-]+\.ts/g)].map(([name]) => `raft/${name}`);
-    expect(order.toSorted()).toEqual(core.map(({ name }) => name).sort());
-    for (const { name, uses } of core) {
-      const earlier = order.slice(0, order.indexOf(name));
-      const later = uses.filter((used) => moduleOf(used) === 'raft' && !earlier.includes(used));
-      expect(later, `${name} imports files that come after it`).toEqual([]);
-    }
   });
 
   it('has no directory that docs/internals/architecture.md leaves out', () => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { ArchiveReport } from '../../src/cli/commands/archive/report.ts';
-import { readBackup } from '../../src/cli/commands/snapshot/snapshot.ts';
+import { readBackup } from '../../src/cli/history/backup-file.ts';
 import { type Client, connect } from '../../src/client/main.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { type Cluster, startCluster } from '../../test/support/cluster.ts';

@@ -1,4 +1,4 @@
-/** Helpers for waiting with abort signals. */
+/** Helpers for waiting on abort signals, timers and promises. */
 import { setMaxListeners } from 'node:events';
 import type { Clock } from './clock.ts';
 
@@ -53,4 +53,11 @@ export function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal
     const unsubscribe = onAbort(signal, () => reject(signal.reason));
     work.then(resolve, reject).finally(unsubscribe);
   });
+}
+
+/** Waits for all tasks to settle, then throws the first failure, if any. */
+export async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
+  const results = await Promise.allSettled(tasks);
+  const failure = results.find((result) => result.status === 'rejected');
+  if (failure !== undefined) throw failure.reason;
 }

@@ -20,7 +20,7 @@ const FAST_RESOLVER_OPTIONS = { timeout: 500, tries: 2 };
  * ignores responses to earlier tries. Node.js 20 lacks `maxTimeout`, and waits 5 s, 5 to 10 s, and then 10 s or more.
  */
 const SLOW_RESOLVER_OPTIONS = { timeout: 10_000, maxTimeout: 10_000, tries: 3 };
-/** If a lookup takes qualified than this, the caller gets the name's last known addresses. */
+/** If a lookup takes longer than this, the caller gets the name's last known addresses. */
 const USE_CACHED_ADDRESSES_AFTER_MS = 300;
 const HOSTS_FILE = '/etc/hosts';
 const RESOLVER_FILE = '/etc/resolv.conf';

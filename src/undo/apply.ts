@@ -1,16 +1,17 @@
+import { settleAll } from '../base/abort.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import type { TemporaryFile } from '../base/temporary-files.ts';
 import { parseMetaFlags } from '../client/items.ts';
 import type { Sender } from '../client/nodes/failover.ts';
 import { base64Key } from '../memcached/encoding.ts';
 import { layOut, packBatches } from './batches.ts';
-import type { SpillFile } from './spill-file.ts';
 import { exptimeOf, type Group, keepsTtl, metaCommand, needsBase64, transactionCommand, type Write } from './writes.ts';
 
 /** Performs the writes of an undo on a running cluster, packing as many groups as fit into each transaction. */
 
 export interface ApplyJob {
   readonly sender: Pick<Sender, 'send'>;
-  readonly values: SpillFile;
+  readonly values: TemporaryFile;
   readonly itemBytesMax: number;
   /** Stops the undo once the transactions in flight have finished. */
   readonly signal: AbortSignal;
@@ -41,11 +42,11 @@ async function writeGroups(groups: readonly Group[], job: ApplyJob): Promise<voi
       if (job.signal.aborted) return;
       // No condition detects a touch, so look for one as late as possible.
       const current = await dropChanged(batch, (write) => write.cas !== null && !keepsTtl(write), job);
-      if (current[0]?.some(needsBase64)) await allFinished(current.map((group) => writeSeparately(group, job)));
+      if (current[0]?.some(needsBase64)) await settleAll(current.map((group) => writeSeparately(group, job)));
       else await writeAtomically(current, job);
     }
   };
-  await allFinished(Array.from({ length: TRANSACTIONS_IN_FLIGHT }, work));
+  await settleAll(Array.from({ length: TRANSACTIONS_IN_FLIGHT }, work));
 }
 
 /** Whether `applyUndo` needs at most one write to the cluster for these groups. */
@@ -97,7 +98,7 @@ async function dropChanged(
       if (!(await isAsPlanned(write, job))) changed.add(group);
     }),
   );
-  await allFinished(lookups);
+  await settleAll(lookups);
   for (const group of changed) job.onOutcome(group, 'changed');
   return groups.filter((group) => !changed.has(group));
 }
@@ -125,14 +126,6 @@ async function writeSeparately(group: Group, { sender, values, onOutcome }: Appl
   }
 }
 
-/** Like `Promise.all`, but waits for every promise even if one rejects, so that no outcome goes uncounted. */
-async function allFinished(promises: readonly Promise<void>[]): Promise<void> {
-  for (const result of await Promise.allSettled(promises)) if (result.status === 'rejected') throw result.reason;
-}
-
 function refusedError(reason: string): RaftkvError {
-  if (!reason.includes('out of memory'))
-    return new RaftkvError('REQUEST_REFUSED', `the cluster rejected a write: ${previewValue(reason)}`);
-  const remedy = 'Raise limits.storeBytesMax on all nodes, or remove items. Then run the command again.';
-  return new RaftkvError('REQUEST_REFUSED', 'the store is full (limits.storeBytesMax)', remedy);
+  return new RaftkvError('REQUEST_REFUSED', `the cluster rejected a write: ${previewValue(reason)}`);
 }

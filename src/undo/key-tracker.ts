@@ -1,10 +1,10 @@
 import { RaftkvError } from '../base/errors.ts';
 import { isLock } from '../base/lock-id.ts';
+import type { TemporaryFile } from '../base/temporary-files.ts';
 import { Op } from '../kv/operations/operations.ts';
 import { type Change, type ItemChange, type ItemState, isTouch } from '../replay/change-tracer.ts';
 import { type Selection, selectsChange, selectsKey } from '../replay/changes.ts';
 import { groupsOfBatch, mayBeUnmarkedBatch } from './batches.ts';
-import type { SpillFile } from './spill-file.ts';
 import { exptimeOf, type Target } from './writes.ts';
 
 /**
@@ -34,7 +34,7 @@ export interface TrackerOptions {
   /** Treat the keys of every transaction as independent. */
   readonly splitTransactions?: boolean;
   /** Receives the values of the targets, and must stay open for as long as the plan is used. */
-  readonly values: SpillFile;
+  readonly values: TemporaryFile;
 }
 
 /** Bounds the heap, at about 300 bytes per key, and stays below the 2^24 entries that a `Map` can hold. */
@@ -149,7 +149,7 @@ export class KeyTracker {
 }
 
 /** Compares expiration times in whole seconds, because undo cannot write them more precisely. */
-export function isAtTarget(item: ItemState | null, target: Target | null, values: SpillFile): boolean {
+export function isAtTarget(item: ItemState | null, target: Target | null, values: TemporaryFile): boolean {
   if (item === null || target === null) return item === target;
   if (item.flags !== target.flags || exptimeOf(item.expiresAtMs) !== exptimeOf(target.expiresAtMs)) return false;
   const { value } = item;

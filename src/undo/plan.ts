@@ -1,5 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import { isLock } from '../base/lock-id.ts';
+import type { TemporaryFile } from '../base/temporary-files.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../kv/items/store.ts';
 import type { Item } from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -8,7 +9,6 @@ import { momentBefore, replayChanges, type Selection } from '../replay/changes.t
 import type { History, Moment, RestorableRange } from '../replay/history.ts';
 import { type ReplayOptions, requireRange } from '../replay/replay.ts';
 import { type Cause, isAtTarget, KeyTracker, type TrackedKey, type TrackerOptions } from './key-tracker.ts';
-import type { SpillFile } from './spill-file.ts';
 import { exptimeOf, type Group, obstacleOf, type Write } from './writes.ts';
 
 /**
@@ -122,7 +122,12 @@ function buildPlan(tracker: KeyTracker, machine: StateMachine, nowMs: number, op
   return { changes, span, present, groups, conflicts, skipped, ...counts, flushAtMs: machine.flushAtMs };
 }
 
-function actionFor({ target }: TrackedKey, current: Item | null, nowMs: number, values: SpillFile): Write['action'] {
+function actionFor(
+  { target }: TrackedKey,
+  current: Item | null,
+  nowMs: number,
+  values: TemporaryFile,
+): Write['action'] {
   if (current !== null && isLock(current)) return 'keep';
   const wanted = target === null || target.isLock || target.expiresAtMs <= nowMs ? null : target;
   return isAtTarget(current, wanted, values) ? 'keep' : (wanted ?? 'delete');

@@ -1,9 +1,9 @@
+import type { TemporaryFile } from '../base/temporary-files.ts';
 import { isTooLarge } from '../kv/items/store.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { TRANSACTION_COMMANDS_MAX, TRANSACTION_EXTRA_BYTES_MAX } from '../kv/operations/command-list.ts';
 import type { Cas } from '../kv/operations/operations.ts';
 import { absoluteExptime, base64Key } from '../memcached/encoding.ts';
-import type { SpillFile } from './spill-file.ts';
 
 /** The conditional writes of an undo, their size limits, and their encoding in the memcached text protocol. */
 
@@ -81,7 +81,7 @@ export function keepsTtl(write: Write): boolean {
 }
 
 /** Encodes a write as one command of a transaction. */
-export function transactionCommand(write: Write, values: SpillFile): string {
+export function transactionCommand(write: Write, values: TemporaryFile): string {
   const { key, cas, action } = write;
   if (action === 'keep') return `check ${key} ${cas ?? 0}\r\n`;
   // With `check` and `delete`, reverting a transaction could take twice as many commands as a transaction may have.
@@ -92,7 +92,7 @@ export function transactionCommand(write: Write, values: SpillFile): string {
 }
 
 /** Encodes a store or a delete as a meta command, which accepts any key. */
-export function metaCommand({ key, cas, action }: Write, values: SpillFile): string {
+export function metaCommand({ key, cas, action }: Write, values: TemporaryFile): string {
   if (typeof action !== 'object') return `md ${base64Key(key)} b C${cas}\r\n`;
   const options = `b F${action.flags} T${exptimeOf(action.expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
   return `ms ${base64Key(key)} ${action.valueBytes} ${options}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
+import { TemporaryFile } from '../../src/base/temporary-files.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { listChanges, type Selection } from '../../src/replay/changes.ts';
 import type { History } from '../../src/replay/history.ts';
 import { planUndo } from '../../src/undo/plan.ts';
-import { SpillFile } from '../../src/undo/spill-file.ts';
 import { START_MS } from '../kv/harness.ts';
 import { RecordedHistory } from './recorded-history.ts';
 
@@ -45,7 +45,7 @@ it.each<[Selection, string]>([
   [{ ids: ['5.0'] }, 'the history has a gap'],
   [{ sinceMs: START_MS + 3000 }, 'outside the restorable range'],
 ])('does not plan an undo across a gap, which could hide conflicts, for %j', async (selection, message) => {
-  const values = new SpillFile();
+  const values = new TemporaryFile();
   const planning = planUndo(await historyWithGap(), selection, { force: false, itemBytesMax: 1024, nowMs: 0, values });
   await expect(planning.finally(() => values.close())).rejects.toThrow(message);
 });

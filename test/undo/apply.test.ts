@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { connectNodes } from '../../src/cli/commands/copy/access.ts';
+import { TemporaryFile } from '../../src/base/temporary-files.ts';
+import { connectNodes, runBulkWrite } from '../../src/cli/admin/bulk-write.ts';
 import type { Sender } from '../../src/client/nodes/failover.ts';
 import { applyUndo, isAtomic } from '../../src/undo/apply.ts';
-import { SpillFile } from '../../src/undo/spill-file.ts';
 import type { Group, Write } from '../../src/undo/writes.ts';
 import { type Cluster, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import type { MemcachedClient } from '../support/memcached-client.ts';
@@ -11,7 +11,7 @@ const ITEM_BYTES_MAX = 1024 * 1024;
 let cluster: Cluster;
 let client: MemcachedClient;
 let sender: Sender;
-let values: SpillFile;
+let values: TemporaryFile;
 beforeAll(async () => {
   cluster = await startCluster({
     nodes: 1,
@@ -22,7 +22,7 @@ beforeAll(async () => {
   client = await cluster.connect(1);
   const { host, clientPort: port } = cluster.node(1);
   sender = connectNodes([{ address: { host, port }, tls: null, login: null }]);
-  values = new SpillFile();
+  values = new TemporaryFile();
 });
 afterAll(async () => {
   values?.close();
@@ -131,7 +131,9 @@ describe('applyUndo', () => {
   it('explains a full store, and reports the keys that it has written until then', async () => {
     const keys = ['full1', 'full2', 'full3', 'full4', 'full5'];
     const { run, done } = start(keys.map((key) => [restore(key, null, 'x'.repeat(1_000_000))]));
-    await expect(done).rejects.toMatchObject({ message: 'the store is full (limits.storeBytesMax)' });
+    await expect(runBulkWrite(() => done)).rejects.toMatchObject({
+      message: 'the store is full (limits.storeBytesMax)',
+    });
     expect(run.restored).toHaveLength(3);
     expect((await client.gets(...keys)).map(({ key }) => key)).toEqual(run.restored);
   });

@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, describe, expect, it, vi } from 'vitest';
+import { TemporaryFile } from '../../src/base/temporary-files.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
-import { SpillFile } from '../../src/undo/spill-file.ts';
 import { exptimeOf } from '../../src/undo/writes.ts';
 import { type Command, START_MS, transactionOf } from '../kv/harness.ts';
 import { RecordedHistory } from '../replay/recorded-history.ts';
@@ -189,5 +189,5 @@ it('rounds expiration times up, past the range that the text protocol reads as n
 
 it('explains an unusable temporary directory', () => {
   vi.stubEnv('TMPDIR', join(directory, 'missing'));
-  expect(() => new SpillFile()).toThrow(expect.objectContaining({ remedy: expect.stringContaining('TMPDIR') }));
+  expect(() => new TemporaryFile()).toThrow(expect.objectContaining({ remedy: expect.stringContaining('TMPDIR') }));
 });

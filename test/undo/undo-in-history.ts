@@ -1,10 +1,10 @@
+import { TemporaryFile } from '../../src/base/temporary-files.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import { TRANSACTION_COMMANDS_MAX } from '../../src/kv/operations/command-list.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { Selection } from '../../src/replay/changes.ts';
 import { applyUndo } from '../../src/undo/apply.ts';
 import { type Plan, planUndo } from '../../src/undo/plan.ts';
-import { SpillFile } from '../../src/undo/spill-file.ts';
 import { type Command, transactionOf } from '../kv/harness.ts';
 import type { RecordedHistory } from '../replay/recorded-history.ts';
 
@@ -20,7 +20,7 @@ export interface UndoOptions {
 /** Plans and applies an undo. Its requests are answered from the history, as a node would answer them. */
 export async function undoIn(history: RecordedHistory, selection: Selection, options: UndoOptions = {}): Promise<Plan> {
   const { meanwhile, write = (command) => history.write(command), ...flags } = options;
-  const values = new SpillFile();
+  const values = new TemporaryFile();
   try {
     const { itemBytesMax, timeMs: nowMs } = history;
     const plan = await planUndo(history, selection, { force: false, ...flags, values, itemBytesMax, nowMs });

@@ -124,12 +124,12 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
 }
 
 function sendRequest<O extends RequestOptions>(
-  tryNode: (options: O, onResponse: (response: IncomingMessage) => void) => ClientRequest,
+  sendRequest: (options: O, onResponse: (response: IncomingMessage) => void) => ClientRequest,
   options: O,
   post: string | undefined,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const tried = tryNode(options, resolve);
+    const tried = sendRequest(options, resolve);
     tried.on('error', reject);
     tried.end(post);
   });

@@ -73,3 +73,8 @@ export function parsePrefix(text = ''): string {
   if (prefix.length <= KEY_BYTES_MAX) return prefix;
   throw new UsageError(`the prefix has ${prefix.length} bytes, but keys have at most ${KEY_BYTES_MAX}`);
 }
+
+/** Decodes a percent-encoded key from a listing into a latin1 string (one character per byte). */
+export function decodeKey(listed: string): string {
+  return listed.replace(/%([0-9A-Fa-f]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
+}

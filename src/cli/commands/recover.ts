@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { loadConfig, nodeDirectory, toMemberRecord } from '../../config/load.ts';
+import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { type BootstrapTarget, bootstrapCluster } from '../../offline/bootstrap.ts';
+import { bootstrapCluster } from '../../offline/bootstrap.ts';
 import { completeReplacement, replaceData, withLockedDirectory } from '../../offline/directory.ts';
 import { examineNode } from '../../offline/examination.ts';
 import { recoverState } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
+import { bootstrapSettings } from '../files/bootstrap-settings.ts';
 import { requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { promptForLine } from '../terminal/prompt.ts';
@@ -88,13 +88,6 @@ async function promptForConfirmation(): Promise<void> {
     throw new UsageError('stdin is not a terminal, so confirmation is not possible: pass --yes');
   const answer = await promptForLine('Type "yes" to continue: ');
   if (answer?.trim() !== 'yes') throw new UsageError('nothing was changed');
-}
-
-/** Returns the settings for bootstrapping a cluster with a new cluster id on this node. */
-export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BootstrapTarget, 'directory'> {
-  const { cluster: clusterName, nodes, walSegmentBytes } = config;
-  const members = nodes.map(toMemberRecord);
-  return { disk, clock: systemClock, random: systemRandom, clusterName, nodeId, members, walSegmentBytes };
 }
 
 async function recover(config: Config, id: number, directory: string, disk: Disk): Promise<void> {

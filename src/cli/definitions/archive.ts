@@ -2,6 +2,7 @@ import { Option } from 'commander';
 import { LOG_LEVELS } from '../../base/logger.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
+import { offlineOption } from './history-options.ts';
 
 /** Defines `raftkv archive` and its subcommands. */
 export function addArchiveCommands(program: Command): void {
@@ -59,10 +60,6 @@ was rolled back or cannot be reached.`)
 
 Exits with 0 if the archive is intact. Exits with 1 if it is damaged, or the running cluster has a different history.`)
     .action(lazyAction(async () => (await import('../commands/archive/verify.ts')).archiveVerifyCommand));
-}
-
-export function offlineOption(): Option {
-  return new Option('--offline', 'read only the archive, without contacting the nodes');
 }
 
 function withArchiveOptions(command: Command): Command {

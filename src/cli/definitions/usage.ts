@@ -1,5 +1,5 @@
-import { SEPARATORS_DEFAULT } from '../commands/usage/prefix-tree.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
+import { SEPARATORS_DEFAULT } from '../terminal/key-prefixes.ts';
 import { integerParser, withConfigOption } from '../terminal/options.ts';
 
 const TOP_DEFAULT = 10;

@@ -88,3 +88,12 @@ export function requireNode(config: Config, id: number): NodeConfig {
 export function selectNodes(config: Config, id: number | undefined): readonly NodeConfig[] {
   return id === undefined ? config.nodes : [requireNode(config, id)];
 }
+
+/** The parser of an option that can be repeated. */
+export function collect<Value>(value: Value, previous: readonly Value[] = []): Value[] {
+  return [...previous, value];
+}
+
+export function withMemberOptions(command: Command): Command {
+  return withConfigOption(command).addOption(nodeOption()).option('--json', 'print the output as JSON', false);
+}

@@ -37,7 +37,7 @@ class RingBlock {
  * snapshot installation.
  *
  * ```
- *  block:  LOG_ENTRY_MARKER index │ length key │ length key │ ENTRY_MARKER index │ length key │ NEXT_BLOCK_MARKER
+ *  block:  LOG_ENTRY_MARKER index │ length key │ length key │ LOG_ENTRY_MARKER index │ length key │ NEXT_BLOCK_MARKER
  * ```
  */
 export class RecentChanges {

@@ -4,7 +4,7 @@ import type { Replica } from '../../replica/replica.ts';
 import { bytesSharedWithStore, type PageChunk, type PageFormat, totalChunkBytes } from '../requests/page.ts';
 import type { StreamContext, StreamSink } from './stream.ts';
 
-/** One message of a subscription. Subscribers at the same position share it. */
+/** One update of a subscription. Subscribers at the same position share it. */
 export class EncodedUpdate {
   readonly parts: readonly PageChunk[];
   readonly textBytes: number;
@@ -19,7 +19,7 @@ export class EncodedUpdate {
     this.valueBytes = totalChunkBytes(parts) - this.textBytes;
   }
 
-  /** The memory that only this step holds at the moment. */
+  /** The memory that only this update holds at the moment. */
   heldBytes(replica: Replica): number {
     return this.textBytes + this.valueBytes - bytesSharedWithStore(this.parts, replica);
   }
@@ -32,17 +32,17 @@ export interface SubscriberGroup {
   lastChangeEndOffset: ChangeOffset;
 }
 
-/** Produces the steps of all subscribers. */
+/** Produces the updates of all subscribers. */
 interface UpdateSource {
   /** Returns null if there is nothing to send. The subscriber is woken when there is. */
   next(subscriber: Subscriber): EncodedUpdate | null;
-  /** Called when the step has been sent or is no longer needed. */
-  release(step: EncodedUpdate): void;
+  /** Called when the update has been sent or is no longer needed. */
+  release(update: EncodedUpdate): void;
   remove(subscriber: Subscriber): void;
 }
 
 /**
- * A client that mirrors some items and receives their changes. Nothing is queued for a slow client: the next step is
+ * A client that mirrors some items and receives their changes. Nothing is queued for a slow client: the next update is
  * built only when it has read the previous one, from the items as they are then.
  */
 export class Subscriber {
@@ -50,13 +50,13 @@ export class Subscriber {
   readonly group: SubscriberGroup;
   readonly format: PageFormat;
   readonly wake: () => void;
-  /** Whether the steps produced so far add up to a complete mirror as of some log entry. */
+  /** Whether the updates produced so far add up to a complete mirror as of some log entry. */
   isComplete = false;
   /** Whether the client must be sent its position, even if nothing has changed. */
   mustSendPosition = true;
   /** Whether the client must discard its mirror. */
   mustReset: boolean;
-  /** Whether the next step has to wait until an entry is completely applied. */
+  /** Whether the next update has to wait until an entry is completely applied. */
   isWaiting = false;
   /** Whether everything up to the call of `finish` has been sent. */
   isFinished = false;
@@ -81,7 +81,7 @@ export class Subscriber {
     this.wake = wake;
   }
 
-  /** Whether a step is partly sent, so that nothing else may be written. */
+  /** Whether an update is partly sent, so that nothing else may be written. */
   get isMidUpdate(): boolean {
     return this.#currentUpdate !== null;
   }
@@ -99,7 +99,7 @@ export class Subscriber {
     this.#isFinishing = true;
   }
 
-  /** Sends one step, or the rest of it. Returns false if it has to continue later, or if there is nothing to send. */
+  /** Sends one update, or the rest of it. Returns false if it has to continue later, or if there is nothing to send. */
   sendUpdate(sink: StreamSink, context: StreamContext): boolean {
     const { terminator } = this.format;
     // Nothing may follow a terminator.
@@ -120,15 +120,15 @@ export class Subscriber {
         return false;
       }
     }
-    const step = this.#currentUpdate;
-    for (; this.#partsSent < step.parts.length; this.#partsSent++) {
+    const update = this.#currentUpdate;
+    for (; this.#partsSent < update.parts.length; this.#partsSent++) {
       if (!sink.ensureCapacity()) return false;
-      context.output.writeImmutableValue('', (step.parts[this.#partsSent] as PageChunk).bytes);
+      context.output.writeImmutableValue('', (update.parts[this.#partsSent] as PageChunk).bytes);
     }
-    // A large part is sent in pieces, and the step must be held until that is done.
+    // A large part is sent in pieces, and the update must be held until that is done.
     if (!sink.ensureCapacity()) return false;
     this.#currentUpdate = null;
-    this.#source.release(step);
+    this.#source.release(update);
     this.isFinished = this.#isFinishing && this.isComplete;
     return true;
   }

@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { certsCommand } from '../../../src/cli/commands/certs/certs.ts';
-import { createLocalCluster, type InitOptions, ignoreInGit, initCommand } from '../../../src/cli/commands/init.ts';
+import { type InitOptions, initCommand } from '../../../src/cli/commands/init.ts';
+import { createLocalCluster, ignoreInGit } from '../../../src/cli/files/new-config.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { type PortBlock, reservePorts } from '../../../src/library/ports.ts';
 

@@ -25,12 +25,10 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { logDumpCommand, logVerifyCommand } from '../../../src/cli/commands/log.ts';
 import { recoverCommand } from '../../../src/cli/commands/recover.ts';
-import {
-  readBackup,
-  snapshotInspectCommand,
-  snapshotRestoreCommand,
-  snapshotSaveCommand,
-} from '../../../src/cli/commands/snapshot/snapshot.ts';
+import { snapshotInspectCommand } from '../../../src/cli/commands/snapshot/inspect.ts';
+import { snapshotRestoreCommand } from '../../../src/cli/commands/snapshot/restore.ts';
+import { snapshotSaveCommand } from '../../../src/cli/commands/snapshot/save.ts';
+import { readBackup } from '../../../src/cli/history/backup-file.ts';
 import { describeError, UsageError } from '../../../src/cli/terminal/output.ts';
 import { Store } from '../../../src/kv/items/store.ts';
 import type { MachineState } from '../../../src/kv/machine-state.ts';

@@ -2,9 +2,9 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { connectNodes } from '../../../src/cli/admin/bulk-write.ts';
 import { loadNodeAccess } from '../../../src/cli/admin/client-access.ts';
 import { createGenerator } from '../../../src/cli/commands/bench/generator.ts';
-import { connectNodes } from '../../../src/cli/commands/copy/access.ts';
 import { createProgram } from '../../../src/cli/program.ts';
 import type { Command } from '../../../src/cli/terminal/command.ts';
 import { loadConfig } from '../../../src/config/load.ts';

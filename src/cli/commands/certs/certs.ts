@@ -7,8 +7,8 @@ import { parseCertificates, readPem } from '../../../config/pem.ts';
 import type { Config } from '../../../config/schema.ts';
 import { withTlsFileError } from '../../../config/tls-files.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
+import { tlsSettingsFor } from '../../files/new-config.ts';
 import { print } from '../../terminal/output.ts';
-import { tlsSettingsFor } from '../init.ts';
 import {
   type CertificateRequest,
   createCa,

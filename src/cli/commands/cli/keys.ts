@@ -2,8 +2,8 @@ import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../../base/errors.ts';
 import { encodePrefixArgument } from '../../../client/listing.ts';
 import { replyError } from '../../admin/any-node.ts';
+import { decodeKey } from '../../admin/listing.ts';
 import { connectServer, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
-import { decodeKey } from '../copy/listing.ts';
 import { quoteWordIfNeeded } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */

@@ -1,16 +1,12 @@
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
-import { systemClock, systemRandom } from '../../../base/clock.ts';
 import { parseAddress } from '../../../client/arguments.ts';
 import type { NodeAddress } from '../../../client/nodes/connection.ts';
-import { createSender, type Sender } from '../../../client/nodes/failover.ts';
 import type { Config } from '../../../config/schema.ts';
 import { identityCheck, readLogin } from '../../admin/admin-client.ts';
-import { withAnyNode } from '../../admin/any-node.ts';
-import { createVerifyingDial } from '../../admin/cluster-check.ts';
-import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
 import { UsageError } from '../../terminal/output.ts';
 
-/** Connection setup for the source and the target of `raftkv copy`. */
+/** Connection setup for the source of `raftkv copy`. */
 
 export interface SourceOptions {
   /** The source's address, as host:port. */
@@ -19,10 +15,6 @@ export interface SourceOptions {
   /** The path of a CA file, or true to use the CA from the cluster configuration. */
   readonly fromTls?: string | true;
 }
-
-/** Long enough for a copy to survive the restart of a target node. */
-const TARGET_TIMEOUT_MS = 60_000;
-const NODE_TIMEOUT_MS = 3_000;
 
 /** @throws UsageError if `from` is not a valid address; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
 export async function loadSourceAccess(
@@ -58,36 +50,4 @@ async function sourceTls(fromTls: string | true, config: Config): Promise<Connec
     checkServerIdentity: (host, certificate) =>
       identityCheck(config.cluster, config.nodes)(host, certificate) && checkServerIdentity(host, certificate),
   };
-}
-
-export function connectNodes(nodes: readonly ServerAccess[]): Sender {
-  const [{ tls, login } = { tls: null, login: null }] = nodes;
-  return createSender({
-    nodes: nodes.map(({ address }) => address),
-    tls,
-    login,
-    timeoutMs: TARGET_TIMEOUT_MS,
-    nodeTimeoutMs: NODE_TIMEOUT_MS,
-    clock: systemClock,
-    random: systemRandom,
-    hasSession: false,
-    dial: createVerifyingDial(nodes),
-  });
-}
-
-/**
- * Reads the size limits and the store's size from a running node, because the operator's configuration file may have
- * different values.
- * @throws RaftkvError see `withAnyNode`
- */
-export function readLimits(nodes: readonly ServerAccess[]) {
-  return withAnyNode(nodes, async (server) => {
-    const stats = await readStats(server, 'stats');
-    const settings = await readStats(server, 'stats settings');
-    return {
-      storeBytes: Number(stats.get('bytes')),
-      storeBytesMax: Number(stats.get('limit_maxbytes')),
-      itemBytesMax: Number(settings.get('item_size_max')),
-    };
-  });
 }

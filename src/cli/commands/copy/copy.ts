@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
 import { KEY_BYTES_MAX } from '../../../kv/operations/batch.ts';
+import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
@@ -10,7 +11,7 @@ import type { ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
 import { EXIT_FAILURE, EXIT_OK, print, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import { createProgressLine } from '../../terminal/progress-line.ts';
-import { connectNodes, loadSourceAccess, readLimits, type SourceOptions } from './access.ts';
+import { loadSourceAccess, type SourceOptions } from './access.ts';
 import { openItemReader } from './item-reader.ts';
 import { type CopyJob, listItems } from './listing.ts';
 import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from './report.ts';
@@ -40,22 +41,19 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   await verifyCluster(nodes);
   const file = new LineFile();
   const sender = connectNodes(nodes);
-  const stop = new AbortController();
-  const interrupt = () => stop.abort();
-  // The first Ctrl-C finishes the in-flight items and prints the summary. The second exits immediately.
-  process.once('SIGINT', interrupt);
   try {
     const target = createTarget(sender, options.overwrite, options.dryRun);
     const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
-    if (!options.dryRun)
-      await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
-    const job = { source, prefix, file, itemBytesMax, logins, signal: stop.signal };
-    const run = await runCopy(job, target, storeBytesMax, options, config.cluster);
+    const run = await runBulkWrite(async (signal) => {
+      if (!options.dryRun)
+        await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
+      const job = { source, prefix, file, itemBytesMax, logins, signal };
+      return runCopy(job, target, storeBytesMax, options, config.cluster);
+    });
     if (run.listed === 0) printWildcardHint(options.prefix);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
-    process.off('SIGINT', interrupt);
     sender.close();
     file.close();
   }

@@ -3,7 +3,7 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { encodeKey } from '../../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
-import { FLAG_UNSUPPORTED, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { decodeKey, FLAG_UNSUPPORTED, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import { connectServer, readStats, requestLine, type ServerAccess } from '../../admin/text-connection.ts';
 import type { LineFile } from '../../files/line-file.ts';
 
@@ -183,11 +183,6 @@ function addListedItem(
 function listingError(line: string): RaftkvError {
   const [, remedy = DEFAULT_REMEDY] = REMEDIES_BY_REPLY.find(([pattern]) => pattern.test(line)) ?? [];
   return new RaftkvError('REQUEST_REFUSED', `cannot list the source's keys: it replied "${line}"`, remedy);
-}
-
-/** Decodes a percent-encoded key from a listing into a latin1 string (one character per byte). */
-export function decodeKey(listed: string): string {
-  return listed.replace(/%([0-9A-Fa-f]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
 /** Parses a line written by `listItems`. */

@@ -1,3 +1,4 @@
+import { settleAll } from '../../../base/abort.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
 import { LOGIN_KEY } from '../../admin/text-connection.ts';
 import { type ItemReader, openItemReader, type RequestedItem, type SourceItem } from './item-reader.ts';
@@ -113,11 +114,4 @@ function nextBatch(
 function skipItem(counts: CopyCounts, reason: 'tooLarge' | 'unreadable', key: string): void {
   counts[reason]++;
   if (counts.leftOut.length < SKIPPED_KEYS_SHOWN_MAX) counts.leftOut.push(key);
-}
-
-/** Waits for all tasks to settle, then throws the first failure, if any. */
-export async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
-  const results = await Promise.allSettled(tasks);
-  const failure = results.find((result) => result.status === 'rejected');
-  if (failure !== undefined) throw failure.reason;
 }

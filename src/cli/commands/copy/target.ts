@@ -35,15 +35,6 @@ const DIGEST_BYTES = 6;
 const COPY_CAS_MAX = COPY_CAS_MIN + 2 ** (8 * DIGEST_BYTES) - 1;
 
 const PROBE_TTL_SECONDS = 60;
-const STORE_FULL_REMEDY =
-  'Other clients cannot store items either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
-  'the command again.';
-
-/** A `catch` handler for a write, which adds the remedy if the store is full. */
-export function explainFullStore(error: unknown): never {
-  if (!(error instanceof RaftkvError) || !error.message.includes('out of memory')) throw error;
-  throw new RaftkvError('REQUEST_REFUSED', 'the target is full (limits.storeBytesMax)', STORE_FULL_REMEDY, error);
-}
 
 /**
  * @param shouldOverwrite also replace items that the target's clients have written
@@ -60,7 +51,7 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
   };
   const write = async ({ word }: WireKey, line: string, value?: Buffer): Promise<string> => {
     const parts = value === undefined ? [toLatin1Bytes(line)] : [toLatin1Bytes(line), value, toLatin1Bytes('\r\n')];
-    return (await sender.send([word], Buffer.concat(parts), 'repeatable').catch(explainFullStore)).line;
+    return (await sender.send([word], Buffer.concat(parts), 'repeatable')).line;
   };
 
   return {

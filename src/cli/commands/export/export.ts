@@ -1,14 +1,8 @@
-import { randomBytes } from 'node:crypto';
-import { accessSync, constants, createWriteStream, existsSync, renameSync, rmSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
-import { pipeline } from 'node:stream/promises';
-import { RaftkvError } from '../../../base/errors.ts';
-import { explainFileError } from '../../../base/file-errors.ts';
 import { countText } from '../../../base/format.ts';
-import { fileDisk } from '../../../storage/disk/disk.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { parsePrefix } from '../../admin/listing.ts';
+import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { Command } from '../../terminal/command.ts';
@@ -36,9 +30,6 @@ export interface ExportOptions extends ArchiveOptions {
 const STANDARD_OUTPUT = '-';
 const CHUNK_BYTES = 64 * 1024;
 const PROGRESS_ITEMS = 1_000;
-const TEMP_NAME_BYTES = 8;
-/** Owner-only, like a backup. */
-const FILE_MODE = 0o600;
 
 /** @throws RaftkvError FILE_EXISTS, or any error of the source; UsageError */
 export async function exportCommand(file: string, options: ExportOptions, command: Command): Promise<void> {
@@ -71,7 +62,8 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
       count = lines;
       if (file !== STANDARD_OUTPUT) progress.show('writing', `writing: ${countText(count)} items`);
     });
-    await (file === STANDARD_OUTPUT ? writeToStdout(chunks) : writeToFile(chunks, file));
+    if (file === STANDARD_OUTPUT) await writeToStdout(chunks);
+    else await publishFile(file, (tempFile) => writeChunks(tempFile, chunks));
     progress.end();
     printError(
       `Exported ${formatCountWithNoun(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`,
@@ -81,13 +73,6 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
     progress.end();
     items.clear();
   }
-}
-
-function requireNewFile(file: string): void {
-  accessSync(dirname(file), constants.W_OK);
-  if (!existsSync(file)) return;
-  const remedy = 'Choose another file name, or omit it and redirect the standard output.';
-  throw new RaftkvError('FILE_EXISTS', `${file} already exists; nothing was written`, remedy);
 }
 
 /** Reads the items, and returns a description of their source. */
@@ -116,21 +101,4 @@ function* toChunks(lines: Iterable<string>, onChunk: (count: number) => void): G
   }
   onChunk(count);
   yield Buffer.from(chunk, 'latin1');
-}
-
-/** The file gets its name only once it is complete, because a truncated export would still be a valid one. */
-async function writeToFile(chunks: Iterable<Buffer>, file: string): Promise<void> {
-  const tempFile = `${file}.part-${randomBytes(TEMP_NAME_BYTES).toString('hex')}`;
-  const removeTempFile = () => rmSync(tempFile, { force: true });
-  const unwatch = beforeInterruption(removeTempFile);
-  try {
-    await pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: FILE_MODE, flush: true }));
-    renameSync(tempFile, file);
-    await fileDisk.syncDirectory(dirname(resolve(file)));
-  } catch (error) {
-    throw explainFileError(error, file) ?? error;
-  } finally {
-    unwatch();
-    removeTempFile();
-  }
 }

@@ -1,9 +1,9 @@
 import type { StateMachine } from '../../../kv/state-machine.ts';
 import { formatTime } from '../../../replay/times.ts';
+import { readBackup } from '../../history/backup-file.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';
 import { readStateAt } from '../../history/state-at.ts';
-import { readBackup } from '../snapshot/snapshot.ts';
 import type { ItemSink } from './exported-items.ts';
 
 /** The sources of `export --backup` and `export --at`. Each loads a whole store, and returns a description of it. */

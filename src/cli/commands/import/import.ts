@@ -1,14 +1,14 @@
 import { createReadStream, statSync } from 'node:fs';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText, countText } from '../../../base/format.ts';
+import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { LineFile } from '../../files/line-file.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine, type ProgressLine } from '../../terminal/progress-line.ts';
-import { beforeInterruption, onFirstInterruption } from '../../terminal/signals.ts';
-import { connectNodes, readLimits } from '../copy/access.ts';
+import { beforeInterruption } from '../../terminal/signals.ts';
 import type { ImportFormat } from './dump-formats.ts';
 import { ImportInput } from './input.ts';
 import { describeImport, type ImportSummary, importJson, isComplete } from './report.ts';
@@ -102,17 +102,10 @@ function openInput(file: string): AsyncIterable<Buffer> {
   return createReadStream(file);
 }
 
-/** The first signal lets the writes in flight finish, so that the summary is exact. The second exits immediately. */
-async function writeUntilInterrupted(job: ImportJob, items: number, progress: ProgressLine): Promise<void> {
-  const stop = new AbortController();
-  const unwatch = onFirstInterruption(() => stop.abort());
-  try {
-    await writeItems(job, stop.signal, () =>
-      progress.show('writing', `writing: ${countText(job.tally.total)} of ${countText(items)} items`),
-    );
-  } finally {
-    unwatch();
-  }
+function writeUntilInterrupted(job: ImportJob, items: number, progress: ProgressLine): Promise<void> {
+  const onProgress = () =>
+    progress.show('writing', `writing: ${countText(job.tally.total)} of ${countText(items)} items`);
+  return runBulkWrite((signal) => writeItems(job, signal, onProgress));
 }
 
 function addNothingImported(error: unknown): never {

@@ -1,9 +1,9 @@
+import { settleAll } from '../../../base/abort.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { base64Key } from '../../../memcached/encoding.ts';
 import type { PortableItem } from '../../files/export-format.ts';
 import type { LineFile } from '../../files/line-file.ts';
-import { settleAll } from '../copy/run.ts';
 import { packItem, unpackItem } from './input.ts';
 import type { ExistingItem, ImportTarget } from './target.ts';
 

@@ -5,7 +5,6 @@ import type { Reply } from '../../../client/nodes/reply-reader.ts';
 import { absoluteExptime, base64Key } from '../../../memcached/encoding.ts';
 import { FLAG_UNSUPPORTED, parseListingLine } from '../../admin/listing.ts';
 import { expirySeconds, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
-import { explainFullStore } from '../copy/target.ts';
 
 /** The requests that `raftkv import` sends to the cluster. */
 
@@ -62,7 +61,7 @@ export class ImportTarget {
   async write({ key, value, flags, expiresAtMs }: PortableItem, cas: string | null): Promise<boolean> {
     const name = base64Key(key);
     const line = `ms ${name} ${value.length} b F${flags} T${exptimeOf(expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
-    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'repeatable').catch(explainFullStore);
+    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'repeatable');
     return reply.line === 'HD';
   }
 

@@ -6,15 +6,9 @@ import { findNode, toMemberRecord } from '../../../config/load.ts';
 import { type Config, nodeSchema } from '../../../config/schema.ts';
 import type { MemberChange, NodeAddress } from '../../../raft/state/types.ts';
 import type { MemberView } from '../../../replica/replica.ts';
-import type { CheckBody, MembersBody } from '../../../server/admin/members.ts';
-import {
-  createMembersClient,
-  isChangeApplied,
-  loadOperatorAccess,
-  type MembersClient,
-} from '../../admin/admin-client.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
-import { selectNodes } from '../../terminal/options.ts';
+import type { MembersBody } from '../../../server/admin/members.ts';
+import { isChangeApplied, type MembersClient } from '../../admin/admin-client.ts';
+import { connectMembersClient, type MemberOptions } from '../../admin/members-access.ts';
 import { formatTable, jsonText, print, printError, UsageError } from '../../terminal/output.ts';
 import { createProgressLine, SILENT_PROGRESS_LINE } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
@@ -22,16 +16,8 @@ import { memberChangePhaseOf } from './progress.ts';
 
 /**
  * `raftkv member`: lists and changes the membership of a running cluster. A change is sent to the leader, and once it
- * is committed, the command polls until the leader has completed the remaining steps. This file also implements `raftkv
- * upgrade finish` and `raftkv check`, which go through the leader in the same way.
+ * is committed, the command polls until the leader has completed the remaining steps.
  */
-
-export interface MemberOptions {
-  readonly config: string;
-  /** The node to contact. By default, the configured nodes are tried in order. */
-  readonly node?: number;
-  readonly json: boolean;
-}
 
 export interface ChangeOptions extends MemberOptions {
   /** Wait until the leader has completed the change: catching up, promotion, removal. */
@@ -109,19 +95,6 @@ export async function memberUpdateCommand(id: number, options: ChangeOptions & A
 const ADDRESS_FLAGS = ['host', 'clientPort', 'peerPort', 'adminPort'] as const;
 
 type MembersAccess = Awaited<ReturnType<typeof connectMembersClient>>;
-
-async function connectMembersClient(options: MemberOptions) {
-  const config = loadClientConfig(options.config);
-  const access = await loadOperatorAccess(config);
-  const nodes = selectNodes(config, options.node);
-  const others = config.nodes.filter((node) => !nodes.includes(node));
-  return {
-    client: createMembersClient(access, config, nodes),
-    /** Tries all nodes, not just `--node`, because that node may be the one being removed. */
-    watcher: createMembersClient(access, config, [...nodes, ...others]),
-    config,
-  };
-}
 
 /** Builds a node's address from the flags, falling back to the configuration for each missing field. */
 function resolveNodeAddress(config: Config, id: number, flags: AddressOptions): NodeAddress {
@@ -263,58 +236,4 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
     steps.push(`The process of node ${removedId} exits automatically; its data directory can be deleted.${listed}`);
   }
   return steps.map((step) => `${step}\n`).join('');
-}
-
-/**
- * `raftkv upgrade finish`: raises the cluster level (its feature version). Otherwise that happens automatically once
- * all nodes have run the new release for an hour.
- */
-export async function upgradeFinishCommand(options: MemberOptions): Promise<void> {
-  const { client } = await connectMembersClient(options);
-  const body = await client.finishUpgrade();
-  const { cluster, previousLevel, level } = body;
-  const text =
-    level === previousLevel
-      ? `There is nothing to finish: cluster ${cluster} is at level ${level}, the highest that its nodes support.\n`
-      : `Cluster ${cluster} was upgraded from level ${previousLevel} to level ${level}. Its nodes can no longer be downgraded.\n`;
-  print(options.json ? jsonText(body) : text);
-}
-
-/**
- * `raftkv check`: has every replica compute a digest of its state at the same log index, and compares the digests.
- * Returns exit code 0 only if all members have the same digest.
- */
-export async function checkCommand(options: MemberOptions): Promise<number> {
-  const { client } = await connectMembersClient(options);
-  const body = await client.check();
-  print(options.json ? `${JSON.stringify(body)}\n` : describeCheckResult(body));
-  return allDigestsMatch(body) ? 0 : 1;
-}
-
-function allDigestsMatch({ digest, nodes }: CheckBody): boolean {
-  return digest !== '' && nodes.every((node) => node.digest === digest);
-}
-
-function describeCheckResult(body: CheckBody): string {
-  const rows = body.nodes.map(({ id, digest, differs }) => [
-    String(id),
-    digest ?? '-',
-    digest === null ? 'no answer' : differs ? 'DIFFERS' : 'equal',
-  ]);
-  return `As of entry ${body.index}:\n\n${formatTable([['node', 'digest', 'state'], ...rows])}\n\n${summarizeCheck(body)}\n`;
-}
-
-function summarizeCheck(body: CheckBody): string {
-  const { digest, nodes } = body;
-  if (allDigestsMatch(body)) return 'All replicas hold the same state.';
-  const differing = nodes.filter(({ differs }) => differs).map(({ id }) => id);
-  if (differing.length > 0 && digest === '')
-    return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters agrees, so the correct state is unknown.`;
-  if (differing.length > 0)
-    return (
-      `The state of node ${differing.join(', ')} differs from that of the majority. It takes itself out of service; ` +
-      'see docs/guides/troubleshooting.md, "Replicas have diverged".'
-    );
-  const unresponsive = nodes.filter((node) => node.digest === null).map(({ id }) => id);
-  return `No difference was found, but node ${unresponsive.join(', ')} did not report a digest. \`raftkv status\` shows which nodes are up.`;
 }

@@ -1,4 +1,4 @@
-import { forEachPrefix, SEPARATORS_DEFAULT } from '../usage/prefix-tree.ts';
+import { forEachPrefix, SEPARATORS_DEFAULT } from '../../terminal/key-prefixes.ts';
 
 /** Counts the actions of an undo by key prefix, for keys in any order, and reduces them to a table of a few rows. */
 

@@ -1,15 +1,13 @@
-import { systemClock, systemRandom } from '../../../base/clock.ts';
-import { createSender, type GracefulSender } from '../../../client/nodes/failover.ts';
+import { onAbort } from '../../../base/abort.ts';
+import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Selection } from '../../../replay/changes.ts';
 import { formatTime } from '../../../replay/times.ts';
-import { applyUndo, isAtomic } from '../../../undo/apply.ts';
+import { type ApplyJob, applyUndo, isAtomic } from '../../../undo/apply.ts';
 import { type Plan, planUndo } from '../../../undo/plan.ts';
-import { SpillFile } from '../../../undo/spill-file.ts';
-import { withAnyNode } from '../../admin/any-node.ts';
+import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
-import { createVerifyingDial } from '../../admin/cluster-check.ts';
-import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkEmptySelectors, describeSelection, selectionOf } from '../../history/selection.ts';
 import {
@@ -22,7 +20,6 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
-import { onFirstInterruption } from '../../terminal/signals.ts';
 import { type PlanningOptions, rerunCommand, revertCommand } from './next-commands.ts';
 import { describePlan } from './overview.ts';
 import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
@@ -38,10 +35,6 @@ export interface UndoOptions extends PlanningOptions {
   readonly json: boolean;
 }
 
-/** Long enough for an undo to survive the restart of a node. */
-const WRITE_TIMEOUT_MS = 60_000;
-const NODE_TIMEOUT_MS = 3_000;
-
 /** Returns the exit code. @throws RaftkvError see `openHistory` and `planUndo`; UsageError */
 export async function undoCommand(options: UndoOptions): Promise<number> {
   const selection = selectionOf(options);
@@ -51,7 +44,7 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
   checkEmptySelectors(options, options.apply ? 'reject' : 'warn');
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
-  const values = new SpillFile();
+  const values = new TemporaryFile();
   try {
     const source = { config, archive: options.archive, requirePresent: true };
     const { plan, itemBytesMax } = await withHistory(source, async (history, { onProgress }) => {
@@ -59,7 +52,7 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
       const startMs = history.ranges.at(-1)?.firstTimeMs ?? 0;
       if ((selection.ids ?? selection.sinceMs) === undefined && startMs > 0)
         printError(`The history starts at ${formatTime(startMs)}, so earlier changes are not selected.`);
-      const settings = await readSettings(nodes);
+      const settings = await readLimits(nodes);
       const { force, splitTransactions } = options;
       const planOptions = { ...settings, force, splitTransactions, values, onProgress };
       return { plan: await planUndo(history, selection, planOptions), ...settings };
@@ -75,7 +68,7 @@ interface PlannedUndo {
   readonly selection: Selection;
   readonly plan: Plan;
   readonly nodes: readonly ServerAccess[];
-  readonly values: SpillFile;
+  readonly values: TemporaryFile;
   readonly itemBytesMax: number;
 }
 
@@ -107,14 +100,6 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
   return isComplete && plan.skipped.length === 0 ? EXIT_OK : EXIT_FAILURE;
 }
 
-/** Asks a node, because the operator's configuration file and clock may differ from the cluster's. */
-function readSettings(nodes: readonly ServerAccess[]): Promise<{ itemBytesMax: number; nowMs: number }> {
-  return withAnyNode(nodes, async (server) => ({
-    itemBytesMax: Number((await readStats(server, 'stats settings')).get('item_size_max')),
-    nowMs: Number((await readStats(server, 'stats')).get('time')) * 1000,
-  }));
-}
-
 interface ApplyResult {
   readonly outcomes: Outcomes;
   readonly revertCommand: string | null;
@@ -129,52 +114,30 @@ const NO_SESSION_WARNING =
 async function apply({ options, plan, nodes, values, itemBytesMax }: PlannedUndo): Promise<ApplyResult> {
   const outcomes: Outcomes = new Map();
   const sessions = new Set<number | null>();
-  const sender = connectSender(nodes, (id) => sessions.add(id));
+  // Without a session, a transaction resent after a failover would conflict with its own first attempt. The protocol
+  // names a session CLUSTER-ID, and the log records the id.
+  const sender = connectNodes(nodes, (name) => sessions.add(name === '' ? null : Number(name.split('-').at(-1))));
   const revert = () => {
     const ids = [...sessions].filter((id) => id !== null);
     return ids.length === 0 || sessions.has(null) ? null : revertCommand(options, plan, ids);
   };
   const progress = createDelayedProgressLine();
-  const stop = new AbortController();
-  // The first signal lets the transactions in flight finish and prints the report. The second exits without a report.
-  const unwatch = onFirstInterruption(() => {
-    stop.abort();
-    progress.end();
-    const command = revert();
-    if (command !== null) printError(`Stopping. To revert the writes made so far, run:\n  ${command}`);
-  });
-  const failure = await applyUndo(plan.groups, {
-    sender,
-    values,
-    itemBytesMax,
-    signal: stop.signal,
-    onOutcome(group, outcome) {
-      outcomes.set(group, outcome);
-      progress.show('undo', `restoring items: ${Math.floor((100 * outcomes.size) / plan.groups.length)}%`);
-    },
+  const onOutcome: ApplyJob['onOutcome'] = (group, outcome) => {
+    outcomes.set(group, outcome);
+    progress.show('undo', `restoring items: ${Math.floor((100 * outcomes.size) / plan.groups.length)}%`);
+  };
+  const failure = await runBulkWrite((signal) => {
+    // A second signal would exit without the report.
+    onAbort(signal, () => {
+      progress.end();
+      const command = revert();
+      if (command !== null) printError(`Stopping. To revert the writes made so far, run:\n  ${command}`);
+    });
+    return applyUndo(plan.groups, { sender, values, itemBytesMax, signal, onOutcome });
   }).then(() => null, describeError);
-  unwatch();
   progress.end();
   if (sessions.has(null)) printError(NO_SESSION_WARNING);
   const result = { outcomes, failure, revertCommand: revert() };
   await sender.close();
   return result;
-}
-
-/** @param onSession receives the id under which the log records the following writes, or null if there is none */
-function connectSender(nodes: readonly ServerAccess[], onSession: (id: number | null) => void): GracefulSender {
-  return createSender({
-    nodes: nodes.map(({ address }) => address),
-    tls: nodes[0]?.tls ?? null,
-    login: nodes[0]?.login ?? null,
-    timeoutMs: WRITE_TIMEOUT_MS,
-    nodeTimeoutMs: NODE_TIMEOUT_MS,
-    clock: systemClock,
-    random: systemRandom,
-    // Without a session, a transaction resent after a failover would conflict with its own first attempt.
-    hasSession: true,
-    // The protocol names a session CLUSTER-ID.
-    onSession: (session) => onSession(session === '' ? null : Number(session.split('-').at(-1))),
-    dial: createVerifyingDial(nodes),
-  });
 }

@@ -1,6 +1,6 @@
-import { decodeKey } from '../copy/listing.ts';
+import { decodeKey } from '../../admin/listing.ts';
+import { forEachPrefix } from '../../terminal/key-prefixes.ts';
 import { BusiestNamesCounter, countRequest, type Request, type RequestCounts, totalRequestsOf } from './busiest.ts';
-import { forEachPrefix } from './prefix-tree.ts';
 import type { Scope } from './scan.ts';
 
 /** Counts the lines of `watch` by prefix, key and user. */

@@ -1,3 +1,5 @@
+import { forEachPrefix } from '../../terminal/key-prefixes.ts';
+
 /**
  * Sums up items by key prefix, exactly and in bounded memory. The keys arrive in order, so those with a common prefix
  * are adjacent. Only the prefixes of the current key are open, and a finished one keeps only its largest children.
@@ -18,16 +20,8 @@ export interface PrefixUsage extends Totals {
   readonly children: PrefixUsage[];
 }
 
-/** The characters that end a prefix. */
-export const SEPARATORS_DEFAULT = ':/.|_-';
-
 /** How many levels of prefixes are kept below the root. */
 const DEPTH_MAX = 3;
-
-/** Calls `visit` with the length of each prefix of `key` that ends in a separator and is longer than `from`. */
-export function forEachPrefix(key: string, from: number, separators: string, visit: (length: number) => void): void {
-  for (let i = from; i < key.length; i++) if (separators.includes(key.charAt(i))) visit(i + 1);
-}
 
 /** Inserts `entry` into a list that is sorted by size, largest first, and keeps at most `countMax` entries. */
 export function keepLargest<T extends { readonly bytes: number }>(list: T[], entry: T, countMax: number): void {

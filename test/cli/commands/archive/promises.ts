@@ -2,7 +2,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } f
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import type { ArchiveReport } from '../../../../src/cli/commands/archive/report.ts';
-import { readBackup } from '../../../../src/cli/commands/snapshot/snapshot.ts';
+import { readBackup } from '../../../../src/cli/history/backup-file.ts';
 import { Op } from '../../../../src/kv/operations/operations.ts';
 import { Random } from '../../../support/random.ts';
 import { MemoryNode, type NodeFiles, type Snapshot } from './memory-node.ts';

@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createCredentials } from '../../../../src/server/access/credentials.ts';
 import { newClient, type ServedStore, serveStore } from '../../../support/client-port.ts';
@@ -196,7 +197,19 @@ describe('raftkv copy', () => {
     const stopped = await copy(source.port, full);
     expect([stopped.code, stopped.result]).toMatchObject([1, { listed: 100, complete: false }]);
     expect(stopped.result.added).toBeGreaterThan(40);
-    expect(stopped.stderr).toContain('the target is full (limits.storeBytesMax)');
+    expect(stopped.stderr).toContain('the store is full (limits.storeBytesMax)');
+  });
+
+  it.each(['SIGINT', 'SIGTERM', 'SIGHUP'] as const)('stops and prints its summary after %s', async (signal) => {
+    const [source, target] = [await serveStore(), await serveStore()];
+    await sendRequests(source, ...Array.from({ length: 3_000 }, (_, i) => `set ${i} 0 0 1\r\nx`));
+    // A real signal would also reach the test runner.
+    const others = process.listeners(signal);
+    const copying = copy(source.port, target);
+    while (target.replica.status().items < 2) await setImmediate();
+    for (const listener of process.listeners(signal)) if (!others.includes(listener)) listener(signal);
+    const { code, result } = await copying;
+    expect([code, result]).toMatchObject([1, { added: target.replica.status().items, complete: false }]);
   });
 
   it('logs in to a source that also admits anonymous clients', async () => {

@@ -153,7 +153,7 @@ describe('raftkv import', () => {
     const text = manyLines(600).replace(line('k1400', 'x'), line('k1400', 'longer'));
     const result = await importText(cluster, text, '--overwrite');
     expect(result).toMatchObject({ code: 1, added: 300, replaced: 0, notImported: 300, complete: false });
-    expect(result.stderr).toContain('the target is full');
+    expect(result.stderr).toContain('the store is full');
     expect([cluster.replica.machine.items, cluster.replica.get('k1400')?.value]).toEqual([301, 'y']);
   });
 

@@ -10,8 +10,8 @@ import {
   memberRemoveCommand,
   memberReplaceCommand,
   memberUpdateCommand,
-  upgradeFinishCommand,
 } from '../../../../src/cli/commands/member/member.ts';
+import { upgradeFinishCommand } from '../../../../src/cli/commands/upgrade.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
 import { loadConfig } from '../../../../src/config/load.ts';
 import type { MembersBody } from '../../../../src/server/admin/members.ts';

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { readBackup } from '../../../../src/cli/commands/snapshot/snapshot.ts';
+import { readBackup } from '../../../../src/cli/history/backup-file.ts';
 import { connect } from '../../../../src/client/main.ts';
 import { tryLock } from '../../../../src/coordination/main.ts';
 import { type Cluster, showLogOfFailure, until } from '../../../support/cluster.ts';

@@ -1,0 +1,25 @@
+import { selectNodes } from '../terminal/options.ts';
+import { createMembersClient, loadOperatorAccess } from './admin-client.ts';
+import { loadClientConfig } from './client-config.ts';
+
+/** Connection setup for the commands that go through the leader: `member`, `upgrade finish` and `check`. */
+
+export interface MemberOptions {
+  readonly config: string;
+  /** The node to contact. By default, the configured nodes are tried in order. */
+  readonly node?: number;
+  readonly json: boolean;
+}
+
+export async function connectMembersClient(options: MemberOptions) {
+  const config = loadClientConfig(options.config);
+  const access = await loadOperatorAccess(config);
+  const nodes = selectNodes(config, options.node);
+  const others = config.nodes.filter((node) => !nodes.includes(node));
+  return {
+    client: createMembersClient(access, config, nodes),
+    /** Tries all nodes, not just `--node`, because that node may be the one being removed. */
+    watcher: createMembersClient(access, config, [...nodes, ...others]),
+    config,
+  };
+}

@@ -1,0 +1,46 @@
+import { printable } from '../../../base/logger.ts';
+import { readBackup, staleNote } from '../../history/backup-file.ts';
+import { jsonText, print } from '../../terminal/output.ts';
+
+/** `raftkv snapshot inspect`: verifies a backup and prints a summary. @throws RaftkvError see `readBackup` */
+export async function snapshotInspectCommand(file: string, { json }: { readonly json: boolean }): Promise<void> {
+  const { head, configuration, state } = await readBackup(file);
+  const { clusterName, writer, index, term, byteLength, chunks, isStale } = head;
+  const { clusterId, voters, learners } = configuration;
+  const { items, storeBytes, timeMs } = state;
+  const facts = {
+    cluster: clusterName,
+    clusterId,
+    writer,
+    isStale,
+    index,
+    term,
+    byteLength,
+    chunks,
+    items,
+    storeBytes,
+    timeMs,
+    voters,
+    learners,
+  };
+  if (json) {
+    print(jsonText(facts));
+    return;
+  }
+  const lines = [
+    ['cluster', printable(clusterName)],
+    ['id', clusterId],
+    ...(writer === '' ? [] : [['made by', `raftkv ${printable(writer)}`]]),
+    ['up to', `entry ${index} of term ${term}`],
+    [
+      'taken at',
+      timeMs === 0 ? 'unknown: the cluster had no writes' : `${new Date(timeMs).toISOString()} (the cluster's time)`,
+    ],
+    ['items', `${items}, which take ${storeBytes} bytes in memory`],
+    ['file', `${byteLength} bytes in ${chunks} chunks`],
+    ['voters', voters.join(', ')],
+    ...(learners.length > 0 ? [['learners', learners.join(', ')]] : []),
+  ];
+  const text = lines.map(([name = '', value]) => `${name.padEnd(9)} ${value}`).join('\n');
+  print(`${text}\n\nThe file is intact.\n${staleNote(head, timeMs)}`);
+}

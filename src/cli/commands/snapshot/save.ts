@@ -1,0 +1,186 @@
+import { createReadStream, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { RaftkvError } from '../../../base/errors.ts';
+import { explainFileError } from '../../../base/file-errors.ts';
+import { printable } from '../../../base/logger.ts';
+import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
+import type { NodeConfig } from '../../../config/schema.ts';
+import { fileDisk } from '../../../storage/disk/disk.ts';
+import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../../storage/snapshots/reader.ts';
+import { formatNodeFailure, loadOperatorAccess, type OperatorAccess } from '../../admin/admin-client.ts';
+import { loadClientConfig } from '../../admin/client-config.ts';
+import {
+  type BackupSource,
+  downloadWithFailover,
+  InterruptedDownloadError,
+  incompleteBackupError,
+} from '../../admin/download.ts';
+import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../../admin/node-status.ts';
+import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
+import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
+import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
+import type { HistoryOptions } from '../../history/open-history.ts';
+import { readStateAt } from '../../history/state-at.ts';
+import { Command } from '../../terminal/command.ts';
+import { selectNodes } from '../../terminal/options.ts';
+import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
+import { beforeInterruption } from '../../terminal/signals.ts';
+import { saveBackupAt } from './backup-at.ts';
+
+/**
+ * `raftkv snapshot save`: backs up a running cluster.
+ *
+ *   GET /snapshot ─┬▶ FILE.part-… ─▶ fsync ─▶ read back and verify ─▶ FILE
+ *                  └▶ standard output, verified while streaming
+ */
+
+export interface SnapshotSaveOptions extends ArchiveOptions {
+  /** The node to contact. By default, the configured nodes are tried in order. */
+  readonly node?: number;
+  /** Save one node's applied state without confirming with a quorum that it is current. */
+  readonly stale: boolean;
+  /** Save an earlier moment, in milliseconds since the Unix epoch, by replaying the history. */
+  readonly at?: number | 'latest';
+}
+
+/** @throws RaftkvError FILE_EXISTS, OUTPUT_CLOSED, WRONG_CLUSTER, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
+export async function snapshotSaveCommand(
+  file: string,
+  options: SnapshotSaveOptions,
+  command = new Command(),
+): Promise<void> {
+  const isStream = file === STANDARD_STREAM_ARGUMENT;
+  if (isStream && process.stdout.isTTY)
+    throw new UsageError(
+      'cannot write a binary backup to a terminal: specify a file or use a pipe, as in `raftkv snapshot save - | gzip > FILE`',
+    );
+  if (options.at === undefined && (options.archive !== undefined || options.offline))
+    throw new UsageError(
+      `${options.offline ? '--offline' : '--archive'} needs --at; for the newest state in the archive, use --at latest`,
+    );
+  if (!isStream) requireNewFile(file);
+  if (options.at !== undefined) return saveMoment(file, options.at, historyOptionsOf(options, command));
+  const config = loadClientConfig(options.config);
+  const access = await loadOperatorAccess(config);
+  const listed = selectNodes(config, options.node);
+  const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
+  const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
+  if (isStream) await saveToOutput(source);
+  else await saveToFile(source, file);
+}
+
+async function saveToFile(source: BackupSource, file: string): Promise<void> {
+  const { node, head, state } = await publishFile(file, async (tempFile) => {
+    const { node } = await downloadWithFailover(source, (chunks) =>
+      writeChunks(tempFile, chunks).catch((error) => {
+        // A local failure must not be taken for the node's.
+        throw explainFileError(error, file) ?? error;
+      }),
+    );
+    const backup = await readBackup(tempFile);
+    requireSameCluster(backup.head, node, source.access);
+    return { node, ...backup };
+  });
+  print(
+    `Saved ${pluralize(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
+  );
+}
+
+/**
+ * `raftkv snapshot save --at`: the cluster takes no snapshot, and need not be running if there is an archive.
+ *
+ *   replay ─▶ temporary file ─▶ read back and verify ─▶ FILE, or copy to standard output
+ * @throws RaftkvError see `readStateAt`
+ */
+async function saveMoment(file: string, at: number | 'latest', source: HistoryOptions): Promise<void> {
+  const past = await readStateAt(source, at);
+  const write = async (tempFile: string) => {
+    const contents = await saveBackupAt(tempFile, past, source.config);
+    const { byteLength } = await readSnapshotFile(fileDisk, tempFile, () => {});
+    return { contents, size: `${byteLength} bytes, verified` };
+  };
+  if (file !== STANDARD_STREAM_ARGUMENT) {
+    const { contents, size } = await publishFile(file, write);
+    return print(`Saved ${contents}, to ${printable(file)} (${size}).\n`);
+  }
+  const directory = makeTemporaryDirectory('raftkv-backup-');
+  const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
+  const unwatch = beforeInterruption(removeDirectory);
+  try {
+    const tempFile = join(directory, 'backup');
+    const { contents, size } = await write(tempFile).catch((error) => {
+      throw explainTemporaryError(error);
+    });
+    // Errors are handled in each write's callback.
+    process.stdout.on('error', () => {});
+    for await (const chunk of createReadStream(tempFile)) await writeToStdout(chunk);
+    printError(`Sent ${contents}, to standard output (${size}).`);
+  } finally {
+    unwatch();
+    removeDirectory();
+  }
+}
+
+/** Streams the backup to stdout. Messages go to stderr. */
+async function saveToOutput(source: BackupSource): Promise<void> {
+  // Errors are handled in each write's callback.
+  process.stdout.on('error', () => {});
+  const { node, result: head } = await downloadWithFailover(source, async (chunks, sender) => {
+    let hasWritten = false;
+    async function* teeToStdout(): AsyncGenerator<Buffer> {
+      for await (const chunk of chunks) {
+        hasWritten = true;
+        await writeToStdout(chunk);
+        yield chunk;
+      }
+    }
+    try {
+      return await readSnapshotStream(teeToStdout(), `from node ${sender.id}`, () => {});
+    } catch (error) {
+      // Do not fail over after partial output: the next node's backup would be appended to what was already written.
+      throw hasWritten && error instanceof InterruptedDownloadError
+        ? incompleteBackupError([formatNodeFailure(sender, error.message)])
+        : error;
+    }
+  });
+  requireSameCluster(head, node, source.access);
+  printError(
+    `Sent a backup up to entry ${head.index}, from node ${node.id}, to standard output (${head.byteLength} bytes, verified).\n${staleNote(head, 0)}`.trimEnd(),
+  );
+}
+
+function writeToStdout(bytes: Buffer): Promise<void> {
+  return new Promise((written, reject) => {
+    process.stdout.write(bytes, (error) => (error ? reject(outputError(error)) : written()));
+  });
+}
+
+function outputError(error: NodeJS.ErrnoException): Error {
+  if (error.code !== 'EPIPE') return explainFileError(error, 'the output') ?? error;
+  const remedy = 'Check the errors of the command that reads the pipe. The backup that it received is incomplete.';
+  return new RaftkvError('OUTPUT_CLOSED', 'the process reading the backup closed the pipe', remedy, error);
+}
+
+function requireSameCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
+  if (clusterName === cluster) return;
+  throw new RaftkvError('WRONG_CLUSTER', `node ${node.id} sent a snapshot of cluster "${clusterName}"`);
+}
+
+/**
+ * Returns the nodes that have the main cluster id, highest applied index first. Applied entries are committed, so the
+ * first node has everything that the others have applied.
+ */
+async function sortByAppliedIndex(
+  access: OperatorAccess,
+  nodes: readonly NodeConfig[],
+): Promise<readonly NodeConfig[]> {
+  const reports = await fetchAllStatuses(access, nodes);
+  const appliedAt = new Map(
+    filterByClusterId(reports, mainClusterId(reports)).map(({ node, response }) => [
+      node.id,
+      response?.replica?.appliedIndex ?? 0,
+    ]),
+  );
+  const found = nodes.filter(({ id }) => appliedAt.has(id));
+  return found.sort((a, b) => (appliedAt.get(b.id) ?? 0) - (appliedAt.get(a.id) ?? 0));
+}

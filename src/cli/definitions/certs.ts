@@ -1,0 +1,41 @@
+import { Option } from 'commander';
+import { type Command, lazyAction } from '../terminal/command.ts';
+import { integerParser, withConfigOption } from '../terminal/options.ts';
+
+/**
+ * Default certificate lifetime: long enough that renewal is rare, short enough that a leaked key eventually expires.
+ */
+const CERTIFICATE_DAYS_DEFAULT = 365;
+
+export function addCertsCommand(program: Command): void {
+  withConfigOption(program.command('certs'))
+    .summary('create TLS certificates for development')
+    .description(
+      'Creates a certificate authority (CA) and certificates for each configured node, for operators and for clients.',
+    )
+    .option('-o, --out <directory>', 'output directory; existing files are not overwritten', 'certs')
+    .option('--missing', 'issue only missing certificates, signed by the existing CA, for added nodes', false)
+    .addOption(new Option('--renew', 'replace all certificates, signed by the existing CA').conflicts('missing'))
+    .addOption(
+      new Option('--new-authority', 'create a new CA and add it to ca.crt alongside the old one').conflicts([
+        'missing',
+        'renew',
+      ]),
+    )
+    .addOption(
+      new Option('--drop-old-authority', 'remove the old CA from ca.crt').conflicts([
+        'missing',
+        'renew',
+        'newAuthority',
+      ]),
+    )
+    .option('--days <number>', 'validity in days', integerParser(1, 9_999), CERTIFICATE_DAYS_DEFAULT)
+    .examples(`
+  $ raftkv certs
+  $ raftkv certs --config examples/secure.json --out examples/certs
+  $ raftkv certs --missing                         after adding a node to cluster.json
+  $ raftkv certs --renew                           before the certificates expire
+
+The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
+    .action(lazyAction(async () => (await import('../commands/certs/certs.ts')).certsCommand));
+}

@@ -1,0 +1,30 @@
+import { type Command, lazyAction } from '../terminal/command.ts';
+import { parseId, withConfigOption } from '../terminal/options.ts';
+
+export function addCliCommand(program: Command): void {
+  withConfigOption(program.command('cli'))
+    .summary('read and write items')
+    .description(
+      'Runs one command against the store through any available node. Without a command, it starts a shell or reads commands from ' +
+        'standard input.',
+    )
+    .argument(
+      '[command...]',
+      'get, set, add, cas, delete, incr, decr, touch, keys, list, follow, watch or help, and its arguments',
+    )
+    .option('--json', 'print the output as JSON', false)
+    .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
+    .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
+    .option('--file <path>', 'read the value from a file; - for standard input')
+    .examples(`
+  $ raftkv cli                                     start an interactive shell
+  $ raftkv cli set a hello --ttl 60
+  $ raftkv cli get a
+  $ raftkv cli set photo --file cat.jpg
+  $ raftkv cli get photo > copy.jpg                write only the raw value
+  $ raftkv cli watch                               stream the writes of all clients
+  $ raftkv cli help set
+
+Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.`)
+    .action(lazyAction(async () => (await import('../commands/cli/cli.ts')).cliCommand));
+}

@@ -1,0 +1,77 @@
+import {
+  accessSync,
+  constants,
+  createWriteStream,
+  linkSync,
+  lstatSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { RaftkvError } from '../../base/errors.ts';
+import { explainFileError } from '../../base/file-errors.ts';
+import { printable } from '../../base/logger.ts';
+import { fileDisk } from '../../storage/disk/disk.ts';
+import { beforeInterruption } from '../terminal/signals.ts';
+
+/** Backups and exports get their name only once they are complete, and never replace another file. */
+
+/** Owner-only, because the file contains the cluster's data. */
+const FILE_MODE = 0o600;
+
+/** Lets a command fail before it does any work. @throws RaftkvError FILE_EXISTS; I/O errors */
+export function requireNewFile(file: string): void {
+  if (lstatSync(file, { throwIfNoEntry: false }) !== undefined) {
+    const remedy = 'Choose another file name, or use `-` for standard output.';
+    throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
+  }
+  try {
+    accessSync(dirname(file), constants.W_OK);
+  } catch (error) {
+    // Explain it as a failure to create the file.
+    throw explainFileError(Object.assign(error as Error, { path: file })) ?? error;
+  }
+}
+
+/**
+ * Has `write` create and sync a temporary file, and then gives that file the name `file`. A failure or a signal leaves
+ * nothing behind.
+ * @throws RaftkvError FILE_EXISTS, an explained I/O error, or whatever `write` throws
+ */
+export async function publishFile<Result>(file: string, write: (tempFile: string) => Promise<Result>): Promise<Result> {
+  // In a private directory, no other user can plant a symlink, and `write` may create further files.
+  const directory = mkdtempSync(`${file}.part-`);
+  const tempFile = join(directory, basename(file));
+  const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
+  const unwatch = beforeInterruption(removeDirectory);
+  try {
+    const result = await write(tempFile);
+    addName(tempFile, file);
+    await fileDisk.syncDirectory(dirname(resolve(file)));
+    return result;
+  } catch (error) {
+    throw explainFileError(error, file) ?? error;
+  } finally {
+    unwatch();
+    removeDirectory();
+  }
+}
+
+/** Writes and syncs the temporary file of `publishFile`, discarding an earlier attempt. */
+export function writeChunks(tempFile: string, chunks: Iterable<Buffer> | AsyncIterable<Buffer>): Promise<void> {
+  rmSync(tempFile, { force: true });
+  return pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: FILE_MODE, flush: true }));
+}
+
+function addName(tempFile: string, file: string): void {
+  try {
+    // Unlike a rename, this fails if the name is taken.
+    linkSync(tempFile, file);
+  } catch {
+    // Some file systems, such as FAT and object store mounts, have no hard links.
+    requireNewFile(file);
+    renameSync(tempFile, file);
+  }
+}

@@ -1,0 +1,63 @@
+import { createReadStream, type ReadStream, statSync } from 'node:fs';
+import { RaftkvError } from '../../base/errors.ts';
+import { printable } from '../../base/logger.ts';
+import { SnapshotLoader } from '../../kv/snapshot.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import { decodeConfiguration } from '../../raft/state/configuration.ts';
+import type { Configuration } from '../../raft/state/types.ts';
+import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../storage/snapshots/reader.ts';
+import { rethrowWithRemedy, UsageError } from '../terminal/output.ts';
+import { readWithProgress } from '../terminal/read-progress.ts';
+
+/** Reads backups, which have the format of a node's snapshot file. */
+
+/** The file argument that means standard input or output. */
+export const STANDARD_STREAM_ARGUMENT = '-';
+
+const DAMAGED_REMEDY =
+  'If the file was copied or downloaded, transfer it again: it may be incomplete. Otherwise use another backup, and check the disk.';
+
+export interface LoadedBackup {
+  readonly head: SnapshotFileHead;
+  readonly configuration: Configuration;
+  readonly state: StateMachine;
+}
+
+/**
+ * Reads and verifies an entire backup from a file, a named pipe or standard input.
+ * @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; UsageError
+ */
+export async function readBackup(file: string): Promise<LoadedBackup> {
+  const loader = new SnapshotLoader();
+  const stream = openStream(file);
+  const onChunk = (chunk: Buffer) => loader.push(chunk);
+  const reading =
+    stream === null
+      ? readWithProgress(file, (disk) => readSnapshotFile(disk, file, onChunk))
+      : readSnapshotStream(stream, stream === process.stdin ? 'on standard input' : file, onChunk);
+  const head = await reading.catch(rethrowWithRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY));
+  return { head, configuration: decodeConfiguration(head.configuration, 0), state: loader.finish() };
+}
+
+/** Returns a stream for standard input or a named pipe, or null for a regular file, which allows random access. */
+function openStream(file: string): ReadStream | typeof process.stdin | null {
+  if (file === STANDARD_STREAM_ARGUMENT) {
+    if (!process.stdin.isTTY) return process.stdin;
+    throw new UsageError('expected a backup on standard input, as in `gunzip -c FILE | raftkv snapshot restore -`');
+  }
+  const stats = statSync(file, { throwIfNoEntry: false });
+  if (stats?.isFile()) return null;
+  if (stats?.isFIFO()) return createReadStream(file);
+  throw new RaftkvError(
+    'BACKUP_INVALID',
+    `${printable(file)} ${stats === undefined ? 'does not exist' : 'is not a file'}`,
+    'Pass a file written by `raftkv snapshot save`.',
+  );
+}
+
+/** Returns a warning about what a stale backup may be missing, or an empty string if the backup is not stale. */
+export function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string {
+  if (!isStale) return '';
+  const time = timeMs === 0 ? '' : `, dated ${new Date(timeMs).toISOString()}`;
+  return `This backup is stale: it was taken without a quorum, so it may be missing acknowledged writes after entry ${index}${time}.\n`;
+}
