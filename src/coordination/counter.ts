@@ -35,13 +35,11 @@ export function createCounter(client: Client, key: string): Counter {
           return await count(step);
         } catch (error) {
           if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
-          isNumber = false;
         }
       }
       const total = await addToText(client, key, step);
-      if (total !== null) return total;
-      isNumber = true;
-      return count(step);
+      isNumber = total === null;
+      return total ?? count(step);
     },
     async total() {
       return parseCounterText(key, await client.get(key)).total;

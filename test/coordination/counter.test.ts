@@ -35,6 +35,13 @@ describe('a counter', () => {
     expect(await store.get('n')).toBe('-43 one:3 other:12');
   });
 
+  it('keeps counting after its total has outgrown 64 bits', async () => {
+    const { add } = counter(await newLibraryClient(), 'n');
+    await add(1);
+    await add(2n ** 63n);
+    expect(await add(1)).toBe(2n ** 63n + 2n);
+  });
+
   it('rejects a non-integer amount, and an item that is not a counter', async () => {
     const store = await newLibraryClient();
     await store.set('text', 'hello');
