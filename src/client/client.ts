@@ -39,7 +39,8 @@ export function createClient(
   const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), listSender.close()]));
   const commands = new Commands(sender, keyPrefix, lifecycle.closed, clock);
   const run = createCallRunner(lifecycle, keyPrefix);
-  return markOriginal({
+  const streams = new Streams(pool, keyPrefix, lifecycle.closing);
+  const client: RaftkvClient = {
     keyPrefix,
     closeSignal: lifecycle.closing,
     on,
@@ -47,8 +48,12 @@ export function createClient(
     ...itemMethods(run, commands),
     ...transactionMethods(run, new Transactions(commands, settings, lifecycle.closed)),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),
-    ...streamMethods(run, new Streams(pool, keyPrefix, lifecycle.closing)),
+    ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
+  };
+  return markOriginal(client, {
+    createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
+    followShared: (key, signal) => streams.follow(key, { exact: true, signal }),
   });
 }
 

@@ -31,6 +31,7 @@ import { decodeListedKey, type ListedItem } from './listing.ts';
 import type { RequestEffect, Sender } from './nodes/failover.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
+import type { NewItem } from './wrappers.ts';
 
 /** One command of a transaction. */
 export interface Command {
@@ -164,8 +165,23 @@ export class Commands {
     ]);
   }
 
+  /** See `ClientInternals.createItem`. */
+  createItem(key: string, { command, value, ttlSeconds, unlessExists }: NewItem): Promise<string | null> {
+    const write = buildWrite(value, { ttlSeconds });
+    const parts = storeCommand(this.toPrefixedKey(key), write, command === 'add' ? null : undefined, this.#clock);
+    const commands: Command[] = [{ key, parts }];
+    if (unlessExists !== undefined)
+      commands.push({ key: unlessExists, parts: [`check ${this.toPrefixedKey(unlessExists)} 0`] });
+    return this.#commit(commands);
+  }
+
   /** Sends the commands as one transaction. Returns false if the condition of one of them failed. */
   async commit(commands: readonly Command[]): Promise<boolean> {
+    return (await this.#commit(commands)) !== null;
+  }
+
+  /** Returns the cas unique of the written items, or null if a condition failed. */
+  async #commit(commands: readonly Command[]): Promise<string | null> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
     const body = joinWithCrlf(['begin', ...commands.flatMap(({ parts }) => parts)]);
@@ -174,9 +190,9 @@ export class Commands {
       lastLine: COMMIT_LAST_LINE_PATTERN,
       numberAt: body.length,
     });
-    if (line.startsWith('COMMITTED')) return true;
+    if (line.startsWith('COMMITTED')) return line.slice('COMMITTED '.length);
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
-    if (CONDITION_FAILED.includes(reason)) return false;
+    if (CONDITION_FAILED.includes(reason)) return null;
     throw commitRejectedError(commands[Number(position) - 1], reason);
   }
 

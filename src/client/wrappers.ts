@@ -5,15 +5,42 @@
  * Testing for a method is not enough. `{ ...client, list }` has a `keys` that bypasses its `list`, and a wrapper's
  * `touch` may drop the third argument. A wrapper is therefore called only through the methods of `Client`.
  */
-import type { Client, Item, RaftkvClient } from './api.ts';
-import { isTransactionsUnsupported } from './nodes/outcomes.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
+import type { Client, Copy, Item, RaftkvClient } from './api.ts';
+import { isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
+const INTERNALS = Symbol.for('raftkv.ClientInternals');
+
+/** The item of a lock or hold. */
+export interface NewItem {
+  readonly command: 'add' | 'set';
+  readonly value: Buffer;
+  readonly ttlSeconds: number;
+  /** A key whose existence prevents the write. */
+  readonly unlessExists?: string | undefined;
+}
+
+/** What locks and holds need beyond the public methods. */
+interface ClientInternals {
+  /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
+  createItem(key: string, item: NewItem): Promise<string | null>;
+  /** Follows one key, but rejects or ends if that would need a connection of its own. */
+  followShared(key: string, signal: AbortSignal): Promise<Copy>;
+}
 
 /** The mark refers to the client itself, so it does not hold for a proxy or for an object that inherits it. */
-export function markOriginal(client: RaftkvClient): RaftkvClient {
-  return Object.defineProperty(client, ORIGINAL_CLIENT, { value: client, configurable: true });
+export function markOriginal(client: RaftkvClient, internals: ClientInternals): RaftkvClient {
+  return Object.defineProperties(client, {
+    [ORIGINAL_CLIENT]: { value: client, configurable: true },
+    [INTERNALS]: { value: internals, configurable: true },
+  });
+}
+
+/** Undefined for a wrapper, and for a client from an older copy of the package. */
+export function internalsOf(client: Client): ClientInternals | undefined {
+  return isOriginal(client) ? Reflect.get(client, INTERNALS) : undefined;
 }
 
 function isOriginal(client: Client): client is RaftkvClient {
@@ -45,6 +72,48 @@ export async function* listKeys(client: Client, keyPrefix: string): AsyncGenerat
 }
 
 /**
+ * Stores an item and returns its cas unique. Returns null if a condition failed, if the item has already been replaced,
+ * or if `unlessExists` cannot be checked because the client is a wrapper or the cluster has no transactions.
+ */
+export async function createItem(client: Client, key: string, item: NewItem): Promise<string | null> {
+  const { command, value, ttlSeconds } = item;
+  try {
+    const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
+    if (unique !== undefined) return unique;
+    if (item.unlessExists !== undefined) return null;
+    const [result, read] = await Promise.all([
+      client[command](key, value.toString(), { ttlSeconds }),
+      readUniqueOf(client, key, value).catch(() => undefined),
+    ]);
+    if (result === false) return null;
+    if (read !== undefined) return read;
+  } catch (error) {
+    // If such an `add` takes effect only after the read below, its item has no holder until it expires.
+    if (!(command === 'add' && error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN')) throw error;
+  }
+  return readUniqueOf(client, key, value).catch((error: unknown) => {
+    deleteIfValue(client, key, value).catch(() => {});
+    throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
+  });
+}
+
+/** Returns the item's cas unique, or null unless it has this value. */
+export async function readUniqueOf(client: Client, key: string, value: Buffer): Promise<string | null> {
+  const item = await client.getItem(key);
+  return item?.value.equals(value) ? item.unique : null;
+}
+
+/** Returns false unless the item had this value. */
+export async function deleteIfValue(client: Client, key: string, value: Buffer): Promise<boolean> {
+  const unique = await readUniqueOf(client, key, value);
+  return unique !== null && ((await client.delete(key, unique)) || deleteIfValue(client, key, value));
+}
+
+function ignoreTransactionsUnsupported(error: unknown): undefined {
+  if (!isTransactionsUnsupported(error)) throw error;
+}
+
+/**
  * Sets the TTL of `item` in one write, unless it has changed since it was read. Returns its cas unique afterwards, or
  * null if it has changed.
  *
@@ -54,15 +123,12 @@ export async function* listKeys(client: Client, keyPrefix: string): AsyncGenerat
 export async function renewItem(
   client: Client,
   key: string,
-  item: Item,
+  item: Omit<Item, 'ttlSeconds'>,
   ttlSeconds: number | undefined,
 ): Promise<string | null> {
   if (isOriginal(client)) {
-    try {
-      return (await client.touch(key, ttlSeconds, item.unique)) ? item.unique : null;
-    } catch (error) {
-      if (!isTransactionsUnsupported(error)) throw error;
-    }
+    const isTouched = await client.touch(key, ttlSeconds, item.unique).catch(ignoreTransactionsUnsupported);
+    if (isTouched !== undefined) return isTouched ? item.unique : null;
   }
   const [isStored, current] = await Promise.all([
     client.cas(key, item.value, item.unique, { flags: item.flags, ...(ttlSeconds !== undefined && { ttlSeconds }) }),
