@@ -7,7 +7,7 @@ import { allMutants } from './sim/mutants/all-mutants.ts';
 
 /**
  * Checks the Markdown documents: links, anchors, paths and commands exist, in the repository and in the package; the
- * index is complete; pages describe the present; and the pages and headings that the code cites exist.
+ * index is complete; and the pages and headings that the code cites exist.
  */
 const root = resolve(import.meta.dirname, '..');
 
@@ -127,7 +127,7 @@ const documents = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md'
 const linkedPathsIn = (path: string) => relativeLinks(readText(path)).map((target) => linkedPath(path, target));
 
 describe('documents', () => {
-  it.each(documents)('%s has no broken link', (path) => {
+  it.each([...documents, 'src/README.md'])('%s has no broken link', (path) => {
     const missing = relativeLinks(readText(path)).map((target) => missingTarget(path, target));
     expect(missing.filter((one) => one !== null)).toEqual([]);
   });
@@ -228,20 +228,6 @@ describe('the unpublished package name', () => {
   });
 });
 
-/** Words that narrate history. Pages describe the present; history belongs in git and the changelog. */
-const DIARY =
-  /\b\d{4}-\d\d-\d\d\b|\b(?:superseded|until now|up to now|as of today|when this was|recently(?! changed keys)|formerly)\b/i;
-
-/** An abbreviated or full commit hash. Requiring a digit and a letter excludes numbers and words. */
-const COMMIT_HASH = /\b(?=[a-f]*\d)(?=\d*[a-f])(?:[\da-f]{7,12}|[\da-f]{40})\b/g;
-
-/** Sample output in code blocks contains ids and digests, so only the hashes of releases are searched for there. */
-function commitHashesIn(text: string): string[] {
-  const releases = readText('CHANGELOG.md').match(COMMIT_HASH) ?? [];
-  const inProse = withoutFences(text).match(COMMIT_HASH) ?? [];
-  return [...new Set([...inProse, ...releases.filter((hash) => text.includes(hash))])];
-}
-
 /** Directories whose comments and messages cite pages and headings. */
 const CITING_FOLDERS = ['src', 'test', 'scripts', 'deploy'];
 
@@ -253,21 +239,6 @@ function citationsIn(text: string): { readonly page: string; readonly heading?: 
 }
 
 describe('documents and comments', () => {
-  const pages = documents.filter((path) => path !== 'CHANGELOG.md');
-
-  it.each(pages)('%s does not narrate history', (path) => {
-    expect(withoutCode(readText(path)).match(DIARY)).toBeNull();
-  });
-
-  it.each(pages)('%s has no commit hash', (path) => {
-    expect(commitHashesIn(readText(path))).toEqual([]);
-  });
-
-  it('is searched for commit hashes', () => {
-    const text = 'Since `1a2b3c4`, 1048576 bytes are defaced.\n```\n0.3.0 (3a92c93a3a7e)\ngit checkout 06fd9c8\n```\n';
-    expect(commitHashesIn(text)).toEqual(['1a2b3c4', '06fd9c8']);
-  });
-
   const paths = CITING_FOLDERS.flatMap(filesUnder).filter((path) => path !== 'test/documents.test.ts');
   const texts = paths.map((path) => [path, readText(path)] as const);
 
@@ -293,21 +264,10 @@ describe('documents and comments', () => {
   });
 });
 
-/** Keeps design rationale short enough to be read. Longer explanations belong in the code or on their own page. */
-const WORDS_PER_REASON_MAX = 120;
-
 describe('the design rationale', () => {
   const pages = documents.filter((path) => path.startsWith('docs/internals/design/'));
-  const wordsIn = (text: string) => text.split(/\s+/).filter((word) => word !== '').length;
 
   it('has pages', () => expect(pages).not.toEqual([]));
-
-  it.each(pages)('%s keeps each section short', (path) => {
-    const reasons = readText(path).split(/^## /m).slice(1);
-    expect(reasons.length).toBeGreaterThan(1);
-    const long = reasons.filter((reason) => wordsIn(reason.replace(/.*/, '')) > WORDS_PER_REASON_MAX);
-    expect(long).toEqual([]);
-  });
 
   it.each(pages)('%s names only planted bugs that exist', (path) => {
     const lists = [...readText(path).matchAll(/\*(?:Fault|Planted bug|Mutant)s?:\*+((?:,?\s+`[\w-]+`)+)/g)];

@@ -1,4 +1,4 @@
-# The static checks and the short tests. `.ci/run` also runs the long tests and the simulator.
+# The static checks and the short tests. nightly.yml runs the long tests and the planted bugs.
 name: CI
 
 on:

@@ -1,4 +1,4 @@
-import { promises as dns, type LookupAddress, type ResolverOptions, lookup as systemLookup } from 'node:dns';
+import { promises as dns, type LookupAddress, type ResolverOptions } from 'node:dns';
 import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { type Clock, systemClock } from './clock.ts';
@@ -35,6 +35,8 @@ export interface DnsLookupOptions {
   readonly servers?: readonly string[];
   /** Returns a file's contents, or an empty string if it does not exist. */
   readonly readFile?: (path: string) => string;
+  /** Replaces the system's resolver, which gets the names that DNS does not know. */
+  readonly systemLookup?: typeof lookUpInSystem;
 }
 
 /**
@@ -43,7 +45,7 @@ export interface DnsLookupOptions {
  * next connection attempt can use the result.
  */
 export function createLookup(options: DnsLookupOptions): LookupFunction {
-  const { clock, waitForSlowServers, servers, readFile = readIfPresent } = options;
+  const { clock, waitForSlowServers, servers, readFile = readIfPresent, systemLookup = lookUpInSystem } = options;
   const lastKnown = new Map<string, readonly LookupAddress[]>();
   const pending = new Map<string, Promise<readonly LookupAddress[]>>();
   const pendingSlow = new Set<string>();
@@ -70,7 +72,7 @@ export function createLookup(options: DnsLookupOptions): LookupFunction {
   const resolve = (name: string): Promise<readonly LookupAddress[]> => {
     const before = pending.get(name);
     if (before !== undefined) return before;
-    const started = resolveAddresses(name, readFile, createResolver(FAST_RESOLVER_OPTIONS))
+    const started = resolveAddresses(name, readFile, systemLookup, createResolver(FAST_RESOLVER_OPTIONS))
       .then((addresses) => {
         lastKnown.set(name, addresses);
         return addresses;
@@ -117,6 +119,7 @@ export const lookupHostOnce: LookupFunction = createLookup({ clock: systemClock,
 async function resolveAddresses(
   name: string,
   readFile: (path: string) => string,
+  systemLookup: typeof lookUpInSystem,
   resolver: dns.Resolver,
 ): Promise<readonly LookupAddress[]> {
   const listed = findInHostsFile(readFile(HOSTS_FILE), name);
@@ -126,9 +129,11 @@ async function resolveAddresses(
     if (found.length > 0) return found;
   }
   // Covers other sources, such as multicast DNS. The name servers are responding, so this will not block for long.
-  return new Promise((resolve, reject) => {
-    systemLookup(name, { all: true }, (error, addresses) => (error === null ? resolve(addresses) : reject(error)));
-  });
+  return systemLookup(name);
+}
+
+function lookUpInSystem(name: string): Promise<readonly LookupAddress[]> {
+  return dns.lookup(name, { all: true });
 }
 
 /**

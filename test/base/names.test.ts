@@ -23,6 +23,10 @@ async function createWorld(
     waitForSlowServers,
     servers: [server.address],
     readFile: (path) => files[path] ?? '',
+    systemLookup: async (name) => {
+      if (name === 'ada.local') return [{ address: '127.0.0.9', family: 4 }];
+      throw Object.assign(new Error(`getaddrinfo ENOTFOUND ${name}`), { code: 'ENOTFOUND' });
+    },
   });
   return { clock, lookup, server };
 }
@@ -81,6 +85,11 @@ describe('the address of a name', () => {
     await addressesOf(lookup, 'ada.invalid');
     answer = null;
     expect(await addressesOf(lookup, 'ada.invalid')).toEqual(['10.0.0.1']);
+  });
+
+  it("comes from the system's resolver if DNS does not know the name", async () => {
+    const { lookup } = await createWorld(() => null);
+    expect(await addressesOf(lookup, 'ada.local')).toEqual(['127.0.0.9']);
   });
 
   it('that never was known is an error', async () => {

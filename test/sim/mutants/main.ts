@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +13,7 @@ import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
 
 /**
- * npm run sim:mutants [-- --only name,name] [--seeds 5000] [--from N] [--jobs J] [--record]
+ * npm run sim:mutants [-- --only name,name] [--sample N [--commit ID]] [--seeds 5000] [--from N] [--jobs J] [--record]
  *
  * Plants each bug in a copy of the source, and verifies that the simulator, or the unit test that the mutant names,
  * detects it. An undetected bug means that the simulator lacks a fault or a check. The production code is not changed.
@@ -22,6 +23,8 @@ import { copyProject, root, writeSources } from './patched.ts';
 const { values: options } = parseArgs({
   options: {
     only: { type: 'string', default: '' },
+    sample: { type: 'string' },
+    commit: { type: 'string', default: '' },
     seeds: { type: 'string', default: '5000' },
     from: { type: 'string', default: '1' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
@@ -43,8 +46,9 @@ const KNOWN_SEEDS_FILE = join(import.meta.dirname, 'known-seeds.json');
 const knownSeeds: Record<string, number> = JSON.parse(readFileSync(KNOWN_SEEDS_FILE, 'utf8'));
 
 const only = options.only === '' ? null : options.only.split(',');
-const mutants = allMutants.filter(({ name }) => only?.includes(name) ?? true);
-const unknown = only?.filter((name) => !mutants.some((mutant) => mutant.name === name)) ?? [];
+const named = allMutants.filter(({ name }) => only?.includes(name) ?? true);
+const mutants = options.sample === undefined ? named : sampleOf(named, Number(options.sample), options.commit);
+const unknown = only?.filter((name) => !named.some((mutant) => mutant.name === name)) ?? [];
 if (unknown.length > 0) throw new Error(`no such planted bug: ${unknown.join(', ')}`);
 
 // Fail early: a mutant that no longer applies to the source must be fixed, not skipped.
@@ -53,6 +57,13 @@ const waiting = [...mutants];
 const findings: Finding[] = [];
 await Promise.all(Array.from({ length: Number(options.jobs) }, work));
 report();
+
+/** The same commit always gets the same sample, so a failure can be reproduced. Over many commits, all bugs run. */
+function sampleOf(all: readonly Mutant[], size: number, commit: string): Mutant[] {
+  if (!(size >= 1)) throw new Error('--sample must be a positive number');
+  const rank = ({ name }: Mutant) => createHash('sha256').update(`${commit} ${name}`).digest().readUInt32BE();
+  return all.toSorted((one, other) => rank(one) - rank(other)).slice(0, size);
+}
 
 /** Runs mutants one by one in the same copy of the project. */
 async function work(): Promise<void> {
