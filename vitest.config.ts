@@ -3,6 +3,8 @@ import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
 // Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
+// Only npm may need it, to reach its registry: see test/support/install-packages.ts.
+process.env['EXTRA_CA_CERTS_FOR_NPM'] ??= process.env['NODE_EXTRA_CA_CERTS'] ?? '';
 delete process.env['NODE_EXTRA_CA_CERTS'];
 
 /** Tests that take minutes: `npm run test:long`. */

@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../support/cluster.ts';
+import { npmEnvironment } from '../support/install-packages.ts';
 
 /**
  * Runs the frameworks' own store test suites with the packed package against three nodes. Keyv's suite is on npm. The
@@ -84,6 +85,7 @@ beforeAll(async () => {
   const packages = [`./${stdout.trim()}`, ...PACKAGES, ...(SUITES === undefined ? [] : MOCHA)];
   isInstalled = await run('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages], {
     cwd: project,
+    env: npmEnvironment(),
   }).then(
     () => true,
     () => false,

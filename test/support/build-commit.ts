@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { readFileSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { npmEnvironment } from './install-packages.ts';
 
 /**
  * Builds raftkv from any commit, to compare it with the current version or to run both in one cluster:
@@ -14,7 +15,7 @@ const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Clones this repository into `folder`, which must be empty or missing, and builds `commit` there. */
 export async function buildCommit(commit: string, folder: string): Promise<void> {
-  const within = { cwd: folder, maxBuffer: OUTPUT_BYTES_MAX };
+  const within = { cwd: folder, env: npmEnvironment(), maxBuffer: OUTPUT_BYTES_MAX };
   // `--shared` avoids copying the history and, unlike a worktree, leaves no trace in this repository.
   await run('git', ['clone', '--quiet', '--shared', '--no-checkout', root, folder]);
   await run('git', ['checkout', '--quiet', '--detach', commit], within);
