@@ -10,6 +10,9 @@ delete process.env['NODE_EXTRA_CA_CERTS'];
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
 
+/** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
+const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
+
 /** Tests that run raftkv as a process, and check that it starts, survives a crash and stays backward compatible. */
 const PROCESSES = [
   'test/bundle.test.ts',
@@ -45,6 +48,7 @@ const common = {
   isolate: false,
   setupFiles: 'test/setup.ts',
   restoreMocks: true,
+  tags: TAGS,
   // Transforming the source dominates the cost of running a single file.
   experimental: { fsModuleCache: true },
   testTimeout: 120_000,

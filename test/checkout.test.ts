@@ -27,11 +27,11 @@ function packagesInProduction(flags: readonly string[]): string[] {
 }
 
 describe.skipIf(!hasTools)('a clone', () => {
-  it('installs the build tools with NODE_ENV=production', () => {
+  it('installs the build tools with NODE_ENV=production', { tags: 'long' }, () => {
     expect(packagesInProduction([])).toEqual(expect.arrayContaining(['typescript', 'esbuild']));
   });
 
-  it('leaves the build tools out of the Docker image', () => {
+  it('leaves the build tools out of the Docker image', { tags: 'long' }, () => {
     const flags = /npm prune (.+)/.exec(readText('deploy/docker/Dockerfile'))?.[1]?.split(' ') ?? [];
     expect(packagesInProduction(flags)).not.toContain('typescript');
   });

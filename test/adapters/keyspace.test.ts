@@ -17,32 +17,38 @@ async function newClients(keyPrefix: string) {
   return { plain, prefixed };
 }
 
-it.each([0, 60])('accepts any string as a name and keeps prefixes separate (keyPrefix: %i bytes)', async (bytes) => {
-  const { plain, prefixed } = await newClients('p'.repeat(bytes || 1));
-  const client = bytes === 0 ? plain : prefixed;
-  const part = fc.constantFrom('a', ':', ' ', '%', '%~', '%20', '\r\n', 'ö', '😀', 'x'.repeat(99), '漢'.repeat(66));
-  const name = fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(''));
-  let runs = 0;
-  const check = fc.asyncProperty(fc.uniqueArray(name, { maxLength: 9 }), name, async (names, namePrefix) => {
-    const items = openKeyspace(client, `${++runs}:one:`);
-    const others = openKeyspace(client, `${runs}:two:`);
-    await Promise.all(names.map((text) => items.set(text, `value of ${text}`, {})));
-    await others.set(namePrefix, 'other', {});
-    const expected = (kept: string[]) => Object.fromEntries(kept.map((text) => [text, `value of ${text}`]));
-    expect(await entriesOf(items)).toEqual(expected(names));
-    expect(await entriesOf(items, namePrefix)).toEqual(expected(names.filter((text) => text.startsWith(namePrefix))));
-    expect((await items.names(namePrefix)).sort()).toEqual(names.filter((text) => text.startsWith(namePrefix)).sort());
-    for (const text of names) expect((await items.get(text))?.value.toString()).toBe(`value of ${text}`);
-    await items.clear(namePrefix);
-    expect(await entriesOf(items)).toEqual(expected(names.filter((text) => !text.startsWith(namePrefix))));
-    await items.clear('');
-    expect(await entriesOf(items)).toEqual({});
-    expect(await entriesOf(others)).toEqual({ [namePrefix]: 'other' });
-  });
-  await fc.assert(check, { numRuns: 50 });
-});
+it.each([0, 60])(
+  'accepts any string as a name and keeps prefixes separate (keyPrefix: %i bytes)',
+  { tags: 'long' },
+  async (bytes) => {
+    const { plain, prefixed } = await newClients('p'.repeat(bytes || 1));
+    const client = bytes === 0 ? plain : prefixed;
+    const part = fc.constantFrom('a', ':', ' ', '%', '%~', '%20', '\r\n', 'ö', '😀', 'x'.repeat(99), '漢'.repeat(66));
+    const name = fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(''));
+    let runs = 0;
+    const check = fc.asyncProperty(fc.uniqueArray(name, { maxLength: 9 }), name, async (names, namePrefix) => {
+      const items = openKeyspace(client, `${++runs}:one:`);
+      const others = openKeyspace(client, `${runs}:two:`);
+      await Promise.all(names.map((text) => items.set(text, `value of ${text}`, {})));
+      await others.set(namePrefix, 'other', {});
+      const expected = (kept: string[]) => Object.fromEntries(kept.map((text) => [text, `value of ${text}`]));
+      expect(await entriesOf(items)).toEqual(expected(names));
+      expect(await entriesOf(items, namePrefix)).toEqual(expected(names.filter((text) => text.startsWith(namePrefix))));
+      expect((await items.names(namePrefix)).sort()).toEqual(
+        names.filter((text) => text.startsWith(namePrefix)).sort(),
+      );
+      for (const text of names) expect((await items.get(text))?.value.toString()).toBe(`value of ${text}`);
+      await items.clear(namePrefix);
+      expect(await entriesOf(items)).toEqual(expected(names.filter((text) => !text.startsWith(namePrefix))));
+      await items.clear('');
+      expect(await entriesOf(items)).toEqual({});
+      expect(await entriesOf(others)).toEqual({ [namePrefix]: 'other' });
+    });
+    await fc.assert(check, { numRuns: 50 });
+  },
+);
 
-it('lists and clears items across several pages', async () => {
+it('lists and clears items across several pages', { tags: 'long' }, async () => {
   const items = openKeyspace(await newLibraryClient(), 'many:');
   const names = Array.from({ length: 1100 }, (_, i) => `${i}`);
   await Promise.all(names.map((name) => items.set(name, '', {})));

@@ -135,7 +135,7 @@ async function newApp(maxAge = MINUTE_MS) {
 }
 
 describe('renewing a session', () => {
-  it('costs at most one write per request and notifies no subscriber', async () => {
+  it('costs at most one write per request and notifies no subscriber', { tags: 'long' }, async () => {
     const { client, replica, advance, ttlOf, request } = await newApp();
     const subscription = await client.follow('session:');
     const before = subscription.items.get('session:id');

@@ -59,7 +59,7 @@ describe("the archiver's alert rules", () => {
 
   const hasPromtool = spawnSync('promtool', ['--version']).status === 0;
   if (!hasPromtool) console.warn('skipped: no promtool on this machine');
-  it.skipIf(!hasPromtool)('fire when they should', () => {
+  it.skipIf(!hasPromtool)('fire when they should', { tags: 'long' }, () => {
     const file = join(root, RULES.replace('.yml', '.test.yml'));
     expect(spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' })).toMatchObject({ status: 0 });
   });

@@ -60,7 +60,7 @@ it('an archive keeps the base that keepDays needs, and records a gap', async () 
 });
 
 describe('an archive loses nothing durable, and resumes', () => {
-  it.each(['kill', 'crash'] as const)('after a %s at any disk operation', async (fault) => {
+  it.each(['kill', 'crash'] as const)('after a %s at any disk operation', { tags: 'long' }, async (fault) => {
     let step = 0;
     for (let isDone = false; !isDone; step++) {
       const disk = new MemoryDisk();
@@ -81,7 +81,7 @@ describe('an archive loses nothing durable, and resumes', () => {
     expect(step).toBeGreaterThan(100);
   });
 
-  it('after the disk fills up at any size', async () => {
+  it('after the disk fills up at any size', { tags: 'long' }, async () => {
     let failures = 0;
     for (let capacityBytes = 0, isFull = true; isFull; capacityBytes += 97) {
       const disk = Object.assign(new MemoryDisk(), { capacityBytes });
@@ -131,7 +131,7 @@ describe('an archive never restores a wrong state, and reports what is lost', ()
     return full;
   }
 
-  it('if a bit is flipped or a file is truncated', async () => {
+  it('if a bit is flipped or a file is truncated', { tags: 'long' }, async () => {
     for (const path of dataFiles()) {
       const content = intact.contentOf(path);
       for (const offset of [20, 200, 230, content.length - 45, content.length - 3]) {
@@ -142,7 +142,7 @@ describe('an archive never restores a wrong state, and reports what is lost', ()
     }
   });
 
-  it('if a file is missing', async () => {
+  it('if a file is missing', { tags: 'long' }, async () => {
     const complete = indexesOf(await catalogOf(intact, 'full'));
     let losses = 0;
     for (const path of dataFiles()) {
@@ -154,7 +154,7 @@ describe('an archive never restores a wrong state, and reports what is lost', ()
     expect(losses).toBeGreaterThan(5);
   });
 
-  it("if a file is replaced by another cluster's, or by another file of the archive", async () => {
+  it("if a file is replaced by another cluster's, or by another file of the archive", { tags: 'long' }, async () => {
     for (const path of dataFiles()) {
       const replaced = await check(path, 'foreign', (disk) => disk.plant(path, foreign.contentOf(path)));
       expect(problemsOf(replaced).join()).toContain(`${path} belongs to another cluster`);

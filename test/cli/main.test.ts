@@ -218,10 +218,14 @@ describe.concurrent('raftkv', () => {
     );
   });
 
-  it.each(['spawn', 'status', 'node --id 1'])('%s names the missing file and suggests a remedy', async (command) => {
-    const { code, stderr } = await raftkv([...command.split(' '), '--config', 'none.json']);
-    expect([code, stderr]).toEqual([1, missing('none.json', join(folder, 'none.json'))]);
-  });
+  it.each(['spawn', 'status', 'node --id 1'])(
+    '%s names the missing file and suggests a remedy',
+    { tags: 'long' },
+    async (command) => {
+      const { code, stderr } = await raftkv([...command.split(' '), '--config', 'none.json']);
+      expect([code, stderr]).toEqual([1, missing('none.json', join(folder, 'none.json'))]);
+    },
+  );
 
   it('lists the errors in the configuration that RAFTKV_CONFIG names', async () => {
     writeFileSync(join(folder, 'bad.json'), '{"cluster":"demo","nodes":[]}');

@@ -60,7 +60,7 @@ describe('the client', () => {
     expect(await lateRead).toBeNull();
   });
 
-  it('completes 10,000 concurrent calls, in order for each key', async () => {
+  it('completes 10,000 concurrent calls, in order for each key', { tags: 'long' }, async () => {
     const { port } = await serveStore();
     const store = clientOf(port, { timeoutMs: Number.POSITIVE_INFINITY, nodeTimeoutMs: Number.POSITIVE_INFINITY });
     const counts = Array.from({ length: 2_500 }, (_, i) => i + 1);

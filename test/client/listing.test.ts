@@ -106,7 +106,9 @@ describe('listJson', () => {
 });
 
 describe('deleteAll', () => {
-  it('removes more than one page, including the longest keys and binary keys, and nothing else', async () => {
+  it('removes more than one page, including the longest keys and binary keys, and nothing else', {
+    tags: 'long',
+  }, async () => {
     const { store, setBytes } = await newStore();
     const keys = Array.from({ length: 2_100 }, (_, i) => `a:${i}`);
     const longest = `a:${'ö'.repeat(124)}`;

@@ -143,7 +143,7 @@ describe('writes whose node dies before it has replied', () => {
     );
   });
 
-  it('keep their order, even if more are in flight than a session caches', async () => {
+  it('keep their order, even if more are in flight than a session caches', { tags: 'long' }, async () => {
     const { nodes, client } = await newCluster();
     await client.set('n', '0');
     nodes[0].freeze();

@@ -38,7 +38,7 @@ describe('parseJson', () => {
     );
   });
 
-  it('locates a syntax error in any text that JSON.parse rejects', () => {
+  it('locates a syntax error in any text that JSON.parse rejects', { tags: 'long' }, () => {
     const intruders = fc.constantFrom('}', ']', ',', '"', ':', 'x', '1', '\n', '\\', '-', '.');
     fc.assert(
       fc.property(fc.jsonValue(), fc.nat(), intruders, (value, at, intruder) => {

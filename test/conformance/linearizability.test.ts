@@ -32,7 +32,7 @@ describe.skipIf(folder === null)('verdicts of recorded histories', () => {
 
   for (const file of folder === null ? [] : readdirSync(join(folder, 'kv'))) {
     const verdict = file.endsWith('-ok.txt') ? 'linearizable' : 'not-linearizable';
-    it(`${file} is ${verdict}`, () => {
+    it(`${file} is ${verdict}`, { tags: 'long' }, () => {
       const history = readKv(readFileSync(join(folder ?? '', 'kv', file), 'utf8'));
       expect(checkPartitioned(kvModel, history, (input) => input.key, LIMITS).verdict).toBe(verdict);
     });

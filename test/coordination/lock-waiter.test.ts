@@ -29,7 +29,7 @@ async function contend(clients: readonly Client[], perClient: number): Promise<b
 }
 
 describe('200 waiters for one lock', () => {
-  it('cost two writes each in one client, and share one subscription', async () => {
+  it('cost two writes each in one client, and share one subscription', { tags: 'long' }, async () => {
     const { store, newClient, writes } = await newStore();
     const first = await tryLock(newClient(), 'job', TTL);
     const follow = vi.spyOn(store, 'follow');
@@ -42,7 +42,7 @@ describe('200 waiters for one lock', () => {
     expect(follow).toHaveBeenCalledTimes(1);
   });
 
-  it('cost at most five writes each over 20 clients', async () => {
+  it('cost at most five writes each over 20 clients', { tags: 'long' }, async () => {
     const { store, newClient, writes } = await newStore();
     const tokens = await contend(
       Array.from({ length: 20 }, () => newClient()),

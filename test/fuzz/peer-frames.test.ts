@@ -47,7 +47,7 @@ it(`forged frames cover every frame type, with well-formed samples of each (RAFT
   expect([...kinds].sort()).toEqual(all);
 });
 
-it(`forged peer frames neither crash a node nor change the state (RAFTKV_SEED=${SEED})`, async () => {
+it(`forged peer frames neither crash a node nor change the state (RAFTKV_SEED=${SEED})`, { tags: 'long' }, async () => {
   const cluster = await Cluster.start();
   const random = new Random(SEED);
   const frames = new PeerFrames(random);

@@ -173,7 +173,7 @@ describe('the HTTP parser', () => {
     }
   });
 
-  it('parses corrupted requests the same however they are split', () => {
+  it('parses corrupted requests the same however they are split', { tags: 'long' }, () => {
     const random = new Random(1);
     for (let round = 0; round < 2000; round++) {
       const [text = ''] = REQUESTS[random.below(REQUESTS.length)] ?? [];

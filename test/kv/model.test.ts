@@ -68,7 +68,7 @@ describe('the state machine', () => {
     expect(rare.filter((code) => !seen.has(code))).toEqual([]);
   });
 
-  it('uses bounded memory when an item is touched 200,000 times', () => {
+  it('uses bounded memory when an item is touched 200,000 times', { tags: 'long' }, () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'k', value: 'x', exptime: 1 });
     const touches: Command[] = Array.from({ length: 1000 }, (_, i) => ({

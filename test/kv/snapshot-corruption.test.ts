@@ -48,7 +48,7 @@ describe('a corrupt snapshot', () => {
     expect(load(SAMPLE).items).toBe(40);
   });
 
-  it('is either rejected or loaded as a valid state', () => {
+  it('is either rejected or loaded as a valid state', { tags: 'long' }, () => {
     let rejected = 0;
     let accepted = 0;
     const change = fc.record({ at: fc.nat(), offset: fc.nat(80), byte: fc.nat(255), drop: fc.nat(12) });

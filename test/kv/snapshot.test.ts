@@ -226,7 +226,7 @@ describe('a snapshot iterator', () => {
     expect(memories.size).toBeLessThan(keys.length + 8);
   });
 
-  it('never lets large values share memory, under any concurrent writes and reads', () => {
+  it('never lets large values share memory, under any concurrent writes and reads', { tags: 'long' }, () => {
     const KEYS = ['a', 'b', 'c', 'd', 'e'];
     const action = fc.tuple(
       fc.constantFrom<Op | 'reply' | 'chunk'>(
@@ -273,7 +273,7 @@ describe('a snapshot iterator', () => {
     );
   });
 
-  it('examines a bounded number of items per chunk, even if most were already returned', () => {
+  it('examines a bounded number of items per chunk, even if most were already returned', { tags: 'long' }, () => {
     const driver = filled(20_000);
     const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();

@@ -406,7 +406,7 @@ describe('many items that expire at the same time', () => {
     expect([machine.items, driver.value('k4999')]).toEqual([ITEMS + 1, 'new']);
   });
 
-  it('are removed in the same order on a replica that was loaded from a snapshot', () => {
+  it('are removed in the same order on a replica that was loaded from a snapshot', { tags: 'long' }, () => {
     const { machine, timeMs } = expired();
     const other = load(drain(machine.beginSnapshot()));
     let entries = 0;

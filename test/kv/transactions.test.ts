@@ -34,7 +34,7 @@ const fits = fc.boolean();
 const step = fc.record({ passMs: fc.constantFrom(0, 0, 0, 500, 1000, 2500), commands, fits });
 
 describe('a transaction', () => {
-  it('executes all of its commands or none, like the reference model', () => {
+  it('executes all of its commands or none, like the reference model', { tags: 'long' }, () => {
     const seen = new Set<string>();
     const agree = (steps: { passMs: number; commands: Command[]; fits: boolean }[]) => {
       const driver = driverAt(highestSupportedLevel());

@@ -49,23 +49,27 @@ it.each([
   { state: 'running', signal: 'SIGKILL', target: 'process' },
   { state: 'paused', signal: 'SIGKILL', target: 'process' },
   { state: 'paused', signal: 'SIGINT', target: 'process group' },
-])('cleans up a $state node after a $signal to the application $target', async ({ state, signal, target }) => {
-  const program = `
+])(
+  'cleans up a $state node after a $signal to the application $target',
+  { tags: 'long' },
+  async ({ state, signal, target }) => {
+    const program = `
     import { startCluster } from 'raftkv';
     const { configFile, addresses, pause } = await startCluster({ nodes: 1 });
     if (${state === 'paused'}) await pause(1);
     console.log(JSON.stringify({ configFile, addresses }));`;
-  const parent = spawn(process.execPath, ['--input-type=module', '-e', program], { cwd: root, detached: true });
-  const [line] = await once(createInterface({ input: parent.stdout }), 'line');
-  const { configFile, addresses } = JSON.parse(line);
-  process.kill(Number(parent.pid) * (target === 'process' ? 1 : -1), signal);
-  await until('the folder to be removed', async () => !existsSync(dirname(configFile)) || undefined);
-  const store = connect({ nodes: addresses, timeoutMs: 500 });
-  await expect(store.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
-  store.close();
-});
+    const parent = spawn(process.execPath, ['--input-type=module', '-e', program], { cwd: root, detached: true });
+    const [line] = await once(createInterface({ input: parent.stdout }), 'line');
+    const { configFile, addresses } = JSON.parse(line);
+    process.kill(Number(parent.pid) * (target === 'process' ? 1 : -1), signal);
+    await until('the folder to be removed', async () => !existsSync(dirname(configFile)) || undefined);
+    const store = connect({ nodes: addresses, timeoutMs: 500 });
+    await expect(store.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+    store.close();
+  },
+);
 
-it('elects a new leader while the old one is paused, and lets it catch up after resume', async () => {
+it('elects a new leader while the old one is paused, and lets it catch up after resume', { tags: 'long' }, async () => {
   const cluster = await startCluster();
   onTestFinished(cluster.close);
   const paused = await cluster.leader();
@@ -89,7 +93,7 @@ function childPids(): string[] {
     .map(([pid = '']) => pid);
 }
 
-it('kills, restarts and closes paused nodes without leaving a process behind', async ({ skip }) => {
+it('kills, restarts and closes paused nodes without leaving a process behind', { tags: 'long' }, async ({ skip }) => {
   skip(spawnSync('ps').error !== undefined, 'ps is not installed');
   const before = childPids();
   const newPids = () => childPids().filter((pid) => !before.includes(pid));

@@ -96,7 +96,7 @@ describe('BinaryParser', () => {
     );
   });
 
-  it('accepts any bytes, and never buffers more than one item', () => {
+  it('accepts any bytes, and never buffers more than one item', { tags: 'long' }, () => {
     const header = fc.uint8Array({ minLength: 24, maxLength: 24 }).map((bytes) => {
       const opcode = (bytes[1] ?? 0) & 0x3f;
       return Buffer.from([0x80, opcode, 0, ...bytes.subarray(3, 5), 0, 0, 0, 0, ...bytes.subarray(9)]);

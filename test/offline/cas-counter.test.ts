@@ -118,6 +118,7 @@ describe('CAS values', () => {
     ['on disk', replaceOnDisk, 5, 8],
   ])(
     'never repeat or decrease in any sequence of backups, restores and recoveries, %s',
+    { tags: 'long' },
     async (_, replace, runs, length) => {
       const byReleases = fc.array(fc.tuple(step, fc.constantFrom<Release>('0.1.0', '0.2.0')), { maxLength: 12 });
       const byThisVersion = fc.array(step, { minLength: length, maxLength: length });

@@ -68,7 +68,7 @@ function crashingDisk(count: number) {
 }
 
 describe('replacing the data of a directory', () => {
-  it('leaves either all of the old or all of the new data, wherever it is interrupted', async () => {
+  it('leaves either all of the old or all of the new data, wherever it is interrupted', { tags: 'long' }, async () => {
     const seen = new Set<string>();
     for (let count = 0; ; count++) {
       for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });

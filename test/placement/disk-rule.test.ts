@@ -110,20 +110,20 @@ describe('a leader whose disk causes backpressure', () => {
   it.each([
     ['between two bursts', false],
     ['and a tick comes before the next burst', true],
-  ])('transfers leadership even though the disk catches up %s', (_, ticksFirst) => {
+  ])('transfers leadership even though the disk catches up %s', { tags: 'long' }, (_, ticksFirst) => {
     const disks = new BusyDisks({ ticksFirst });
     const timeouts = disks.write(100 * T, (id) => (id === 1 ? 8 : 1)) / T;
     expect(timeouts).toBeGreaterThan(10);
     expect(timeouts).toBeLessThan(20);
   });
 
-  it('transfers just as soon after a long period of keeping up', () => {
+  it('transfers just as soon after a long period of keeping up', { tags: 'long' }, () => {
     const disks = new BusyDisks();
     expect(disks.write(50 * T, () => 4)).toBe(Infinity);
     expect(disks.write(20 * T, (id) => (id === 1 ? 8 : 1))).toBeLessThan(Infinity);
   });
 
-  it('transfers only if the followers write a burst in less than half the time', () => {
+  it('transfers only if the followers write a burst in less than half the time', { tags: 'long' }, () => {
     const withLeaderTaking = (ticks: number) => new BusyDisks().write(100 * T, (id) => (id === 1 ? ticks : 4));
     expect(withLeaderTaking(8)).toBe(Infinity);
     expect(withLeaderTaking(10)).toBeLessThan(Infinity);
@@ -147,7 +147,7 @@ describe('a leader whose disk causes backpressure', () => {
     expect(transfers.size).toBe(3);
   });
 
-  it('keeps leadership if the disk is only occasionally slow', () => {
+  it('keeps leadership if the disk is only occasionally slow', { tags: 'long' }, () => {
     const disks = new BusyDisks();
     for (let i = 0; i < 5; i++) {
       expect(disks.write(8 * T, (id) => (id === 1 ? 8 : 1))).toBe(Infinity);
@@ -174,6 +174,7 @@ describe('a leader whose disk causes backpressure', () => {
 
   it.each([3, 5, 7])(
     'keeps leadership among equal disks, even if each of its writes finishes %d of 8 ticks later',
+    { tags: 'long' },
     (lateTicks) => {
       const disks = new BusyDisks({ firstEntries: 5 });
       expect(disks.write(1, (id) => (id === 1 ? 8 + lateTicks : 8))).toBe(Infinity);

@@ -195,7 +195,7 @@ describe('on a slow network, leadership', () => {
     },
   );
 
-  it('moves once to the main writer despite an occasional write at the old leader', () => {
+  it('moves once to the main writer despite an occasional write at the old leader', { tags: 'long' }, () => {
     const { moves } = new SlowNetwork(40, [{ node: 3 }, { node: 1, pauseMs: () => 2000 }]).run(40);
     expect(moves.map(({ to }) => to)).toEqual([3]);
   });
@@ -220,7 +220,7 @@ describe('on a slow network, leadership', () => {
       ],
     ],
     ['an occasional write at a follower', 40, [{ node: 2, pauseMs: () => 400 }]],
-  ])('stays put with %s', (_, roundTripMs, writers) => {
+  ])('stays put with %s', { tags: 'long' }, (_, roundTripMs, writers) => {
     const { moves, roundTrips } = new SlowNetwork(roundTripMs, writers).run(60);
     expect(roundTrips.length).toBeGreaterThan(120);
     expect(moves).toEqual([]);

@@ -28,11 +28,13 @@ it('every released name that cluster operators use still exists', async () => {
   expect(lostSinceReleases('cluster', await namesOfCluster(cluster))).toEqual([]);
 });
 
-it('every released name of permissions, archives, undo, exports and diagnostics still exists', async () => {
+it('every released name of permissions, archives, undo, exports and diagnostics still exists', {
+  tags: 'long',
+}, async () => {
   expect(lostSinceReleases('tools', await namesOfTools())).toEqual([]);
 });
 
-it.each(releases)('an application that uses every export of %s still compiles', (release) => {
+it.each(releases)('an application that uses every export of %s still compiles', { tags: 'long' }, (release) => {
   const program = join(import.meta.dirname, release, 'program.ts');
   const { stdout } = spawnSync(COMPILER, [...OPTIONS, program], { cwd: root, encoding: 'utf8' });
   const lines = readFileSync(program, 'utf8').split('\n');

@@ -115,7 +115,9 @@ function historyOf(recording: Recording): History {
   };
 }
 
-it('replay to an index gives the digest that the nodes had there, in simulated clusters with faults', async () => {
+it('replay to an index gives the digest that the nodes had there, in simulated clusters with faults', {
+  tags: 'long',
+}, async () => {
   const seeds = Array.from({ length: 200 }, (_, i) => i + 1).filter((seed) => {
     const { clients, nodeIds, misconfiguration } = planOf(seed);
     return clients <= 6 && nodeIds.length === 3 && misconfiguration === null;

@@ -52,7 +52,7 @@ describe('a leadership transfer logs its reason and target in one line', () => {
     });
   });
 
-  it('when a follower receives all writes', async () => {
+  it('when a follower receives all writes', { tags: 'long' }, async () => {
     for (let i = 0; i < 320; i++) {
       cluster.set(3, 'a', 'x');
       await cluster.run(5);

@@ -2,7 +2,9 @@ import { expect, it } from 'vitest';
 import { runChecked } from './seeds.ts';
 
 /** `npm run sim` runs as many seeds as time allows. */
-it('the simulator finds no invariant violation, and produces the same trace hash when a seed is rerun', async () => {
+it('the simulator finds no invariant violation, and produces the same trace hash when a seed is rerun', {
+  tags: 'long',
+}, async () => {
   const [once, again, other] = [await runChecked(2), await runChecked(2), await runChecked(3)];
   expect(again.traceHash).toBe(once.traceHash);
   expect(again.events).toBe(once.events);

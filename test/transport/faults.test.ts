@@ -427,7 +427,9 @@ describe('unknown peers', () => {
     expect(warnings(one).length).toBeLessThan(6);
   });
 
-  it('that stay silent are limited in number, evicted oldest first, and do not lock out a real peer', async () => {
+  it('that stay silent are limited in number, evicted oldest first, and do not lock out a real peer', {
+    tags: 'long',
+  }, async () => {
     const { one, port, roundTrip } = await besieged();
     const before = process.memoryUsage().rss;
     const silent: RawPeer[] = [];
@@ -454,7 +456,9 @@ describe('unknown peers', () => {
     expect(process.memoryUsage().rss - before).toBeLessThan(128 * 1024 * 1024);
   });
 
-  it('that know the cluster name and announce a maximum-size frame without sending it use no more memory than that', async () => {
+  it('that know the cluster name and announce a maximum-size frame without sending it use no more memory than that', {
+    tags: 'long',
+  }, async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const header = frameOf('data', Buffer.alloc(FRAME_BYTES_MAX)).subarray(0, 12);
     const bytesMax = (await baselineBufferBytes()) + 1.5 * FRAME_BYTES_MAX;

@@ -160,7 +160,7 @@ describe('the frame codec', () => {
     expect(seen).toEqual(['ping']);
   });
 
-  it('decodes a maximum-size frame from small chunks without repeated copying', () => {
+  it('decodes a maximum-size frame from small chunks without repeated copying', { tags: 'long' }, () => {
     const payload = Buffer.alloc(FRAME_BYTES_MAX, 7);
     const { frames, error } = decode(chunksOf(frameOf('data', payload), [16 * 1024]));
     expect(error).toBeNull();

@@ -168,7 +168,7 @@ describe('a snapshot connection', () => {
     expect(node.transport.stats().peers[0]).toMatchObject({ up: true, bulk: { up: false } });
   });
 
-  it('under heavy load does not block frames on the main connection', async () => {
+  it('under heavy load does not block frames on the main connection', { tags: 'long' }, async () => {
     const { one, two } = await startPair({ onFrame: (peer, frame) => one.transport.send(peer, [frame]) });
     const flood = pattern(30 * 1024 * 1024, 1);
     expect(two.transport.sendSnapshotFrame(1, [flood])).toBe(true);

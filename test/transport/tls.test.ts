@@ -127,7 +127,7 @@ describe('TLS connections', () => {
     expect([two.events, impostor.events]).toEqual([[], []]);
   });
 
-  it('are not made to a plaintext port or by a plaintext node', async () => {
+  it('are not made to a plaintext port or by a plaintext node', { tags: 'long' }, async () => {
     const plain = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT } });
     const two = await startNode({ id: 2, peers: { 1: plain.transport.port }, tls: node2 });
     await two.until(() => two.logs.length > 0);
@@ -145,7 +145,7 @@ describe('TLS connections', () => {
     expect(one.logs[0]?.message).toMatch(/no handshake within 50 ms/);
   });
 
-  it('evict the oldest pending handshake at the limit', async () => {
+  it('evict the oldest pending handshake at the limit', { tags: 'long' }, async () => {
     const one = await listening();
     const first = dialRaw(one.transport.port);
     await new Promise((resolve) => first.socket.once('connect', resolve));
@@ -157,7 +157,7 @@ describe('TLS connections', () => {
     for (const socket of crowd) socket.destroy();
   });
 
-  it('use the new certificate once it is replaced', async () => {
+  it('use the new certificate once it is replaced', { tags: 'long' }, async () => {
     const one = await listening();
     const other = await newAuthority();
     one.transport.replaceIdentity(await other.node(1));

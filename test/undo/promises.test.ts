@@ -22,7 +22,7 @@ afterAll(() => rmSync(directory, { recursive: true }));
 
 /** @param check returns whether the undo wrote anything, because doing nothing would keep most promises */
 function property(name: string, check: (cluster: ObservedCluster) => Promise<boolean>): void {
-  it(name, { timeout: SWEEP_TIMEOUT_MS }, async () => {
+  it(name, { tags: 'long', timeout: SWEEP_TIMEOUT_MS }, async () => {
     let effective = 0;
     for (let seed = 1; seed <= HISTORIES; seed++) {
       const hasWritten = await check(new ObservedCluster(new Random(seed))).catch((cause: unknown) => {

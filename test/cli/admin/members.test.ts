@@ -7,7 +7,9 @@ const NEW_HOST = '127.0.0.2';
 
 // Other systems have only one loopback address by default.
 describe.skipIf(process.platform !== 'linux')('member discovery', () => {
-  it('finds moved nodes for status and slowlog, and lets the archiver outlive every configured address', async () => {
+  it('finds moved nodes for status and slowlog, and lets the archiver outlive every configured address', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startCluster({ inProcess: true });
     onTestFinished(() => cluster.stop());
     const { config } = loadConfig({ file: cluster.operatorFile, environment: {} });

@@ -96,7 +96,7 @@ describe.concurrent('raftkv node', () => {
     node.child.kill('SIGTERM');
   });
 
-  it('stops when the npx process that started it is killed', async () => {
+  it('stops when the npx process that started it is killed', { tags: 'long' }, async () => {
     const node = run('behaves', { launcher: SHELL, environment: { npm_command: 'exec' } });
     await node.until('serving');
     node.child.kill('SIGTERM');

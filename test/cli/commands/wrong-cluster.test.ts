@@ -173,7 +173,7 @@ describe('the cluster check on a client port', () => {
 describe('a command that reconnects', () => {
   const nodesAt = (...ports: number[]) => loadNodeAccess(loadConfig({ file: configOf(ports), environment: {} }).config);
 
-  it('sends nothing to a node of another cluster: cli', async () => {
+  it('sends nothing to a node of another cluster: cli', { tags: 'long' }, async () => {
     const { port, requests } = await serveNode('check', 'shop');
     const config = configOf([port]);
     expect((await runCommandInProcess(['cli', 'get', 'a', '--config', config])).stderr).toContain('of cluster shop');

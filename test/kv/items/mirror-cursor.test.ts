@@ -156,7 +156,7 @@ describe('the key order', () => {
     expect(keys).toEqual([...writer.content().keys()].toSorted());
   });
 
-  it('stays correct while the store changes and its records move', () => {
+  it('stays correct while the store changes and its records move', { tags: 'long' }, () => {
     for (let seed = 1; seed <= sampleOf(10); seed++) {
       const random = new Random(seed);
       const below = (limit: number) => Math.floor(random.next() * limit);

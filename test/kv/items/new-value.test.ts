@@ -47,7 +47,7 @@ describe('concatenated values', () => {
     fc.assert(fc.property(fc.constantFrom(0, 100, 16_000, 20_000, 50_000), joins, agrees), { numRuns: sampleOf(200) });
   });
 
-  it('have little memory overhead, even after many small appends', async () => {
+  it('have little memory overhead, even after many small appends', { tags: 'long' }, async () => {
     const [ITEMS, BYTES, JOINS] = [100, 30_000, 1000];
     const piece = Buffer.from('abc');
     // Exclude the memory of the empty stores.

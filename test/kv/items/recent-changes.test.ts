@@ -23,7 +23,7 @@ function keysFrom(changes: RecentChanges, offset: ChangeOffset): string[] {
 }
 
 describe('the ring of recent changes', () => {
-  it('returns every change after an entry, or reports that some were dropped', () => {
+  it('returns every change after an entry, or reports that some were dropped', { tags: 'long' }, () => {
     const random = new Random(7);
     const below = (limit: number) => Math.floor(random.next() * limit);
     const changes = new RecentChanges();

@@ -72,7 +72,7 @@ describe('the store', () => {
     expect(writer.store.get('k'.repeat(251))).toBeUndefined();
   });
 
-  it('finds all remaining keys after most were removed', () => {
+  it('finds all remaining keys after most were removed', { tags: 'long' }, () => {
     const writer = new StoreWriter();
     const isLeft = (i: number) => i % 7 === 0;
     for (let i = 0; i < 50_000; i++) writer.set(`key ${i}`, `${i}`);
@@ -84,7 +84,7 @@ describe('the store', () => {
     expect(writer.content().size).toBe(writer.store.items);
   });
 
-  it('has little memory overhead, even after many overwrites with other lengths', async () => {
+  it('has little memory overhead, even after many overwrites with other lengths', { tags: 'long' }, async () => {
     const [ITEMS, BYTES] = [5_000, 2_000];
     const before = await baselineBufferBytes();
     const writer = new StoreWriter();

@@ -255,7 +255,7 @@ describe('a malformed batch is rejected', () => {
     });
   }
 
-  it('for arbitrary bytes', () => {
+  it('for arbitrary bytes', { tags: 'long' }, () => {
     const driver = new Driver();
     driver.runAll([
       { op: Op.set, key: 'a', value: '1', exptime: 100 },

@@ -124,6 +124,7 @@ describe('the lessons', () => {
 
   it.each(lessons)(
     'explain the deleted line of lesson $number once, and keep the other answers',
+    { tags: 'long' },
     ({ number, then }) => {
       const answers = new Map<string, string>();
       for (

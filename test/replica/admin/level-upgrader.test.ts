@@ -37,7 +37,9 @@ describe('the cluster level', () => {
     expect(nextOf(cluster)).toBeNull();
   });
 
-  it('stays unchanged while a member runs an older version, and is raised a delay after its upgrade', async () => {
+  it('stays unchanged while a member runs an older version, and is raised a delay after its upgrade', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startMixed();
     await cluster.run(2 * DELAY_MS);
     expect(levelsOf(cluster)).toEqual([4, 4, 4]);
@@ -64,7 +66,9 @@ describe('the cluster level', () => {
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
   });
 
-  it('stays unchanged while a member is offline, since it may return with an older version', async () => {
+  it('stays unchanged while a member is offline, since it may return with an older version', {
+    tags: 'long',
+  }, async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const away = cluster.ids.find((id) => id !== cluster.leader()) ?? 0;

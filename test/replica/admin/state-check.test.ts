@@ -167,7 +167,7 @@ describe('a consistency check', () => {
   it.each([
     ['a minute', 0, 60_000],
     ['two minutes, if there are six million items,', 6_000_000, 120_000],
-  ])('finishes after %s if a connected node does not respond', async (_, items, waitedMs) => {
+  ])('finishes after %s if a connected node does not respond', { tags: 'long' }, async (_, items, waitedMs) => {
     const cluster = await start();
     const away = follower(cluster);
     vi.spyOn(cluster.replica(cluster.leader()).stateMachine, 'items', 'get').mockReturnValue(items);
@@ -358,38 +358,42 @@ function flipEntry(cluster: Cluster, id: number): void {
 }
 
 describe('a diverged log', () => {
-  it.each(['follower', 'leader'] as const)('keeps a %s from following while the others continue', async (role) => {
-    const cluster = await start();
-    const victim = role === 'leader' ? cluster.leader() : follower(cluster);
-    const others = cluster.ids.filter((id) => id !== victim);
-    flipEntry(cluster, victim);
-    const write = cluster.set(others[0] ?? 0, 'next', 'x');
-    await cluster.run(10 * ELECTION_MS);
-    expect(write.outcomes).toEqual(['stored']);
-    expect(problemOf(cluster, victim)).toMatch(
-      new RegExp(
-        `^the log of node ${victim} differs before entry \\d+ from that of node \\d; if the others serve, node ${victim} is wrong$`,
-      ),
-    );
-    for (const id of others) {
-      expect(problemOf(cluster, id)).toBe('');
-      await expectServing(cluster, id);
-    }
-    const refused = cluster.set(victim, 'next', 'y');
-    await cluster.run(ELECTION_MS);
-    expect(refused.outcomes).toEqual([]);
-    await cluster.stop(victim);
-    await cluster.restart(victim);
-    await cluster.run(ELECTION_MS);
-    if (role === 'follower') {
-      // The copy of the entry on its disk is intact.
-      expect(problemOf(cluster, victim)).toBe('');
-      await expectServing(cluster, victim);
-    } else {
-      // Its disk contains an entry that was written after the corrupt one.
-      expect(problemOf(cluster, victim)).toContain('differs before entry');
-    }
-  });
+  it.each(['follower', 'leader'] as const)(
+    'keeps a %s from following while the others continue',
+    { tags: 'long' },
+    async (role) => {
+      const cluster = await start();
+      const victim = role === 'leader' ? cluster.leader() : follower(cluster);
+      const others = cluster.ids.filter((id) => id !== victim);
+      flipEntry(cluster, victim);
+      const write = cluster.set(others[0] ?? 0, 'next', 'x');
+      await cluster.run(10 * ELECTION_MS);
+      expect(write.outcomes).toEqual(['stored']);
+      expect(problemOf(cluster, victim)).toMatch(
+        new RegExp(
+          `^the log of node ${victim} differs before entry \\d+ from that of node \\d; if the others serve, node ${victim} is wrong$`,
+        ),
+      );
+      for (const id of others) {
+        expect(problemOf(cluster, id)).toBe('');
+        await expectServing(cluster, id);
+      }
+      const refused = cluster.set(victim, 'next', 'y');
+      await cluster.run(ELECTION_MS);
+      expect(refused.outcomes).toEqual([]);
+      await cluster.stop(victim);
+      await cluster.restart(victim);
+      await cluster.run(ELECTION_MS);
+      if (role === 'follower') {
+        // The copy of the entry on its disk is intact.
+        expect(problemOf(cluster, victim)).toBe('');
+        await expectServing(cluster, victim);
+      } else {
+        // Its disk contains an entry that was written after the corrupt one.
+        expect(problemOf(cluster, victim)).toContain('differs before entry');
+      }
+    },
+  );
 
   it('halts a cluster of two voters, and the diverged node reports it', async () => {
     const cluster = await start({ nodes: 2 });
@@ -407,7 +411,9 @@ describe('a diverged log', () => {
   });
 });
 
-it('a check whose checkpoint never commits fails instead of returning the previous digests', async () => {
+it('a check whose checkpoint never commits fails instead of returning the previous digests', {
+  tags: 'long',
+}, async () => {
   const cluster = await start({ limits: { checkpointIntervalMs: 600_000 } });
   expect((await checked(cluster)).digest).not.toBe('');
   cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.append;

@@ -40,7 +40,7 @@ describe('the entry arena', () => {
     expect(pieces.size).toBeLessThan(6);
   });
 
-  it('does not retain large entries that are no longer needed', async () => {
+  it('does not retain large entries that are no longer needed', { tags: 'long' }, async () => {
     const memory = new EntryArena(PIECE_BYTES);
     for (let index = 1; index <= 100; index++) memory.copy(entry(index), index, 1);
     const long = entry(101, 5 * PIECE_BYTES);

@@ -114,7 +114,7 @@ describe('recovery', () => {
     expect(recovered.stateMachine.items).toBe(1000);
   });
 
-  it('releases the memory of evicted entries after replay', async () => {
+  it('releases the memory of evicted entries after replay', { tags: 'long' }, async () => {
     const recovery = recoveryFrom(BLANK);
     const bytesMax = (await baselineBufferBytes()) + 4 * MiB;
     // Use commands that leave no value in the store.
@@ -139,7 +139,7 @@ describe('recovery', () => {
     expect([recovered.log.commitIndex, recovered.log.appliedIndex]).toEqual([2, 2]);
   });
 
-  it('rebuilds the state from a real WAL after any truncations, compactions and resets', async () => {
+  it('rebuilds the state from a real WAL after any truncations, compactions and resets', { tags: 'long' }, async () => {
     for (let seed = 1; seed <= sampleOf(25); seed++) {
       const model = new FollowerModel(seed);
       for (let life = 0; life < 6; life++) {

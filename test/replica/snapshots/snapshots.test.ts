@@ -579,7 +579,7 @@ describe('taking snapshots', () => {
     expect(cluster.node(1).fatal).toEqual([expect.objectContaining({ code: 'EIO' })]);
   });
 
-  it('recovers from the snapshot and the log after a power failure at any point', async () => {
+  it('recovers from the snapshot and the log after a power failure at any point', { tags: 'long' }, async () => {
     const random = seededRandom(8);
     const cluster = await start({ nodes: 1 });
     cluster.set(1, 'n', '0');

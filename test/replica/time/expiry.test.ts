@@ -84,7 +84,7 @@ it('a stopped node leaves no timer behind for an item that is about to expire', 
   expect(cluster.clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
 });
 
-it('reads are served while all disks are full, however many items are due', async () => {
+it('reads are served while all disks are full, however many items are due', { tags: 'long' }, async () => {
   const cluster = await Cluster.start();
   cluster.set(1, 'lasting', 'x');
   for (let i = 0; i < 400; i++) {

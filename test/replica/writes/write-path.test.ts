@@ -273,7 +273,7 @@ describe('the writes of a node', () => {
     expect([again.map(({ outcomes }) => outcomes), writes.batches.length]).toEqual([[[]], 1]);
   });
 
-  it('from a long outage are removed without stalling the node', () => {
+  it('from a long outage are removed without stalling the node', { tags: 'long' }, () => {
     // Enough batches that the test would time out if the cost per batch grew with their number.
     const batches = sampleOf(300_000);
     for (let i = 0; i < batches; i++) addBatch(i);

@@ -143,15 +143,17 @@ const ROWS = Object.entries(Command).map(([name, command]) => ({
 }));
 
 describe.each(PROTOCOLS)('over %s', { timeout: 120_000 }, (protocol) => {
-  it('a confined user can neither read, change nor detect foreign keys', async () => {
+  it('a confined user can neither read, change nor detect foreign keys', { tags: 'long' }, async () => {
     expect(await findLeaks(protocol, 'shop')).toEqual([]);
   });
 
-  it('a user with read access cannot change foreign keys', async () => {
+  it('a user with read access cannot change foreign keys', { tags: 'long' }, async () => {
     expect(await findLeaks(protocol, 'auditor')).toEqual([]);
   });
 
-  it('a confined user gets the same replies as an operator, unless the request goes beyond the prefix', async () => {
+  it('a confined user gets the same replies as an operator, unless the request goes beyond the prefix', {
+    tags: 'long',
+  }, async () => {
     const target = await targetOf('shop:');
     const [own, unconfined] = [requestsOf(protocol, target, 'shop'), requestsOf(protocol, target, 'ops')];
     let allowed = 0;
@@ -184,13 +186,17 @@ describe('the isolation test', { timeout: 60_000 }, () => {
     onTestFinished(() => void Object.assign(spec, { permission: original }));
   }
 
-  it.each(checked.filter(({ name }) => !keyless.includes(name)))('fails if $name needs no permission', async (row) => {
-    weaken(row.command, 'none');
-    expect(await findLeaks(protocolOf(row.name), 'shop', row.name)).not.toEqual([]);
-  });
+  it.each(checked.filter(({ name }) => !keyless.includes(name)))(
+    'fails if $name needs no permission',
+    { tags: 'long' },
+    async (row) => {
+      weaken(row.command, 'none');
+      expect(await findLeaks(protocolOf(row.name), 'shop', row.name)).not.toEqual([]);
+    },
+  );
 
   const writes = checked.filter(({ permission }) => permission === 'write' || permission === 'readOrWrite');
-  it.each(writes)('fails if $name needs only read access', async ({ command, name }) => {
+  it.each(writes)('fails if $name needs only read access', { tags: 'long' }, async ({ command, name }) => {
     weaken(command, 'read');
     expect(await findLeaks('text', 'auditor', name)).not.toEqual([]);
   });

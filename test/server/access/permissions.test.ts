@@ -327,7 +327,7 @@ describe('the fingerprints', () => {
     return [fingerprints.users, await fingerprints.passwords('demo'), fingerprints.permissions];
   };
 
-  it('ignore the order in the files, and each changes only with its own subject', async () => {
+  it('ignore the order in the files, and each changes only with its own subject', { tags: 'long' }, async () => {
     const users = { a: { read: ['x', 'y'] }, b: {} };
     const original = await fingerprintsOf(['a1', 'b1'], users);
     const changes = async (...args: Parameters<typeof fingerprintsOf>) =>

@@ -10,17 +10,21 @@ import { converse, turn } from '../../support/text-client.ts';
 const MEMCCAPABLE = '/usr/bin/memccapable';
 
 describe('the client port', () => {
-  it.skipIf(!existsSync(MEMCCAPABLE))(`passes memccapable (skipped without ${MEMCCAPABLE})`, async () => {
-    const { port } = await serveStore();
-    const args = ['-a', '-v', '-h', '127.0.0.1', '-p', String(port)];
-    const { stdout, stderr } = await promisify(execFile)(MEMCCAPABLE, args).catch((error: unknown) => {
-      // It exits with 1 if a case fails. Its output names the case and the line.
-      if (typeof error === 'object' && error !== null && 'stdout' in error && 'stderr' in error) return error;
-      throw error;
-    });
-    const output = `${stdout}${stderr}`;
-    expect(output.match(/\[pass\]/g)?.length, output).toBe(27);
-  });
+  it.skipIf(!existsSync(MEMCCAPABLE))(
+    `passes memccapable (skipped without ${MEMCCAPABLE})`,
+    { tags: 'long' },
+    async () => {
+      const { port } = await serveStore();
+      const args = ['-a', '-v', '-h', '127.0.0.1', '-p', String(port)];
+      const { stdout, stderr } = await promisify(execFile)(MEMCCAPABLE, args).catch((error: unknown) => {
+        // It exits with 1 if a case fails. Its output names the case and the line.
+        if (typeof error === 'object' && error !== null && 'stdout' in error && 'stderr' in error) return error;
+        throw error;
+      });
+      const output = `${stdout}${stderr}`;
+      expect(output.match(/\[pass\]/g)?.length, output).toBe(27);
+    },
+  );
 
   it('notifies the replica of each client that connects', async () => {
     const { port, replica } = await serveStore();

@@ -106,7 +106,7 @@ describe('follow', () => {
     expect(await client.rest()).toMatch(/^MN\r\nEN \S+\r\n$/);
   });
 
-  it('buffers little for a slow client, and then sends the latest state of each item', async () => {
+  it('buffers little for a slow client, and then sends the latest state of each item', { tags: 'long' }, async () => {
     const { port, server } = await serveStore();
     const client = await following(port, '* v');
     await heard(client);
@@ -156,7 +156,7 @@ describe('follow', () => {
     expect(news).toEqual(clients.map((_, i) => expected(i)));
   });
 
-  it('completes the initial mirror of large items while they change', async () => {
+  it('completes the initial mirror of large items while they change', { tags: 'long' }, async () => {
     const { port } = await serveStore();
     const keys = Array.from({ length: 20 }, (_, i) => `key${i}`);
     await converse(port, keys.map((key) => set(key, 'a'.repeat(300_000))).join(''));
@@ -187,7 +187,7 @@ describe('follow', () => {
     );
   });
 
-  it('sends one large value to many clients, without enough memory to copy it for each', async () => {
+  it('sends one large value to many clients, without enough memory to copy it for each', { tags: 'long' }, async () => {
     const { port, server } = await serveStore({ heldBytesMax: 2 * 1024 * 1024 });
     const large = (letter: string) => letter.repeat(600_000);
     await converse(port, set('a', large('1')) + set('b', large('2')));

@@ -52,7 +52,7 @@ describe('a client port with an idle timeout', () => {
     expect(await client.reply('\r\n')).toBe('STORED\r\n');
   });
 
-  it('never closes a watcher, unless it stops reading', async () => {
+  it('never closes a watcher, unless it stops reading', { tags: 'long' }, async () => {
     const { port, pass, server } = await serveImpatient(new FakeReplica(), { unsentBytesMax: 1000 });
     const watcher = await newClient(port);
     watcher.send('watch mutations\r\n');

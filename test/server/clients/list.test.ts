@@ -66,7 +66,7 @@ describe('list', () => {
     expect(seen).toEqual(keys);
   });
 
-  it('skips any number of expired items', async () => {
+  it('skips any number of expired items', { tags: 'long' }, async () => {
     const { clock, advance } = createManualClock();
     const { port, replica } = await serveStore({}, new FakeReplica({ clock }));
     const due = Array.from({ length: 17_000 }, (_, i) => `set a${i} 0 1 0 noreply\r\n\r\n`);

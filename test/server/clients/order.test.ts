@@ -299,7 +299,7 @@ describe('a pipeline', () => {
     `get ${'a '.repeat(1500)}\r\n`,
   );
 
-  it('gets the same replies however its bytes are split', async () => {
+  it('gets the same replies however its bytes are split', { tags: 'long' }, async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(part, { minLength: 1, maxLength: 20 }),

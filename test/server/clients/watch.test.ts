@@ -195,7 +195,7 @@ describe('watch mutations', () => {
     expect(await converse(port, lines)).toBe('ERROR\r\nERROR\r\nVERSION 1.6.45\r\n');
   });
 
-  it('drops and counts the lines of a slow watcher without delaying other clients', async () => {
+  it('drops and counts the lines of a slow watcher without delaying other clients', { tags: 'long' }, async () => {
     const { port } = await serveStore({ watchedBytesMax: 4096, unsentBytesMax: 1024 });
     const watcher = await watching(port);
     watcher.socket.pause();

@@ -58,7 +58,7 @@ describe('the election tracer', () => {
     expect(electionsOf(cluster, 1)).toEqual([]);
   });
 
-  it('bounds its trace during a long loss of quorum, and keeps the initial cause', async () => {
+  it('bounds its trace during a long loss of quorum, and keeps the initial cause', { tags: 'long' }, async () => {
     const cluster = await Cluster.start();
     for (let i = 0; i < ELECTIONS_TRACED_MAX + 1; i++) {
       void cluster.replica(cluster.leader()).transferLeadership();

@@ -68,7 +68,7 @@ describe('the client port', () => {
     }
   });
 
-  it('limits the pending requests and buffered input of a connection', async () => {
+  it('limits the pending requests and buffered input of a connection', { tags: 'long' }, async () => {
     const replica = new FakeReplica();
     replica.hold = true;
     const { port } = await serveStore({ queuedBytesMax: TEN_REQUESTS_BYTES, heldInputBytesMax: 4096 }, replica);
@@ -192,7 +192,9 @@ describe('the client port', () => {
     expect(replies.endsWith(`${block}END\r\n`)).toBe(true);
   });
 
-  it('sends a slow reader the right bytes, though others are served from the same memory meanwhile', async () => {
+  it('sends a slow reader the right bytes, though others are served from the same memory meanwhile', {
+    tags: 'long',
+  }, async () => {
     const { port } = await serveStore({ unsentBytesMax: 4 * 1024 * 1024 });
     const slow = await newClient(port);
     const other = await newClient(port);
@@ -213,6 +215,7 @@ describe('the client port', () => {
 
   it.each(['text', 'binary'])(
     'keeps no copy of a large value for clients that do not read it (%s protocol)',
+    { tags: 'long' },
     async (protocol) => {
       const { port, server } = await serveStore();
       const value = `${'first'.repeat(200_000)}.`;

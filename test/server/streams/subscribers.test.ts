@@ -157,18 +157,22 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
     ['1 MB changes', 10, 100_000, 0],
     ['800 kB change among many unrelated writes', 8, 100_000, 3 * CHANGES_PER_STEP],
     ['3000 small items change among many unrelated writes', 3000, 10, 2 * CHANGES_PER_STEP],
-  ])('gets a complete mirror with every step when %s', async (_, items, valueLength, unrelatedWrites) => {
-    const { read } = subscribe(items, valueLength, unrelatedWrites);
-    // The first mirror is paged, and has to be completed under the same load.
-    let firstSteps = 1;
-    while (firstSteps < 10 && !isWhole(await read())) firstSteps++;
-    expect(firstSteps).toBeLessThan(10);
-    for (let round = 0; round < 4; round++) {
-      const text = await read();
-      expect(isWhole(text)).toBe(true);
-      expect(text.match(/hot\d+/g)).toHaveLength(items);
-    }
-  });
+  ])(
+    'gets a complete mirror with every step when %s',
+    { tags: 'long' },
+    async (_, items, valueLength, unrelatedWrites) => {
+      const { read } = subscribe(items, valueLength, unrelatedWrites);
+      // The first mirror is paged, and has to be completed under the same load.
+      let firstSteps = 1;
+      while (firstSteps < 10 && !isWhole(await read())) firstSteps++;
+      expect(firstSteps).toBeLessThan(10);
+      for (let round = 0; round < 4; round++) {
+        const text = await read();
+        expect(isWhole(text)).toBe(true);
+        expect(text.match(/hot\d+/g)).toHaveLength(items);
+      }
+    },
+  );
 
   it('is charged for the changed keys that did not fit into a step, until it disconnects', async () => {
     const { read, writeRound, subscribers, subscriber, memory } = subscribe(30, 100_000, 0);

@@ -210,7 +210,7 @@ describe('a log on the real file system', () => {
     expect((await errorOf(open(fileDisk, { directory }))).code).toBe('WAL_DAMAGED');
   });
 
-  it('stores 8 MB entries with the default limits', async () => {
+  it('stores 8 MB entries with the default limits', { tags: 'long' }, async () => {
     const directory = join(root, 'node/wal');
     const { wal } = await open(fileDisk, { directory, limits: {} });
     const large = Buffer.alloc(8 * 1024 * 1024, 'large');

@@ -72,7 +72,7 @@ async function play(seed: number): Promise<LockWorld> {
 }
 
 describe('the lock, in random interleavings', () => {
-  it(`never has two holders, in ${SEEDS} histories`, async () => {
+  it(`never has two holders, in ${SEEDS} histories`, { tags: 'long' }, async () => {
     const totals = { acquired: 0, refused: 0, lost: 0, watched: 0, full: 0 };
     for (let seed = 1; seed <= SEEDS; seed++) {
       const world = await play(seed).catch((error: unknown) => {

@@ -82,7 +82,7 @@ describe('the data directory lock', () => {
     expect((await contender()).said).toBe('held');
   });
 
-  it('is won by exactly one of many processes that take over from a dead holder', async () => {
+  it('is won by exactly one of many processes that take over from a dead holder', { tags: 'long' }, async () => {
     await end((await contender()).child);
     const said = (await Promise.all(Array.from({ length: 6 }, contender))).map((each) => each.said);
     expect(said.sort()).toEqual([
@@ -122,7 +122,7 @@ describe('the data directory lock', () => {
     },
   );
 
-  it('is watched by a process on another host, which logs that it is waiting', async () => {
+  it('is watched by a process on another host, which logs that it is waiting', { tags: 'long' }, async () => {
     await lock({ system: { ...systemInfo(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
     const log: string[] = [];
     const logger = { ...silentLogger, warn: (_fields: object, message: string) => void log.push(message) };

@@ -579,6 +579,7 @@ describe('a full disk', () => {
 
   it.each(FULL)(
     'aborts a snapshot without leftovers, and the next one succeeds once there is space: %s',
+    { tags: 'long' },
     async (code) => {
       const chunks = chunksOf(20, 8, 300_000);
       for (const kind of ['write', 'sync', 'rename'] as const) {
@@ -598,7 +599,7 @@ describe('a full disk', () => {
     },
   );
 
-  it.each(FULL)('aborts a transfer the same way: %s', async (code) => {
+  it.each(FULL)('aborts a transfer the same way: %s', { tags: 'long' }, async (code) => {
     const from = await openFolder(new MemoryDisk());
     await writeSnapshot(from, 20, { chunks: chunksOf(20, 2, 3_000_000) });
     for (const kind of ['write', 'sync', 'rename'] as const) {

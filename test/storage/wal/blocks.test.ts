@@ -21,7 +21,7 @@ it.each([
   expect(error).toMatchObject({ code: 'WAL_WRITE_FAILED', remedy: expect.stringMatching(remedy) });
 });
 
-it('the buffer of a very large block is released when the next block starts', async () => {
+it('the buffer of a very large block is released when the next block starts', { tags: 'long' }, async () => {
   const bytesMax = (await baselineBufferBytes()) + 1024 * 1024;
   const staging = new BlockBuilder(7);
   staging.begin();

@@ -60,7 +60,7 @@ async function expectDamage(disk: MemoryDisk, where: string): Promise<void> {
 }
 
 describe('one flipped bit', () => {
-  it('anywhere in durable data, including padding, keeps the node from starting', async () => {
+  it('anywhere in durable data, including padding, keeps the node from starting', { tags: 'long' }, async () => {
     const { disk, ends } = await threeSegments();
     const random = seededRandom(1);
     for (const [place, end] of ends.entries()) {

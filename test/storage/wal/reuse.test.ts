@@ -176,7 +176,7 @@ describe('in a reused segment', () => {
     }
   });
 
-  it('a flipped bit is corruption within the log, and harmless past its end', async () => {
+  it('a flipped bit is corruption within the log, and harmless past its end', { tags: 'long' }, async () => {
     const cycled = await cycle(3);
     const { disk, opened, path, entries } = cycled;
     await opened.wal.close();

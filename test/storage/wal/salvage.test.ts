@@ -176,13 +176,13 @@ async function sweep(built: Built, stride: number): Promise<void> {
 }
 
 describe('a log with one flipped bit, with repair enabled', () => {
-  it('keeps exactly the intact prefix, wherever the bit is', async () => {
+  it('keeps exactly the intact prefix, wherever the bit is', { tags: 'long' }, async () => {
     const built = await build(2);
     expect(built.files.size).toBe(3);
     await sweep(built, SWEEP_STRIDE);
   });
 
-  it('keeps exactly the intact prefix after compaction too', async () => {
+  it('keeps exactly the intact prefix after compaction too', { tags: 'long' }, async () => {
     const built = await build(5, 9);
     expect(built.files.has(pathOf(1))).toBe(false);
     expect(built.steps[0]?.first).toBeGreaterThan(1);
@@ -360,14 +360,14 @@ describe('a repair interrupted at any of its steps', () => {
     }
   }
 
-  it('is completed or redone by the next startup', async () => {
+  it('is completed or redone by the next startup', { tags: 'long' }, async () => {
     const built = await build(4);
     let steps = 0;
     for (const [seed, place] of places(built).entries()) steps += (await interrupt(built, place, seed + 1)).steps;
     expect(steps).toBeGreaterThan(150);
   });
 
-  it('is also completed if the log starts after a snapshot', async () => {
+  it('is also completed if the log starts after a snapshot', { tags: 'long' }, async () => {
     const built = await build(5, 9);
     for (const [seed, place] of places(built).entries()) await interrupt(built, place, seed + 11);
   });

@@ -133,12 +133,14 @@ function someOrderFits<S, I, O>(
 }
 
 describe('memcached model', () => {
-  it('accepts thousands of operations on one key, a dozen at a time, some with lost outcomes, in few steps', () => {
+  it('accepts thousands of operations on one key, a dozen at a time, some with lost outcomes, in few steps', {
+    tags: 'long',
+  }, () => {
     const history = perfectHistory({ count: 5000, clients: 12, outcomesPerLostOne: 500, seed: 1 });
     expect(checkPartitioned(memcachedModel, history, (input) => input.key, LIMITS).verdict).toBe('linearizable');
   });
 
-  it('detects one wrong reply among thousands', () => {
+  it('detects one wrong reply among thousands', { tags: 'long' }, () => {
     const history = perfectHistory({ count: 1000, clients: 10, outcomesPerLostOne: 200, seed: 2 });
     const at = history.findIndex((o, i) => i > 500 && o.input.kind === 'get' && o.output?.kind === 'value');
     const wrong = history.with(at, {

@@ -63,7 +63,7 @@ async function latestValue(key: string, options: Partial<HistoryOptions> = {}) {
 }
 
 describe('raftkv archive status and verify', () => {
-  it('report an archive that keeps up, and one that has fallen behind', async () => {
+  it('report an archive that keeps up, and one that has fallen behind', { tags: 'long' }, async () => {
     const directory = newDirectory();
     const { archiver, stop } = startArchiver(directory);
     await set('a', '1');
@@ -107,7 +107,7 @@ describe('raftkv archive status and verify', () => {
     expect(code).toBe(1);
   });
 
-  it('tell a rejected login from an unreachable cluster', async () => {
+  it('tell a rejected login from an unreachable cluster', { tags: 'long' }, async () => {
     const { directory } = await archiveNow();
     const { cluster: secured } = await startClusterWithUsers();
     onTestFinished(() => secured.stop());

@@ -1,3 +1,4 @@
+import { sampleOf } from '../../../support/sweep.ts';
 import { testPromises } from './promises.ts';
 
-testPromises(2_000);
+testPromises(sampleOf(2_000));

@@ -1,3 +1,3 @@
 import { testPromises } from './promises.ts';
 
-testPromises(30);
+testPromises(5);

@@ -89,7 +89,7 @@ describe('raftkv certs', () => {
   });
 });
 
-it.skipIf(!hasOpenssl)('rejects a third-party CA whose key it cannot use', async () => {
+it.skipIf(!hasOpenssl)('rejects a third-party CA whose key it cannot use', { tags: 'long' }, async () => {
   const [key, cert] = [join(out, 'ca.key'), join(out, 'ca.crt')];
   const kind = ['-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=other', '-days', '30'];
   execFileSync('openssl', ['req', '-x509', ...kind, '-keyout', key, '-out', cert], { stdio: 'ignore' });
@@ -102,7 +102,7 @@ describe.skipIf(!hasOpenssl)(
     it.each([
       ['new first', (fresh: string, old: string) => fresh + old],
       ['old first', (fresh: string, old: string) => old + fresh],
-    ])('accept certificates from a new CA alongside the old one, %s', async (_order, order) => {
+    ])('accept certificates from a new CA alongside the old one, %s', { tags: 'long' }, async (_order, order) => {
       await succeed('--new-authority');
       const [fresh, old] = authorities();
       writeFileSync(join(out, 'ca.crt'), order(`${fresh}`, `${old}`));
@@ -114,6 +114,7 @@ describe.skipIf(!hasOpenssl)(
 
     it.each(['a', 'prod.', 'a..b', 'x'.repeat(64)])(
       'accept the certificates of cluster %s, even if valid beyond 2049',
+      { tags: 'long' },
       async (cluster) => {
         writeConfig(cluster);
         rmSync(out, { recursive: true });

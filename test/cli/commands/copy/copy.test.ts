@@ -85,7 +85,9 @@ describe('raftkv copy', () => {
     expect(timeless(await sendRequests(target, ...READS))).toBe(timeless(replies));
   });
 
-  it('copies only the prefix, in pages, and recognizes the items later without a prefix', async () => {
+  it('copies only the prefix, in pages, and recognizes the items later without a prefix', {
+    tags: 'long',
+  }, async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     const sets = Array.from({ length: 1_200 }, (_, i) => `ms a:${i} 1 T3000 q\r\nx`);
     await sendRequests(source, ...sets, 'ms a 1\r\nx', 'ms b:1 1\r\nx');

@@ -1,3 +1,5 @@
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { listItems, parseListedItem } from '../../../../src/cli/commands/copy/listing.ts';
 import { LineFile } from '../../../../src/cli/files/line-file.ts';
@@ -70,8 +72,12 @@ describe('the key listing', () => {
       `OK\r\n${ITEM}ERROR locked try again later\r\n`,
       `OK\r\n${ITEM}END\r\n`,
     ];
-    const noPause = (callback: () => void) => setImmediate(callback);
-    vi.spyOn(globalThis, 'setTimeout').mockImplementation(noPause as unknown as typeof setTimeout);
+    const pause = vi.spyOn(timers, 'setTimeout').mockResolvedValue(undefined);
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      pause.mockRestore();
+      syncBuiltinESMExports();
+    });
     const { asked, items, progress } = await list(() => replies.shift() ?? '');
     expect([asked, items.length]).toEqual([['hash', 'hash', 'hash'], 1]);
     expect(progress[0]).toContain('BUSY');

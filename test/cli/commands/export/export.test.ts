@@ -89,7 +89,7 @@ describe('raftkv export', () => {
     expect(readdirSync(dirname(existing))).toEqual(['file', 'file.jsonl']);
   });
 
-  it('shows one moment while transactions change the first and the last key', async () => {
+  it('shows one moment while transactions change the first and the last key', { tags: 'long' }, async () => {
     const cluster = await serveCluster();
     const filler = Array.from({ length: 200 }, (_, i) => `ms m${i} 30000 q\r\n${'x'.repeat(30_000)}`);
     await cluster.send('ms a 1\r\n0', 'ms z 1\r\n0', ...filler);

@@ -27,7 +27,7 @@ describe('raftkv export of the past', () => {
     expect((await cluster.command('export', '--at', 'latest')).stdout).toBe((await cluster.command('export')).stdout);
   });
 
-  it('omits an item from the moment at which it expires', async () => {
+  it('omits an item from the moment at which it expires', { tags: 'long' }, async () => {
     const reply = await send('set b:1 0 1 1\r\nx\r\nlist b: e\r\n');
     // On a very slow machine, the item has expired before the listing.
     const expiresAtMs = Number(/ e(\d+)/.exec(reply)?.[1] ?? Date.now());

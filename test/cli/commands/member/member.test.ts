@@ -371,7 +371,9 @@ describe('raftkv member add', () => {
     expect(output).toContain('Node 9 is a voter.');
   });
 
-  it('fails if the learner is removed meanwhile, but tolerates a stale view from an old leader', async () => {
+  it('fails if the learner is removed meanwhile, but tolerates a stale view from an old leader', {
+    tags: 'long',
+  }, async () => {
     await cluster(serves([membersBody(three), membersBody([...three, learner9(0)]), membersBody(three)]));
     await expect(memberAddCommand(9, options())).rejects.toMatchObject({ code: 'MEMBER_CHANGE_REFUSED' });
     output = '';

@@ -43,7 +43,9 @@ async function undo(...args: string[]) {
 const base64 = (key: string) => Buffer.from(key, 'latin1').toString('base64');
 
 describe('raftkv undo', () => {
-  it('repairs a flush_all in a shop under load, keeping every order from before and after', async () => {
+  it('repairs a flush_all in a shop under load, keeping every order from before and after', {
+    tags: 'long',
+  }, async () => {
     const store = connect({ nodes: cluster.addresses, user: 'shop', password: passwordOf('shop'), timeoutMs: 60_000 });
     onTestFinished(() => store.close());
     const orders = new Map<string, string>();
@@ -106,7 +108,9 @@ describe('raftkv undo', () => {
     expect(await shop.request('mg config:c t\r\n')).toMatch(/^HD t3[56]\d\d$/);
   });
 
-  it('restores, overwrites and deletes keys with any bytes, and a value of the maximum size', async () => {
+  it('restores, overwrites and deletes keys with any bytes, and a value of the maximum size', {
+    tags: 'long',
+  }, async () => {
     const bytes = Array.from({ length: 256 }, (_, byte) => String.fromCharCode(byte));
     const keys = [...bytes.map((byte) => `k${byte}`), 'noreply', ' '.repeat(250)];
     const store = (key: string, value: string) =>
@@ -218,7 +222,7 @@ describe('a selector that may not mean what it says', () => {
     [['changes'], ['changes', '--prefix'], ['undo', '--prefix'], ['usage'], ['cli', 'keys'], ['cli', 'list']].map(
       (args) => [args],
     ),
-  )('%j explains that * is not a wildcard, unless a key has one', async (args) => {
+  )('%j explains that * is not a wildcard, unless a key has one', { tags: 'long' }, async (args) => {
     await shop.set('star:*', '1');
     expect((await cluster.command(...args, 'st*')).stderr).toContain('* is not a wildcard');
     expect((await cluster.command(...args, 'star:*')).stderr).not.toContain('wildcard');

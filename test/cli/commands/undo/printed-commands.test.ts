@@ -35,7 +35,7 @@ function afterEachResponse(listener: () => unknown): void {
 
 afterEach(() => void vi.restoreAllMocks());
 
-describe.each(['no logins', "the undo's own login"])('next to a client with %s', (logins) => {
+describe.each(['no logins', "the undo's own login"])('next to a client with %s', { tags: 'long' }, (logins) => {
   let cluster: Cluster;
   let client: MemcachedClient;
   beforeAll(async () => {

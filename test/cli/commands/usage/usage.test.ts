@@ -103,7 +103,7 @@ shop:cart:1000    300 B  in 11 days
     expect(activity.warnings[0]).toContain(`127.0.0.1:${closedPort()} is not responding`);
   });
 
-  it('names the busiest prefix and key of a running server', async () => {
+  it('names the busiest prefix and key of a running server', { tags: 'long' }, async () => {
     const cluster = await serveCluster();
     let isRunning = true;
     const client = await newClient(cluster.port);
