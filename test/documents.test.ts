@@ -185,7 +185,7 @@ describe('the installed package', () => {
   /** Pages for contributors assume a clone, so they may link to source code. All other links must work offline. */
   const isForContributors = (path: string) => path === 'CONTRIBUTING.md' || path.startsWith('docs/internals/');
 
-  it('contains every document and everything that it links to', () => {
+  it('contains every document and everything that it links to', { tags: 'long' }, () => {
     const files = packagedFiles();
     const isPackaged = (path: string) => files.some((file) => file === path || file.startsWith(join(path, '/')));
     expect(documents.filter((path) => !isPackaged(path))).toEqual([]);

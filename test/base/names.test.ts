@@ -97,7 +97,7 @@ describe('the address of a name', () => {
     await expect(addressesOf(lookup, 'ada.invalid')).rejects.toMatchObject({ code: 'ENOTFOUND' });
   });
 
-  it('is looked up once for all that ask at the same time, and delays no other name', async () => {
+  it('is looked up once for all that ask at the same time, and delays no other name', { tags: 'long' }, async () => {
     const { lookup, server } = await createWorld((name) => (name === 'dead' ? 'silent' : '10.0.0.1'));
     const dead = Array.from({ length: 20 }, () => addressesOf(lookup, 'dead'));
     expect(await addressesOf(lookup, 'ada')).toEqual(['10.0.0.1']);
@@ -107,7 +107,9 @@ describe('the address of a name', () => {
     expect(server.asked.filter((name) => name === 'dead')).toHaveLength(4);
   });
 
-  it('is learned from name servers that are too slow for one lookup, and is the answer to a later one', async () => {
+  it('is learned from name servers that are too slow for one lookup, and is the answer to a later one', {
+    tags: 'long',
+  }, async () => {
     // The first lookup asks for the IPv4 and the IPv6 address, each twice. Then the slow lookup asks.
     const isSlowLookup = () => [5, 6].includes(server.asked.length);
     const { lookup, server } = await createWorld(() => (isSlowLookup() ? '10.0.0.1' : 'silent'), {}, true);

@@ -1,5 +1,5 @@
 /**
- * A sweep repeats a test with many seeds, positions or generated inputs. `npm test` runs a tenth of each sweep, which
+ * A sweep repeats a test with many seeds, positions or generated inputs. By default a tenth of each sweep runs, which
  * is enough to catch a broken invariant. `SWEEPS=whole` runs all of it, to find rare combinations.
  */
 export const SWEEP_STRIDE = process.env['SWEEPS'] === 'whole' ? 1 : 10;
