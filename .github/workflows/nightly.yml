@@ -37,3 +37,5 @@ jobs:
           sudo systemctl stop memcached
       - run: npm ci
       - run: npm run ${{ matrix.script }}
+        env:
+          REQUIRE_TERMINAL: 1

@@ -6,7 +6,7 @@ import { collect, withConfigOption } from '../terminal/options.ts';
 /** Options shared by the commands that replay a history. This file loads with `--help`, so it imports little. */
 
 /** Parses a time to milliseconds since the Unix epoch. */
-export function parseTimeOption(text: string): number {
+function parseTimeOption(text: string): number {
   const [timeMs, laterMs] = possibleTimes(text, Date.now());
   if (timeMs === undefined) throw new InvalidArgumentError(`It must be ${TIME_FORMATS}.`);
   if (laterMs === undefined) return timeMs;
