@@ -1,13 +1,16 @@
 /**
- * Latency benchmarks on local clusters of the current build. They print figures and set no limits, so they are not
- * part of CI. Run them on an otherwise idle Linux machine.
+ * Runs benchmarks on local clusters of the current build. They print figures and set no limits, so they are not part
+ * of CI. Run them on an otherwise idle Linux machine.
  */
 import { parseArgs } from 'node:util';
+import { archive } from './archive.ts';
 import type { Size } from './benchmark.ts';
+import { clientFailover } from './client-failover.ts';
 import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
 import { costs } from './costs.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { largeStore, snapshots } from './storage.ts';
+import { undo } from './undo.ts';
 import { exportAndImport, usage } from './usage.ts';
 
 interface Benchmark {
@@ -29,37 +32,60 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'mass-expiry', summary: 'latency while many items expire at the same moment', run: massExpiry },
   { name: 'expiry-delay', summary: 'how late items expire', run: expiryDelay },
   { name: 'failover', summary: 'the pause in writes when the leader is killed or stopped', run: failover },
+  {
+    name: 'client-failover',
+    summary: 'the pause that the client library sees when nodes die or freeze',
+    run: clientFailover,
+  },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
   { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },
   { name: 'export-import', summary: 'time and memory of raftkv export and raftkv import', run: exportAndImport },
+  { name: 'undo', summary: 'time and memory of undoing a flush', run: undo },
+  { name: 'archive', summary: 'what the archiver costs, and whether it keeps up', run: archive },
   { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },
 ];
 
+/** These have options of their own, and run alone. */
+const TOOLS = [
+  {
+    name: 'compare',
+    summary: 'throughput beside etcd, ZooKeeper, Redis and memcached',
+    run: () => import('./compare/main.ts'),
+  },
+  { name: 'profile', summary: 'CPU time per operation, by phase and function', run: () => import('./profile/main.ts') },
+];
+
 const USAGE = [
-  'Usage: npx tsx scripts/benchmarks/main.ts [--quick] [name...]',
+  'Usage: npm run bench -- [--quick] [name...]',
+  '       npm run bench -- compare|profile [options]',
   '',
-  'Runs the named benchmarks, or all of them. --quick uses tiny sizes, only to check that they work.',
+  'Runs the named benchmarks, or all but the last two. --quick uses tiny sizes, as a smoke test.',
   '',
-  ...BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
+  ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');
 
-const { values, positionals: names } = parseArgs({
-  options: { quick: { type: 'boolean' }, help: { type: 'boolean' } },
-  allowPositionals: true,
-});
-const unknown = names.find((name) => !BENCHMARKS.some((benchmark) => benchmark.name === name));
-if (unknown !== undefined) {
-  console.error(`There is no benchmark named ${unknown}.\n\n${USAGE}`);
-  process.exitCode = 2;
-} else if (values.help) {
-  console.log(USAGE);
-} else {
-  // Exiting runs the handlers that kill the nodes and remove their data.
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
-  for (const { name, summary, run } of BENCHMARKS) {
-    if (names.length > 0 && !names.includes(name)) continue;
-    console.log(`${name}: ${summary}`);
-    await run((full, quick) => (values.quick ? quick : full));
+// Exiting runs the handlers that kill the nodes and remove their data.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
+const tool = TOOLS.find(({ name }) => name === process.argv[2]);
+await (tool?.run ?? runBenchmarks)();
+
+async function runBenchmarks(): Promise<void> {
+  const { values, positionals: names } = parseArgs({
+    options: { quick: { type: 'boolean' }, help: { type: 'boolean' } },
+    allowPositionals: true,
+  });
+  const unknown = names.find((name) => !BENCHMARKS.some((benchmark) => benchmark.name === name));
+  if (unknown !== undefined) {
+    console.error(`There is no benchmark named ${unknown}.\n\n${USAGE}`);
+    process.exitCode = 2;
+  } else if (values.help) {
+    console.log(USAGE);
+  } else {
+    for (const { name, summary, run } of BENCHMARKS) {
+      if (names.length > 0 && !names.includes(name)) continue;
+      console.log(`${name}: ${summary}`);
+      await run((full, quick) => (values.quick ? quick : full));
+    }
   }
 }

@@ -1,15 +1,11 @@
-/**
- * Measures the time and memory that `raftkv undo` needs to revert a `flush_all` on a local three-node cluster.
- *
- *   npm run build && npx tsx scripts/benchmarks/undo.ts [ITEMS...]      default: 100000 1000000
- */
+/** Measures the time and memory that `raftkv undo` needs to revert a `flush_all` on a local three-node cluster. */
 import { deepEqual, equal } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { type Cluster, untilHighestLevel } from '../../test/support/cluster.ts';
 import { fill } from '../../test/support/stored-data.ts';
-import { clientPorts, MIB, withCluster } from './benchmark.ts';
+import { clientPorts, MIB, type Size, withCluster } from './benchmark.ts';
 
 const BIN = join(import.meta.dirname, '../../bin/raftkv.js');
 const VALUE_BYTES = 100;
@@ -47,10 +43,9 @@ async function undoFlush(cluster: Cluster, items: number): Promise<void> {
   deepEqual([Number(count), await client.get(key)], [items, value]);
 }
 
-// Exiting runs the handlers that kill the nodes and remove their data.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
-const sizes = process.argv.length > 2 ? process.argv.slice(2).map(Number) : [100_000, 1_000_000];
-for (const items of sizes) {
-  console.log(`a flush of ${items} items of ${VALUE_BYTES} bytes, without an archive:`);
-  await withCluster({}, (cluster) => undoFlush(cluster, items));
+export async function undo(size: Size): Promise<void> {
+  for (const items of [size(100_000, 100), size(1_000_000, 1_000)]) {
+    console.log(`a flush of ${items} items of ${VALUE_BYTES} bytes, without an archive:`);
+    await withCluster({}, (cluster) => undoFlush(cluster, items));
+  }
 }

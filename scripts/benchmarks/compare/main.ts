@@ -12,6 +12,7 @@ import { SYSTEMS, type System } from './systems.ts';
 import { WORKLOADS, type Workload } from './workloads.ts';
 
 const { values: options } = parseArgs({
+  args: process.argv.slice(3),
   options: {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },

@@ -19,7 +19,6 @@ process.on('exit', () => {
   // A server may create another file before the signal takes effect.
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 });
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
 
 /** Starts a server. If it exits, the comparison fails, because a degraded cluster would distort the results. */
 export function startServer(command: string, args: readonly string[]): void {

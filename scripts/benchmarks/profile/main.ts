@@ -10,7 +10,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type CpuTimes, startMeasuredCluster, temporaryFolder } from './cluster.ts';
+import type { CpuTimes } from '../cpu-time.ts';
+import { startMeasuredCluster, temporaryFolder } from './cluster.ts';
 import { fill, startLoad, type Work } from './load.ts';
 import { PhaseCounter } from './phases.ts';
 
@@ -19,6 +20,7 @@ const FUNCTIONS_SHOWN = 25;
 const BAR_WIDTH = 30;
 
 const { values: options } = parseArgs({
+  args: process.argv.slice(3),
   options: {
     operation: { type: 'string', default: 'set' },
     connections: { type: 'string', default: '64' },
@@ -26,7 +28,7 @@ const { values: options } = parseArgs({
     'value-bytes': { type: 'string', default: '256' },
     warm: { type: 'string', default: '20' },
     seconds: { type: 'string', default: '10' },
-    project: { type: 'string', default: resolve(import.meta.dirname, '../..') },
+    project: { type: 'string', default: resolve(import.meta.dirname, '../../..') },
   },
 });
 const project = resolve(options.project);

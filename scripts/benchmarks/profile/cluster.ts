@@ -1,8 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { reservePorts } from '../../src/library/ports.ts';
-import { type NodeProcess, startNodeProcess } from '../../test/support/node-process.ts';
+import { reservePorts } from '../../../src/library/ports.ts';
+import { type NodeProcess, startNodeProcess } from '../../../test/support/node-process.ts';
+import { type CpuTimes, cpuOf } from '../cpu-time.ts';
 
 /** Three node processes of one build, whose CPU usage is read from `/proc`. Linux only. */
 export interface MeasuredCluster {
@@ -12,19 +13,9 @@ export interface MeasuredCluster {
   stop(): Promise<void>;
 }
 
-/** The total CPU time of all nodes since they started. */
-export interface CpuTimes {
-  readonly userUs: number;
-  readonly systemUs: number;
-  /** The user and system time of the event loop threads alone. */
-  readonly mainThreadUs: number;
-}
-
 const NODES = 3;
 /** The largest item size that a cluster can be configured for. */
 const ITEM_BYTES_MAX = 8 * 1024 * 1024;
-/** `/proc` counts in hundredths of a second (`USER_HZ`), regardless of the kernel's tick rate. */
-const CLOCK_TICK_US = 10_000;
 
 /** Creates a directory that is removed when this process exits. */
 export function temporaryFolder(): string {
@@ -66,19 +57,6 @@ export async function startMeasuredCluster(root: string, nodeFlags: readonly str
       block.release();
     },
   };
-}
-
-function cpuOf(pid: number): CpuTimes {
-  const [userUs, systemUs] = times(`/proc/${pid}/stat`);
-  const [mainUserUs, mainSystemUs] = times(`/proc/${pid}/task/${pid}/stat`);
-  return { userUs, systemUs, mainThreadUs: mainUserUs + mainSystemUs };
-}
-
-/** Reads fields 14 and 15 of proc_pid_stat(5). Field 2 is a name in parentheses that may contain spaces. */
-function times(file: string): readonly [userUs: number, systemUs: number] {
-  const text = readFileSync(file, 'latin1');
-  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-  return [Number(fields[11]) * CLOCK_TICK_US, Number(fields[12]) * CLOCK_TICK_US];
 }
 
 function sum(a: CpuTimes, b: CpuTimes): CpuTimes {

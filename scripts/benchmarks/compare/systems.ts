@@ -20,7 +20,7 @@ export interface System {
   readonly warmUpShare: number;
 }
 
-const RAFTKV = resolve(import.meta.dirname, '../../bin/raftkv.js');
+const RAFTKV = resolve(import.meta.dirname, '../../../bin/raftkv.js');
 /** Debian's location. The manifest of this file lists its dependencies. */
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar';
 const NODE_IDS = [1, 2, 3];

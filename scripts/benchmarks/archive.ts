@@ -1,83 +1,82 @@
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
 import { formatTable } from '../../src/cli/terminal/output.ts';
 import { reservePorts } from '../../src/library/ports.ts';
-import { startCluster, until } from '../../test/support/cluster.ts';
+import { startArchiver } from '../../test/archive/archiver-process.ts';
+import { type Cluster, until } from '../../test/support/cluster.ts';
 import { runCommand } from '../../test/support/node-process.ts';
-import { startArchiver } from './archiver-process.ts';
+import { type Size, withCluster } from './benchmark.ts';
+import { cpuOf } from './cpu-time.ts';
 
 /**
- * npm run build && npx tsx scripts/archive/benchmark.ts [--seconds 4] [--rounds 3]
- *
  * Measures what the archiver costs a three-node cluster, and whether it keeps up. Rounds alternate between running and
  * not running it. On one machine it competes with the nodes for CPU, so the nodes' CPU time per write is the figure
  * that predicts the cost of an archiver that runs elsewhere. The values of `raftkv bench` compress almost completely,
  * so bytes per write is the archive's overhead; add the compressed size of your values. Linux only.
  */
-const { values } = parseArgs({
-  options: { seconds: { type: 'string', default: '4' }, rounds: { type: 'string', default: '3' } },
-});
-const CLOCK_TICK_US = 10_000;
+
 const LAG_SAMPLE_MS = 300;
 /** Pipelined, so that a slow disk does not keep the load below the rate. */
 const FIXED_RATE = ['--rate', '10000', '--pipeline', '32'];
 
-const cluster = await startCluster();
-const block = await reservePorts(1);
-const settings = {
-  RAFTKV_ARCHIVE_DIR: join(cluster.folder, 'archive'),
-  RAFTKV_ARCHIVE_METRICS_PORT: String(block.ports[0]),
-};
-const leader = await cluster.leader();
-
-function cpuUs(pid: number): number {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * CLOCK_TICK_US;
+interface Setup {
+  readonly cluster: Cluster;
+  readonly leader: number;
+  readonly metricsPort: number;
+  readonly seconds: number;
 }
 
-async function archiveMetric(name: string): Promise<number> {
-  const text = await fetch(`http://127.0.0.1:${block.ports[0]}/metrics`).then((response) => response.text(), String);
+function cpuUs(pid: number): number {
+  const { userUs, systemUs } = cpuOf(pid);
+  return userUs + systemUs;
+}
+
+async function archiveMetric(setup: Setup, name: string): Promise<number> {
+  const text = await fetch(`http://127.0.0.1:${setup.metricsPort}/metrics`).then((response) => response.text(), String);
   return Number(new RegExp(`^raftkv_archive_${name} (.*)$`, 'm').exec(text)?.[1] ?? 0);
 }
 
 /** Returns how long it takes until everything that is committed now is on the archive's disk. */
-async function catchUpMs(): Promise<number> {
-  const commitIndex = (await cluster.status(leader))?.commitIndex ?? 0;
+async function catchUpMs(setup: Setup): Promise<number> {
+  const commitIndex = (await setup.cluster.status(setup.leader))?.commitIndex ?? 0;
   const startMs = performance.now();
-  await until('the archiver', async () => (await archiveMetric('last_index')) >= commitIndex || undefined);
+  await until('the archiver', async () => (await archiveMetric(setup, 'last_index')) >= commitIndex || undefined);
   return performance.now() - startMs;
 }
 
-async function totals(archiverPid: number | undefined) {
+async function totals(setup: Setup, archiverPid: number | undefined) {
+  const { cluster, leader } = setup;
   return {
     writes: (await cluster.status(leader))?.totalItems ?? 0,
     nodesUs: cluster.nodes.reduce((sum, { id }) => sum + cpuUs(cluster.pid(id)), 0),
     archiverUs: archiverPid === undefined ? 0 : cpuUs(archiverPid),
-    bytes: archiverPid === undefined ? 0 : await archiveMetric('bytes'),
+    bytes: archiverPid === undefined ? 0 : await archiveMetric(setup, 'bytes'),
     atMs: performance.now(),
   };
 }
 
 /** Measures `seconds` in the middle of a run, which leaves out the start and the cleanup of `raftkv bench`. */
-async function measure(load: readonly string[], isArchiving: boolean) {
+async function measure(setup: Setup, load: readonly string[], isArchiving: boolean) {
+  const { cluster, leader, metricsPort, seconds } = setup;
+  const settings = {
+    RAFTKV_ARCHIVE_DIR: join(cluster.folder, 'archive'),
+    RAFTKV_ARCHIVE_METRICS_PORT: String(metricsPort),
+  };
   console.error(`measuring ${isArchiving ? 'with' : 'without'} the archiver ${load.join(' ')}`);
   const archiver = isArchiving ? startArchiver(cluster.file, settings) : null;
-  if (isArchiving) await catchUpMs();
-  const idleWrites = (await totals(undefined)).writes;
-  const duration = ['--warmup', '0', '--seconds', String(Number(values.seconds) + 1), '--keys', '1000'];
+  if (isArchiving) await catchUpMs(setup);
+  const idleWrites = (await totals(setup, undefined)).writes;
+  const duration = ['--warmup', '0', '--seconds', String(seconds + 1), '--keys', '1000'];
   const bench = runCommand(['bench', '--config', cluster.file, '--mix', 'set=1', ...duration, ...load]);
-  await until('the load', async () => (await totals(undefined)).writes > idleWrites + 3_000 || undefined);
-  const before = await totals(archiver?.pid);
+  await until('the load', async () => (await totals(setup, undefined)).writes > idleWrites + 3_000 || undefined);
+  const before = await totals(setup, archiver?.pid);
   let lagMsMax = 0;
-  while (performance.now() - before.atMs < Number(values.seconds) * 1000 - LAG_SAMPLE_MS) {
+  while (performance.now() - before.atMs < seconds * 1000 - LAG_SAMPLE_MS) {
     await pause(LAG_SAMPLE_MS);
     // Without an archiver, still request the status, so that both runs put the same sampling load on the leader.
-    lagMsMax = Math.max(lagMsMax, isArchiving ? await catchUpMs() : await cluster.status(leader).then(() => 0));
+    lagMsMax = Math.max(lagMsMax, isArchiving ? await catchUpMs(setup) : await cluster.status(leader).then(() => 0));
   }
-  const after = await totals(archiver?.pid);
+  const after = await totals(setup, archiver?.pid);
   await bench;
   await archiver?.kill('SIGTERM');
   const writes = after.writes - before.writes;
@@ -92,20 +91,25 @@ const rowOf = (name: string, runs: readonly number[][]) => [
   ...(runs[0] ?? []).map((_, i) => median(runs.map((run) => run[i] ?? 0)).toFixed(1)),
 ];
 
-try {
+async function printTable(setup: Setup, rounds: number): Promise<void> {
   const rows = [['load', 'writes/s', 'nodes µs/write', 'archiver µs/write', 'bytes/write', 'max lag ms']];
-  await measure([], false);
+  await measure(setup, [], false);
   const without: number[][] = [];
   const archived: number[][] = [];
-  for (let round = 0; round < Number(values.rounds); round++) {
-    without.push(await measure([], false));
-    archived.push(await measure([], true));
+  for (let round = 0; round < rounds; round++) {
+    without.push(await measure(setup, [], false));
+    archived.push(await measure(setup, [], true));
   }
   rows.push(rowOf('unlimited, no archiver', without), rowOf('unlimited, archiver', archived));
-  rows.push(rowOf('10,000/s, no archiver', [await measure(FIXED_RATE, false)]));
-  rows.push(rowOf('10,000/s, archiver', [await measure(FIXED_RATE, true)]));
+  rows.push(rowOf('10,000/s, no archiver', [await measure(setup, FIXED_RATE, false)]));
+  rows.push(rowOf('10,000/s, archiver', [await measure(setup, FIXED_RATE, true)]));
   console.log(formatTable(rows, 1));
-} finally {
-  block.release();
-  await cluster.stop();
+}
+
+export async function archive(size: Size): Promise<void> {
+  const block = await reservePorts(1);
+  await withCluster({}, async (cluster) => {
+    const setup = { cluster, leader: await cluster.leader(), metricsPort: block.ports[0] ?? 0, seconds: size(3, 1) };
+    await printTable(setup, size(3, 1));
+  }).finally(() => block.release());
 }

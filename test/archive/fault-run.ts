@@ -7,8 +7,8 @@ import type { ArchiveReport } from '../../src/cli/commands/archive/report.ts';
 import { readBackup } from '../../src/cli/history/backup-file.ts';
 import { type Client, connect } from '../../src/client/main.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
-import { type Cluster, startCluster } from '../../test/support/cluster.ts';
-import { Random } from '../../test/support/random.ts';
+import { type Cluster, startCluster } from '../support/cluster.ts';
+import { Random } from '../support/random.ts';
 import { startArchiver } from './archiver-process.ts';
 
 /**
