@@ -3,10 +3,15 @@ import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
 // Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
+// Only npm may need it, to reach its registry: see test/support/install-packages.ts.
+process.env['EXTRA_CA_CERTS_FOR_NPM'] ??= process.env['NODE_EXTRA_CA_CERTS'] ?? '';
 delete process.env['NODE_EXTRA_CA_CERTS'];
 
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
+
+/** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
+const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
 
 /** Tests that run raftkv as a process, and check that it starts, survives a crash and stays backward compatible. */
 const PROCESSES = [
@@ -43,6 +48,7 @@ const common = {
   isolate: false,
   setupFiles: 'test/setup.ts',
   restoreMocks: true,
+  tags: TAGS,
   // Transforming the source dominates the cost of running a single file.
   experimental: { fsModuleCache: true },
   testTimeout: 120_000,
