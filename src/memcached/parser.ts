@@ -131,6 +131,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'me')) return readMetaDebug(this, buffer, consumed);
         if (tokens.is(0, buffer, 'mn')) {
           const asksNotice = tokens.count >= 2 && tokens.is(1, buffer, 'notice');
+          this.argument = tokens.count >= 3 && tokens.is(2, buffer, 'cluster') ? { kind: 'clusterNotices' } : null;
           this.reply = META_NOOP;
           return this.complete(asksNotice ? Command.notice : Command.noop, consumed);
         }

@@ -29,6 +29,7 @@ import { StallDetector } from '../server/diagnostics/stall-detector.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
 import { createMetricsReader, type MeasuredComponents } from '../server/feed/reading.ts';
 import { attachTracers } from '../server/feed/tracers.ts';
+import { advertiseMembers } from '../server/protocols/cluster-notices.ts';
 import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
@@ -271,6 +272,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     storeBytesMax: config.limits.storeBytesMax,
     flushEnabled: config.flushEnabled,
     cluster: config.cluster,
+    members: () => advertiseMembers(replica.core.configurations.committed, config.nodes),
     credentials: secrets.credentials,
     denials: assembly.denials,
     slowRequests,

@@ -15,6 +15,8 @@ export type Argument =
   | { readonly kind: 'proposedTransaction'; readonly commands: readonly Command[] }
   /** `subject` is the rest of the line, such as `detail on`. */
   | { readonly kind: 'stats'; readonly subject: string }
+  /** The `cluster` of `mn notice cluster`. */
+  | { readonly kind: 'clusterNotices' }
   /** `topics` are separated by spaces. */
   | { readonly kind: 'watch'; readonly topics: string }
   | { readonly kind: 'dump'; readonly itemsMax: number };

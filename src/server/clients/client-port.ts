@@ -69,7 +69,10 @@ export async function openClientPort(options: ClientPortOptions) {
       for (const listener of listeners) listener.replaceIdentity(identity);
     },
     /** Starts or stops sending clients to other nodes, because the cluster is about to remove this one. */
-    leave: (isLeaving: boolean) => clients.setLeaving(isLeaving),
+    leave(isLeaving: boolean) {
+      host.clusterNotices.refresh();
+      clients.setLeaving(isLeaving);
+    },
     /**
      * Stops accepting connections, drains the open ones, and resolves when all are closed. `giveUp` must fail all
      * requests that are pending at the replica. It is called after `drainMsMax`, or immediately if `failsAtOnce` is

@@ -25,6 +25,8 @@ interface ClientConnection {
 export class ClientState implements Client {
   /** Whether the client has sent `mn notice`. */
   wantsShutdownNotice = false;
+  /** The last cluster notice sent; null unless the client has sent `mn notice cluster`. */
+  #clusterNotice: Buffer | null = null;
   readonly replica: PortServices['replica'];
   readonly counters: PortServices['counters'];
   readonly pendingReads = new PendingReads();
@@ -33,7 +35,7 @@ export class ClientState implements Client {
   readonly transaction: ConnectionTransaction;
   #stream: Stream | null = null;
   readonly #connection: ClientConnection;
-  readonly #services: Pick<PortServices, 'denials' | 'subscribers' | 'watchers'>;
+  readonly #services: Pick<PortServices, 'clusterNotices' | 'denials' | 'subscribers' | 'watchers'>;
 
   constructor(connection: ClientConnection, services: PortServices) {
     this.#connection = connection;
@@ -60,6 +62,20 @@ export class ClientState implements Client {
 
   get stream(): Stream | null {
     return this.#stream;
+  }
+
+  /** Returns the first notice. */
+  requestClusterNotices(): Buffer {
+    this.#services.clusterNotices.addListener(this.#connection.serveSoon);
+    this.#clusterNotice = this.#services.clusterNotices.current;
+    return this.#clusterNotice;
+  }
+
+  /** Returns null unless the client is due a new notice. */
+  takeClusterNotice(): Buffer | null {
+    if (this.#clusterNotice === null || this.#clusterNotice === this.#services.clusterNotices.current) return null;
+    this.#clusterNotice = this.#services.clusterNotices.current;
+    return this.#clusterNotice;
   }
 
   /** Creates the stream for `watch`. Returns false if the node has too many watchers. */
@@ -104,5 +120,6 @@ export class ClientState implements Client {
   close(): void {
     this.#stream?.close();
     this.transaction.discard();
+    this.#services.clusterNotices.removeListener(this.#connection.serveSoon);
   }
 }

@@ -6,6 +6,7 @@ import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
+import { type AdvertisedMembers, ClusterNotices } from '../protocols/cluster-notices.ts';
 import { createProtocols, type HttpAccess, WATCH_FORMAT } from '../protocols/protocols.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
@@ -23,6 +24,7 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly replica: Replica;
   /** The name of the cluster, for `stats raftkv`. The CLI compares it with its configuration. */
   readonly cluster?: string;
+  readonly members?: () => AdvertisedMembers;
   /** The version of raftkv, for `stats`. */
   readonly version: string;
   /** The capacity of the store, for `stats`. */
@@ -71,6 +73,7 @@ export interface PortServices {
   readonly output: Output;
 
   // Streams.
+  readonly clusterNotices: ClusterNotices;
   readonly watchers: Watchers;
   readonly subscribers: Subscribers;
 
@@ -98,6 +101,7 @@ export function createPortServices(
     replica,
     limits,
     counters,
+    clusterNotices: new ClusterNotices(options),
     output: new Output(),
     watchers: new Watchers(replica, limits, counters, WATCH_FORMAT),
     subscribers: new Subscribers(replica, clock, memory),

@@ -118,6 +118,8 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.lastProgressAt = memory.receivedChunkCount;
     this.nowMs = clock.wallMs();
     if (slowRequests !== null) this.activeAtMs = slowRequests.clock.nowMsAt(this.nowMs);
+    const notice = this.#client.takeClusterNotice();
+    if (notice !== null && !hasInputEnded(this.#inputState)) this.#pipeline.queueReply(notice);
     if (this.#writer.isMidValue) this.#writer.send();
     this.#writeReplies();
     while (hasWaitingRequest(this.#inputState) && !scheduler.isPostponed(this) && this.#submitRequests()) {

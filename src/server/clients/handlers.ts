@@ -61,9 +61,10 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
   },
   notice: {
     ...NO_OP,
-    start(_slot, client) {
+    start(_slot, client, request) {
       client.wantsShutdownNotice = true;
-      return { kind: 'noticePromised', clusterTag: clusterTagOf(client.replica) };
+      const clusterNotice = request.argument?.kind === 'clusterNotices' ? client.requestClusterNotices() : null;
+      return { kind: 'noticePromised', clusterTag: clusterTagOf(client.replica), clusterNotice };
     },
   },
   session: {

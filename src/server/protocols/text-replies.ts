@@ -74,9 +74,11 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
 export function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (typeof status === 'string') return STATUS_LINES[status];
   switch (status.kind) {
-    case 'noticePromised':
+    case 'noticePromised': {
       // The tag lets a client detect that its nodes belong to different clusters.
-      return status.clusterTag === '' ? replies.META_NOOP : Buffer.from(`MN ${status.clusterTag}\r\n`);
+      const reply = status.clusterTag === '' ? replies.META_NOOP : Buffer.from(`MN ${status.clusterTag}\r\n`);
+      return status.clusterNotice === null ? reply : Buffer.concat([status.clusterNotice, reply]);
+    }
     case 'sessionOpened':
       return Buffer.from(`OK ${status.clusterTag}-${status.sessionId} ${status.last}\r\n`);
     case 'denied':

@@ -89,7 +89,7 @@ export type ExtensionStatus =
   | 'tooManyWatchers'
   /** The shutdown notice. */
   | 'stopped'
-  | { readonly kind: 'noticePromised'; readonly clusterTag: string }
+  | { readonly kind: 'noticePromised'; readonly clusterTag: string; readonly clusterNotice: Buffer | null }
   | { readonly kind: 'sessionOpened'; readonly clusterTag: string; readonly sessionId: number; readonly last: number }
   | LevelRejection
   /** `position` counts the commands of the transaction from 1. */
