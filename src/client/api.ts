@@ -104,9 +104,10 @@ export interface Subscription<Value = Item> extends Copy<Value> {
   /**
    * `reconnecting` and `denied` mean that `items` may be stale. The client keeps retrying, even if the login is
    * refused. Only if the user has lost the permission to read the items does the subscription end, as `denied`.
+   * It is `ended` once its signal is aborted or the client is closed.
    */
-  readonly status: 'connected' | 'reconnecting' | 'denied';
-  /** Why the subscription is not connected; null while it is. */
+  readonly status: 'connected' | 'reconnecting' | 'denied' | 'ended';
+  /** Why the subscription is `reconnecting` or `denied`; null while it is connected. */
   readonly lastError: RaftkvError | null;
 }
 

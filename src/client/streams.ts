@@ -1,4 +1,4 @@
-/** The calls that stream changes over a connection of their own: `follow` and `watch`. */
+/** The calls that stream changes: `follow` and `watch`. */
 import type { Change, FollowOptions, Subscription } from './api.ts';
 import {
   asRequired,
@@ -12,6 +12,7 @@ import {
 } from './arguments.ts';
 import { markApplicationError } from './calls.ts';
 import type { NodePool } from './nodes/pool.ts';
+import { SharedStreams } from './nodes/shared-streams.ts';
 import { watchStream } from './nodes/watch-stream.ts';
 import { subscribe } from './subscription.ts';
 import { createJsonDecoder, createSubscriptionView } from './subscription-view.ts';
@@ -23,15 +24,28 @@ export class Streams {
   readonly #pool: NodePool;
   readonly #keyPrefix: string;
   readonly #closingSignal: AbortSignal;
+  readonly #sharedStreams: SharedStreams;
 
   constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal) {
     this.#pool = pool;
     this.#keyPrefix = keyPrefix;
     this.#closingSignal = closing;
+    this.#sharedStreams = new SharedStreams(pool, closing);
   }
 
   async follow(prefix: string, options?: FollowOptions): Promise<Subscription> {
-    const subscription = await this.#subscribe(prefix, options);
+    return this.#withoutKeyPrefix(await this.#subscribe(prefix, options));
+  }
+
+  /**
+   * Follows one key for a caller that can poll instead. If the shared connection cannot carry the subscription, it is
+   * rejected or ends, without an `error` event.
+   */
+  async followShared(key: string, signal: AbortSignal): Promise<Subscription> {
+    return this.#withoutKeyPrefix(await this.#subscribe(key, { exact: true, signal }, true));
+  }
+
+  #withoutKeyPrefix(subscription: Subscription): Subscription {
     return this.#keyPrefix === ''
       ? subscription
       : createSubscriptionView(subscription, this.#keyPrefix, (_, item) => item);
@@ -58,12 +72,11 @@ export class Streams {
     return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closingSignal, signal]);
   }
 
-  #subscribe(prefix: string, options: FollowOptions = {}): Promise<Subscription> {
+  #subscribe(prefix: string, options: FollowOptions = {}, isOptional = false): Promise<Subscription> {
     checkOptions(options, FOLLOW_OPTION_RULES);
     const { signal, exact = false } = options;
     const stored = exact ? checkListedKey(prefix, this.#keyPrefix) : checkPrefix(prefix, this.#keyPrefix);
-    const signals = signal === undefined ? [this.#closingSignal] : [this.#closingSignal, signal];
-    return subscribe(this.#pool, stored, exact, signals);
+    return subscribe(this.#sharedStreams, stored, { isExact: exact, signal, isOptional });
   }
 }
 

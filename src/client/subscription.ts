@@ -1,6 +1,6 @@
 /**
  * Subscriptions (`Client.follow`): applies a node's `follow` stream to a local mirror
- * (docs/reference/memcached-protocol.md, Listing and following). `nodes/subscription-stream.ts` keeps the stream
+ * (docs/reference/memcached-protocol.md, Listing and following). `nodes/shared-streams.ts` keeps the stream
  * connected, and `mirror.ts` holds the items.
  */
 
@@ -11,26 +11,28 @@ import { itemFromMetaFlags } from './items.ts';
 import { decodeListedKey, encodePrefixArgument, parseListedItem } from './listing.ts';
 import { Mirror } from './mirror.ts';
 import { notDoneError } from './nodes/outcomes.ts';
-import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import { SubscriptionStream } from './nodes/subscription-stream.ts';
+import type { SharedStream } from './nodes/shared-connection.ts';
+import type { SharedStreams } from './nodes/shared-streams.ts';
 import { IdleTimer } from './nodes/timers.ts';
 
+interface SubscribeOptions {
+  readonly isExact: boolean;
+  readonly signal: AbortSignal | undefined;
+  /** For callers that can poll instead: the subscription opens no connection of its own, and ends without an event. */
+  readonly isOptional: boolean;
+}
+
 /**
- * Resolves when the initial items have arrived. The subscription lasts until any of `signals` is aborted.
+ * Resolves when the initial items have arrived. The subscription lasts until it is aborted or the client closes.
  * @throws RaftkvError NOT_DONE if no node sends anything within the timeout; ACCESS_REFUSED; CONFIG_INVALID if the
  * nodes belong to different clusters; the reason of the aborted signal
  */
-export function subscribe(
-  pool: NodePool,
-  prefix: string,
-  isExact: boolean,
-  signals: readonly AbortSignal[],
-): Promise<Subscription> {
-  const request = `follow ${encodePrefixArgument(prefix)} v f t b${isExact ? ' o' : ''}`;
+export function subscribe(streams: SharedStreams, prefix: string, options: SubscribeOptions): Promise<Subscription> {
+  const request = `follow ${encodePrefixArgument(prefix)} v f t b${options.isExact ? ' o' : ''}`;
   return new Promise((resolve, reject) => {
-    for (const signal of signals) signal.throwIfAborted();
-    const subscription: SubscriptionState = new SubscriptionState(pool, request, signals, {
+    options.signal?.throwIfAborted();
+    const subscription: SubscriptionState = new SubscriptionState(streams, request, options, {
       resolve: () => resolve(publicViewOf(subscription)),
       reject,
     });
@@ -65,9 +67,9 @@ class SubscriptionState {
   readonly mirror = new Mirror();
   /** Null while connected. */
   lastError: RaftkvError | null = null;
-  readonly #pool: NodePool;
-  readonly #signals: readonly AbortSignal[];
-  readonly #stream: SubscriptionStream;
+  readonly #streams: SharedStreams;
+  readonly #options: SubscribeOptions;
+  readonly #stream: SharedStream;
   /** Null once the initial items have arrived. Its timeout restarts with every line, so any amount of data can load. */
   #initialLoad: Waiter | null;
   /** The callers that the sync request in flight is for. */
@@ -76,27 +78,36 @@ class SubscriptionState {
   #waitersOfNextSync = new Set<Waiter>();
   /** Only the first `EN` after the node's `MN` completes a sync. An earlier one may miss writes. */
   #syncState: 'idle' | 'requested' | 'acknowledged' = 'idle';
-  #termination: { readonly reason: unknown } | null = null;
-  readonly #onAbort = () => this.#terminate(this.#signals.find(({ aborted }) => aborted)?.reason);
+  #termination: { readonly reason: unknown; readonly status: 'ended' | 'denied' } | null = null;
+  readonly #onAbort = () => this.#terminate(this.#options.signal?.reason);
 
-  constructor(pool: NodePool, request: string, signals: readonly AbortSignal[], loaded: Deferred) {
-    this.#pool = pool;
-    this.#signals = signals;
-    this.#stream = new SubscriptionStream(pool, {
-      createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}\r\n`,
+  constructor(streams: SharedStreams, request: string, options: SubscribeOptions, loaded: Deferred) {
+    this.#streams = streams;
+    this.#options = options;
+    this.#stream = {
+      mayFallBack: !options.isOptional,
+      createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}`,
       onSubscribed: () => {
+        this.mirror.discardStaged();
         this.#waitersOfNextSync = new Set([...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]);
         this.#startSync();
       },
       onLine: (reply) => this.#handleLine(reply),
       onDisconnected: (error) => this.#handleDisconnected(error),
       onDenied: (error) => this.#handleDenied(error),
-    });
+      onEnded: (reason) => this.#terminate(reason),
+      onHeartbeat: () => this.#initialLoad?.timer.restart(),
+      onPosition: (position) => {
+        this.mirror.position = position;
+      },
+    };
     this.#initialLoad = this.#createWaiter(loaded, (error) => this.#terminate(error));
-    for (const signal of signals) liftListenerLimit(signal).addEventListener('abort', this.#onAbort);
+    liftListenerLimit(options.signal)?.addEventListener('abort', this.#onAbort);
+    streams.add(this.#stream);
   }
 
-  get status(): 'connected' | 'reconnecting' | 'denied' {
+  get status(): Subscription['status'] {
+    if (this.#termination !== null) return this.#termination.status;
     if (this.lastError === null) return 'connected';
     return this.lastError.code === 'ACCESS_REFUSED' ? 'denied' : 'reconnecting';
   }
@@ -117,7 +128,7 @@ class SubscriptionState {
   }
 
   #createWaiter(deferred: Deferred, onTimeout: (error: RaftkvError) => void): Waiter {
-    const { clock, timeoutMs } = this.#pool.settings;
+    const { clock, timeoutMs } = this.#streams.pool.settings;
     const timer = new IdleTimer(clock, timeoutMs, () =>
       onTimeout(
         notDoneError(`no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`),
@@ -131,7 +142,7 @@ class SubscriptionState {
     this.#waitersOfCurrentSync = this.#waitersOfNextSync;
     this.#waitersOfNextSync = new Set();
     this.#syncState = this.#waitersOfCurrentSync.size > 0 ? 'requested' : 'idle';
-    if (this.#syncState === 'requested') this.#stream.requestSync();
+    if (this.#syncState === 'requested') this.#streams.requestSync(this.#stream);
   }
 
   #handleLine(reply: Reply): void {
@@ -157,7 +168,7 @@ class SubscriptionState {
       for (const waiter of this.#waitersOfCurrentSync) resolveWaiter(waiter);
       this.#startSync();
     }
-    if (this.#syncState === 'idle') this.#stream.markCaughtUp();
+    if (this.#syncState === 'idle') this.#streams.markCaughtUp(this.#stream);
   }
 
   #handleDisconnected(error: RaftkvError): void {
@@ -172,9 +183,9 @@ class SubscriptionState {
 
   #handleDenied(error: RaftkvError): void {
     this.lastError = error;
-    this.#terminate(error);
+    this.#terminate(error, 'denied');
     // After the initial load, there may be no pending call to reject.
-    if (this.#initialLoad === null) this.#pool.settings.observer?.onError(error);
+    if (this.#initialLoad === null && !this.#options.isOptional) this.#streams.pool.settings.observer?.onError(error);
   }
 
   #rejectSyncs(reason: unknown): void {
@@ -183,10 +194,10 @@ class SubscriptionState {
     this.#waitersOfNextSync.clear();
   }
 
-  #terminate(reason: unknown): void {
-    this.#termination = { reason };
-    for (const signal of this.#signals) signal.removeEventListener('abort', this.#onAbort);
-    this.#stream.close();
+  #terminate(reason: unknown, status: 'ended' | 'denied' = 'ended'): void {
+    this.#termination = { reason, status };
+    this.#options.signal?.removeEventListener('abort', this.#onAbort);
+    this.#streams.remove(this.#stream);
     this.mirror.end();
     this.#rejectSyncs(reason);
     if (this.#initialLoad !== null) rejectWaiter(this.#initialLoad, reason);

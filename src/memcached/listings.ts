@@ -1,21 +1,25 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import type { Command } from '../requests/commands.ts';
+import type { Argument } from '../requests/arguments.ts';
+import { Command } from '../requests/commands.ts';
 import type { Output, ReplyItem } from '../requests/output.ts';
 import { encodedKey, writeTimeToLive } from './items.ts';
 import { decodeKey } from './meta-flags.ts';
 import { BAD_KEY_ENCODING, BAD_LINE, DUPLICATE_FLAG, INVALID_FLAG } from './replies.ts';
 import type { TextRequest } from './text-request.ts';
 
-/** The commands `list` and `follow`, which memcached does not have, and the lines of their replies. */
+/** The commands `list`, `follow` and `unfollow`, which memcached does not have, and the lines of their replies. */
 
 /** As in `mg`, k and c may be asked for, but they are always shown. */
 const LISTING_FLAG_LETTERS = 'vfstebkco';
+/** Up to 15 digits, which a number holds exactly. */
+const SUBSCRIPTION_ID_PATTERN = /^\d{1,15}$/;
 const ALL_KEYS_WILDCARD = '*';
 const EMPTY_KEY = Buffer.alloc(0);
 const NUL_BYTE = Buffer.alloc(1);
 
 /**
- * Reads `<command> <prefix> <flags>*`. One flag has an argument: `argument`. Returns what `RequestParser.parse` does.
+ * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so has the I of `follow`.
+ * Returns what `RequestParser.parse` does.
  */
 export function readListing(
   request: TextRequest,
@@ -29,13 +33,16 @@ export function readListing(
   const prefix = buffer.toString('latin1', tokens.start(1), tokens.end(1));
   let shown = '';
   let value: string | null = null;
+  let id: number | null = null;
   for (let i = 2; i < tokens.count; i++) {
     const flag = buffer.toString('latin1', tokens.start(i), tokens.end(i));
     const letter = flag.charAt(0);
-    if (shown.includes(letter) || (letter === argument && value !== null)) {
+    if (shown.includes(letter) || (letter === argument && value !== null) || (letter === 'I' && id !== null)) {
       return request.replyWith(DUPLICATE_FLAG, consumed);
     }
     if (letter === argument) value = flag.slice(1);
+    else if (letter === 'I' && command === Command.follow && SUBSCRIPTION_ID_PATTERN.test(flag.slice(1)))
+      id = Number(flag.slice(1));
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
@@ -49,7 +56,30 @@ export function readListing(
   const from = after.length === 0 ? after : Buffer.concat([after, NUL_BYTE]);
   request.listingFlags = shown;
   const position = argument === 'P' ? value : null;
-  return request.complete(command, consumed, { kind: 'listing', key, isExact, from, position });
+  return request.complete(command, consumed, {
+    kind: 'listing',
+    key,
+    isExact,
+    from,
+    position,
+    ...(id !== null && { id }),
+  });
+}
+
+/** Reads `unfollow <id>`. */
+export function readUnfollow(request: TextRequest, buffer: Buffer, consumed: number): number {
+  const argument = readSubscriptionId(request, '', buffer);
+  return argument === null
+    ? request.replyWith(BAD_LINE, consumed)
+    : request.complete(Command.unfollow, consumed, argument);
+}
+
+/** Returns null unless the command's only argument is `flag`, followed by an id. */
+export function readSubscriptionId({ tokens }: TextRequest, flag: string, buffer: Buffer): Argument | null {
+  if (tokens.count !== 2) return null;
+  const word = buffer.toString('latin1', tokens.start(1), tokens.end(1));
+  const id = word.slice(flag.length);
+  return word.startsWith(flag) && SUBSCRIPTION_ID_PATTERN.test(id) ? { kind: 'subscription', id: Number(id) } : null;
 }
 
 function parseKeyArgument(text: string, isEncoded: boolean): Buffer | null {

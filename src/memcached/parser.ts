@@ -2,7 +2,7 @@ import type { SessionRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request } from '../requests/request.ts';
 import { HELP } from './help.ts';
-import { readListing } from './listings.ts';
+import { readListing, readSubscriptionId, readUnfollow } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
   BAD_CACHE_DUMP,
@@ -133,7 +133,11 @@ export class RequestParser extends TextRequest {
           const asksNotice = tokens.count >= 2 && tokens.is(1, buffer, 'notice');
           this.argument = tokens.count >= 3 && tokens.is(2, buffer, 'cluster') ? { kind: 'clusterNotices' } : null;
           this.reply = META_NOOP;
-          return this.complete(asksNotice ? Command.notice : Command.noop, consumed);
+          return this.complete(
+            asksNotice ? Command.notice : Command.noop,
+            consumed,
+            readSubscriptionId(this, 'I', buffer),
+          );
         }
         break;
       case 3:
@@ -176,6 +180,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'session')) return this.#parseSession(buffer, consumed);
         break;
       case 8:
+        if (tokens.is(0, buffer, 'unfollow')) return readUnfollow(this, buffer, consumed);
         if (tokens.is(0, buffer, 'shutdown')) return this.replyWith(SHUTDOWN_REFUSED, consumed);
         break;
       case 9:

@@ -58,6 +58,11 @@ export const OBJECT_TOO_LARGE = encodeReplyLine('SERVER_ERROR object too large f
 export const OUT_OF_MEMORY = encodeReplyLine('SERVER_ERROR out of memory storing object');
 export const TOO_MANY_WATCHERS = encodeReplyLine('WATCHER_TOO_MANY log watcher limit reached');
 export const TOO_MANY_CONNECTIONS = encodeReplyLine('ERROR Too many open connections');
+export const TOO_MANY_SUBSCRIPTIONS = encodeReplyLine(texts.TOO_MANY_SUBSCRIPTIONS);
+export const SUBSCRIPTION_ID_IN_USE = encodeReplyLine('CLIENT_ERROR subscription id is in use');
+export const NOT_ALLOWED_WHILE_SHARING = encodeReplyLine(
+  'CLIENT_ERROR only follow with an id, unfollow, mn and quit are possible on this connection',
+);
 export const NOT_ALLOWED_WHILE_SUBSCRIBED = encodeReplyLine(
   'CLIENT_ERROR only mn and quit are possible while this connection follows',
 );

@@ -13,6 +13,7 @@ export const READ_TIMED_OUT = 'SERVER_ERROR no quorum';
 export const READ_NODE_STOPPING = 'SERVER_ERROR node is stopping';
 export const NODE_HAS_STOPPED = 'SERVER_ERROR node has stopped';
 export const READ_OUT_OF_SERVICE = 'SERVER_ERROR node is out of service';
+export const TOO_MANY_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions';
 export const WRITE_REFUSED_DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 
 /** Ends the `SERVER_ERROR` for a write that may have taken effect. */

@@ -19,6 +19,8 @@ export type Argument =
   | { readonly kind: 'clusterNotices' }
   /** `topics` are separated by spaces. */
   | { readonly kind: 'watch'; readonly topics: string }
+  /** The subscription that an `unfollow` or `mn` refers to. */
+  | { readonly kind: 'subscription'; readonly id: number }
   | { readonly kind: 'dump'; readonly itemsMax: number };
 
 /** The items that a `list` or `follow` selects. */
@@ -31,6 +33,8 @@ export interface ListingRequest {
   readonly from: Buffer;
   /** The position of the client's existing mirror; null if it has none. */
   readonly position: string | null;
+  /** The id of a subscription that shares its connection with others. */
+  readonly id?: number;
 }
 
 export type SessionRequest = { readonly kind: 'session' } & (

@@ -100,6 +100,8 @@ export const Command = {
   statsOfOthers: 51,
   /** `stats reset` and `stats detail on|off`, which affect all clients of the node. */
   statsControl: 52,
+  /** Ends one of the subscriptions that share a connection. */
+  unfollow: 53,
 } as const;
 export type Command = (typeof Command)[keyof typeof Command];
 
@@ -173,6 +175,7 @@ export type HandlerName =
   | 'transact'
   | 'watch'
   | 'follow'
+  | 'unfollow'
   | 'sync'
   | 'none';
 
@@ -727,6 +730,21 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     op: null,
     keys: 'prefix',
     permission: 'read',
+    level: ANY_CLUSTER_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'subscription',
+  },
+  [Command.unfollow]: {
+    displayName: 'unfollow',
+    // Clients take any reply for a heartbeat, so a partitioned node must not send one.
+    kind: 'read',
+    handler: 'unfollow',
+    op: null,
+    keys: 'none',
+    permission: 'none',
     level: ANY_CLUSTER_LEVEL,
     counters: 'none',
     prefixCounter: null,

@@ -4,12 +4,13 @@ import { onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
 import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
+import { SHARING_PROBE } from '../../src/client/nodes/shared-connection.ts';
 import { createSignal } from '../support/manual-clock.ts';
 
 /** How a node handles the requests that follow the greeting. */
 export type Behaviour = (socket: Socket, text: string) => void;
 
-/** A scripted node of a cluster without sessions. It ignores health check probes, as if it had no leader. */
+/** A scripted node without sessions or shared subscriptions. It ignores health checks, as if it had no leader. */
 export async function fakeNode(behave: Behaviour) {
   const requests: string[] = [];
   const signal = createSignal();
@@ -31,7 +32,7 @@ export async function fakeNode(behave: Behaviour) {
         return;
       }
       if (text === PROBE_REQUEST) return;
-      if (text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
+      if (text === SHARING_PROBE || text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
         socket.write(text.startsWith('abort') ? 'OK\r\nERROR\r\n' : 'ERROR\r\n');
         return;
       }

@@ -184,8 +184,7 @@ describe('when a permission is revoked', () => {
     expect(mirror).toMatchObject({ status: 'denied', lastError: REFUSED });
     await expect(mirror.current()).rejects.toMatchObject(REFUSED);
     expect(onError).toHaveBeenCalledWith(expect.objectContaining(REFUSED));
-    // One for closing the stream, and one for the attempt to resume it.
-    expect(denialCount()).toBe(2);
+    expect(denialCount()).toBe(1);
   });
 
   it('a denied retry of a write that may have been applied is OUTCOME_UNKNOWN', async () => {

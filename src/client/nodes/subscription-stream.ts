@@ -1,4 +1,7 @@
-/** The connection of a subscription: sends a `follow` request, and resends it to the next node after every failure. */
+/**
+ * The connection of a subscription that cannot share one (`shared-streams.ts`): sends a `follow` request, and resends
+ * it to the next node after every failure.
+ */
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -7,8 +10,8 @@ import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
 
-interface StreamEvents {
-  /** Returns the request, which resumes from the last position received. */
+export interface StreamEvents {
+  /** Returns the request without its line break. It resumes from the last position received. */
   createRequest(): string;
   /** The request has been sent, so `requestSync` works now. */
   onSubscribed(): void;
@@ -20,7 +23,7 @@ interface StreamEvents {
 }
 
 /** Twice the interval of a node's heartbeats on an idle subscription. */
-const HEARTBEAT_TIMEOUT_MS = 10_000;
+export const HEARTBEAT_TIMEOUT_MS = 10_000;
 
 export class SubscriptionStream {
   readonly #events: StreamEvents;
@@ -72,7 +75,7 @@ export class SubscriptionStream {
       {
         onReady: () => {
           current.isSubscribed = true;
-          connection.send('', Buffer.from(this.#events.createRequest()));
+          connection.send('', Buffer.from(`${this.#events.createRequest()}\r\n`));
           this.#events.onSubscribed();
         },
         hasMoreLines: (_, reply) => {

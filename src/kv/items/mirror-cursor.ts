@@ -97,15 +97,27 @@ export class MirrorCursor {
     return this.#nextKey === null;
   }
 
+  /**
+   * For a mirror of one key that is known to have changed: spares the next step its scan. If thousands of mirrored keys
+   * change together, each mirror would otherwise scan the changes of all the others.
+   */
+  markKeyChanged({ changes }: Store): void {
+    if (!changes.hasChangesFrom(this.changeOffset)) return;
+    this.changeOffset = changes.end;
+    this.#addPendingKey(this.selection.key.toString('latin1'));
+  }
+
+  #addPendingKey(key: string): void {
+    if (!this.#pendingKeys.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
+    this.#pendingKeys.add(key);
+  }
+
   /** Collects changed keys in a set, so that each item is written once no matter how often it has changed. */
   #scanChanges(store: Store, pendingBytesMax: number): void {
     let remaining = CHANGES_PER_STEP;
     this.changeOffset = store.changes.read(this.changeOffset, (block, start, end) => {
       if (remaining-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
-      if (!this.#isMirrored(block, start, end)) return true;
-      const key = block.toString('latin1', start, end);
-      if (!this.#pendingKeys.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
-      this.#pendingKeys.add(key);
+      if (this.#isMirrored(block, start, end)) this.#addPendingKey(block.toString('latin1', start, end));
       return true;
     });
   }

@@ -1,8 +1,13 @@
-import type { ListingRequest } from '../../requests/arguments.ts';
+import type { KeySelection } from '../../kv/items/mirror-cursor.ts';
+import { argumentOf, type ListingRequest } from '../../requests/arguments.ts';
+import { Command } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
 import type { Client } from '../access/admission.ts';
 import { checkSelection } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
+import type { Denial } from '../access/denials.ts';
 import type { Protocol } from '../requests/protocol.ts';
+import { SharedSubscriptions } from '../streams/shared-subscriptions.ts';
 import type { Stream } from '../streams/stream.ts';
 import { Subscription } from '../streams/subscribers.ts';
 import type { PortServices } from './connection-host.ts';
@@ -35,7 +40,7 @@ export class ClientState implements Client {
   readonly transaction: ConnectionTransaction;
   #stream: Stream | null = null;
   readonly #connection: ClientConnection;
-  readonly #services: Pick<PortServices, 'clusterNotices' | 'denials' | 'subscribers' | 'watchers'>;
+  readonly #services: PortServices;
 
   constructor(connection: ClientConnection, services: PortServices) {
     this.#connection = connection;
@@ -78,18 +83,35 @@ export class ClientState implements Client {
     return this.#clusterNotice;
   }
 
+  get sharedSubscriptions(): SharedSubscriptions | null {
+    return this.#stream instanceof SharedSubscriptions ? this.#stream : null;
+  }
+
+  /** For a connection with a stream: returns the command that a request runs as, or why it is not allowed. */
+  commandWhileStreaming(request: Request): Command | 'subscribed' | 'sharing' {
+    const { command } = request;
+    if (command === Command.noop) return Command.current;
+    if (this.sharedSubscriptions === null) return 'subscribed';
+    const hasId = command === Command.follow && argumentOf(request, 'listing').id !== undefined;
+    return hasId || command === Command.unfollow || command === Command.reply ? command : 'sharing';
+  }
+
   /** Creates the stream for `watch`. Returns false if the node has too many watchers. */
   watch(topics: string): boolean {
     this.#stream = this.#services.watchers.add(topics, this.#connection.serveSoon);
     return this.#stream !== null;
   }
 
-  /** Creates the stream for `follow`. */
+  /** Creates the stream for `follow`, unless the request joins a shared one. */
   subscribe(listing: ListingRequest): void {
     const { protocol, serveSoon } = this.#connection;
     const format = protocol.subscriptionFormat();
     if (format === null) throw new Error('the parser has accepted a subscription that its protocol cannot send');
-    this.#stream = new Subscription(this.#services.subscribers, listing, format, serveSoon);
+    this.#stream ??=
+      listing.id === undefined
+        ? new Subscription(this.#services.subscribers, listing, format, serveSoon)
+        : new SharedSubscriptions(this.#services, serveSoon);
+    this.sharedSubscriptions?.prepare(listing, format);
   }
 
   /** Drops a stream that has not started. */
@@ -108,8 +130,15 @@ export class ClientState implements Client {
     if (user.isRevoked) return false;
     if (!user.grants.isEnforced) return true;
     this.transaction.reauthorize(user, user.grants);
-    const missing = this.#stream && checkSelection(this.#stream.selection, user.grants, 'read');
-    return missing === null || this.#services.denials.record(user, this.remoteAddress, missing) === null;
+    return this.#stream?.reauthorize((selection) => this.denialOf(selection)) ?? true;
+  }
+
+  /** Checks a stream that was admitted earlier against the current grants. A denial is counted and logged. */
+  denialOf(selection: KeySelection | null): Denial | null {
+    const { user } = this;
+    if (!user?.grants?.isEnforced) return null;
+    const missing = checkSelection(selection, user.grants, 'read');
+    return missing && this.#services.denials.record(user, this.remoteAddress, missing);
   }
 
   /** The memory that `close` would free. */

@@ -7,7 +7,7 @@ import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import { type AdvertisedMembers, ClusterNotices } from '../protocols/cluster-notices.ts';
-import { createProtocols, type HttpAccess, WATCH_FORMAT } from '../protocols/protocols.ts';
+import { createProtocols, type HttpAccess, SHARED_FORMAT, WATCH_FORMAT } from '../protocols/protocols.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionInfo, Protocol } from '../requests/protocol.ts';
@@ -16,6 +16,7 @@ import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
+import type { SharedFormat } from '../streams/shared-subscriptions.ts';
 import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
 import type { ListenerOptions } from './listener.ts';
@@ -76,6 +77,7 @@ export interface PortServices {
   readonly clusterNotices: ClusterNotices;
   readonly watchers: Watchers;
   readonly subscribers: Subscribers;
+  readonly sharedFormat: SharedFormat;
 
   // Statistics.
   readonly counters: Counters;
@@ -105,6 +107,7 @@ export function createPortServices(
     output: new Output(),
     watchers: new Watchers(replica, limits, counters, WATCH_FORMAT),
     subscribers: new Subscribers(replica, clock, memory),
+    sharedFormat: SHARED_FORMAT,
     prefixes: new PrefixCounts(),
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
     denials: options.denials ?? new Denials(rateLimitedLog),

@@ -127,7 +127,12 @@ export class Connection implements ReplyContext, MemoryHolder {
     }
     const { stream } = this.#client;
     if (stream !== null && hasInputEnded(this.#inputState)) stream.finish();
-    while (stream?.sendNext(this.#writer, this)) this.#writeReplies();
+    while (stream?.sendNext(this.#writer, this)) {
+      const { head } = this.#pipeline;
+      this.#writeReplies();
+      // The replies that a message has held back may have filled the pipeline, and nothing else would resume the input.
+      if (head !== this.#pipeline.head && hasWaitingRequest(this.#inputState)) this.serveSoon();
+    }
     this.#writer.send();
     this.#advanceStates();
   }

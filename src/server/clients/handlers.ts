@@ -100,19 +100,23 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
       client.subscribe(argumentOf(request, 'listing'));
       return startRead(slot, client, request, input);
     },
-    finish(_slot, { stream }) {
-      stream?.start();
-      return null;
-    },
+    finish: finishFollow,
     fail(_slot, client) {
-      client.cancelStream();
+      if (client.sharedSubscriptions === null) client.cancelStream();
       return 'reads';
     },
   },
+  unfollow: {
+    ...NO_OP,
+    start: startReadWithArgument,
+    finish: (slot, { sharedSubscriptions }) =>
+      sharedSubscriptions?.remove(argumentOf(slot, 'subscription').id) ? 'ok' : 'notFound',
+  },
   sync: {
-    ...READ,
-    finish(_slot, { stream }) {
-      stream?.sync();
+    ...NO_OP,
+    start: startReadWithArgument,
+    finish({ argument }, { stream }) {
+      stream?.sync(argument?.kind === 'subscription' ? argument.id : null);
       return null;
     },
   },
@@ -131,6 +135,20 @@ function startRead(slot: Slot, { pendingReads, replica }: ClientState, request: 
   copyArguments(slot, request, input);
   pendingReads.add(slot, replica);
   return null;
+}
+
+function startReadWithArgument(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply {
+  slot.argument = request.argument;
+  return startRead(slot, client, request, input);
+}
+
+function finishFollow(slot: Slot, client: ClientState): EarlyReply {
+  const { stream, sharedSubscriptions } = client;
+  const listing = argumentOf(slot, 'listing');
+  stream?.start();
+  if (sharedSubscriptions === null || listing.id === undefined) return null;
+  // The grants may have changed while the request was waiting for its read confirmation.
+  return client.denialOf(listing) ?? sharedSubscriptions.add(listing.id, listing);
 }
 
 /** Only the item that an `mg` finds tells whether it is a plain read. */

@@ -83,9 +83,8 @@ export class Pipeline implements SlotOwner {
     const { levelCheck, stream, transaction } = this.#client;
     if (this.#barrierSlot !== null || levelCheck.isPending) return false;
     const request = this.#owner.protocol.parser;
-    // A subscriber may only send a no-op, which then asks for the current position.
-    if (stream !== null && request.command !== Command.noop) return this.#queueStatus('subscribed', request);
-    const command = stream === null ? request.command : Command.current;
+    const command = stream === null ? request.command : this.#client.commandWhileStreaming(request);
+    if (typeof command === 'string') return this.#queueStatus(command, request);
     const status = transaction.tryHandleLocally(request, input);
     if (status === 'mustWait') return false;
     if (status !== null) return status === 'queued' || this.#queueStatus(status, request);

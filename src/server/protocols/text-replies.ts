@@ -67,6 +67,9 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
   notInTransaction: replies.NOT_IN_TRANSACTION,
   transactionTooLarge: replies.TRANSACTION_TOO_LARGE,
   subscribed: replies.NOT_ALLOWED_WHILE_SUBSCRIBED,
+  sharing: replies.NOT_ALLOWED_WHILE_SHARING,
+  subscriptionIdInUse: replies.SUBSCRIPTION_ID_IN_USE,
+  tooManySubscriptions: replies.TOO_MANY_SUBSCRIPTIONS,
   tooManyWatchers: replies.TOO_MANY_WATCHERS,
   stopped: replies.NODE_HAS_STOPPED,
 };

@@ -5,6 +5,7 @@ import { encodeKey, ttlSecondsLeft } from '../../memcached/items.ts';
 import { writeDeletedItem, writeListedItem } from '../../memcached/listings.ts';
 import { COPIED_VALUE_BYTES_MAX } from '../../requests/output.ts';
 import { Page, type PageFormat } from '../requests/page.ts';
+import type { SharedFormat } from '../streams/shared-subscriptions.ts';
 import type { WatchFormat } from '../streams/watchers.ts';
 
 /** The text protocol's formats for `list`, `follow` and `watch`. */
@@ -15,6 +16,13 @@ export function lineFormat(flags: string): PageFormat {
   const createPage = (nowMs: number) => new LinePage(flags, nowMs);
   return { id: `lines ${flags}`, startsWithReset: false, terminator: null, createPage };
 }
+
+export const SHARED_FORMAT: SharedFormat = {
+  header: (id) => `ID ${id}\r\n`,
+  denied: (id, message) => Buffer.from(`DN ${id} ${message}\r\n`),
+  heartbeat: (position) => (position === null ? 'HB\r\n' : `HB ${position}\r\n`),
+  paused: 'PS\r\n',
+};
 
 /** The lines of `list` and `follow`. */
 export class LinePage extends Page {

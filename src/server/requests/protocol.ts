@@ -86,6 +86,10 @@ export type ExtensionStatus =
   | 'transactionTooLarge'
   /** The request is not allowed while the connection has a subscription. */
   | 'subscribed'
+  /** The same for a connection whose subscriptions have ids. */
+  | 'sharing'
+  | 'subscriptionIdInUse'
+  | 'tooManySubscriptions'
   | 'tooManyWatchers'
   /** The shutdown notice. */
   | 'stopped'

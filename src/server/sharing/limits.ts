@@ -45,6 +45,10 @@ export const DEFAULT_CLIENT_LIMITS = {
   loginMsMax: 60_000,
   /** Rejected requests before the login. The connection is then closed, which slows down password guessing. */
   loginAttemptsMax: 10,
+  /** Subscriptions, beyond which none with an id is accepted. Idle ones then take less than half of `heldBytesMax`. */
+  subscriptionsMax: 49_152,
+  /** Subscriptions on one connection, so that a client that leaks them leaves capacity for the others. */
+  connectionSubscriptionsMax: 16_384,
   /** Connections that run `watch`, as in memcached. Every change costs work for each of them. */
   watchersMax: 20,
   /** The buffer of one watcher, beyond which lines are dropped. About 10,000 lines, which one burst may produce. */

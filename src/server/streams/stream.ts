@@ -6,6 +6,9 @@ export interface StreamSink {
   ensureCapacity(): boolean;
 }
 
+/** Returns why the user may not read these keys, or null if they may. A null selection stands for all keys. */
+export type DenialCheck = (selection: KeySelection | null) => { readonly message: string } | null;
+
 export type StreamContext = Pick<ReplyContext, 'output' | 'continueOrYield'>;
 
 /**
@@ -13,8 +16,6 @@ export type StreamContext = Pick<ReplyContext, 'output' | 'continueOrYield'>;
  * most one stream. It pulls messages only while the client keeps up, so a stream never needs an unbounded queue.
  */
 export interface Stream {
-  /** The keys that the messages can mention; null for all keys. */
-  readonly selection: KeySelection | null;
   /** Whether the connection still reads requests. */
   readonly allowsRequests: boolean;
   /** Whether a message is partly written, so that no reply may be inserted. */
@@ -25,8 +26,10 @@ export interface Stream {
   start(): void;
   /** Writes the next message or the rest of it. Returns true if a message was completed and more may be ready. */
   sendNext(sink: StreamSink, context: StreamContext): boolean;
-  /** Asks the stream to report its position even if nothing has changed. */
-  sync(): void;
+  /** Asks the stream to report its position even if nothing has changed. `id` selects a shared subscription. */
+  sync(id: number | null): void;
+  /** Applies new grants. Returns false if the connection must be closed. */
+  reauthorize(denialOf: DenialCheck): boolean;
   /** Asks the stream to end once it has sent everything up to now. */
   finish(): void;
   /** Releases the stream after its connection has closed. */

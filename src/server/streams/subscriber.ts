@@ -32,6 +32,13 @@ export interface SubscriberGroup {
   lastChangeEndOffset: ChangeOffset;
 }
 
+/** A connection with many subscribers. It is told which of them to serve before it is woken. */
+export interface SharedConnection {
+  readonly wake: () => void;
+  onChanged(subscriber: Subscriber): void;
+  onHeartbeat(): void;
+}
+
 /** Produces the updates of all subscribers. */
 interface UpdateSource {
   /** Returns null if there is nothing to send. The subscriber is woken when there is. */
@@ -50,6 +57,12 @@ export class Subscriber {
   readonly group: SubscriberGroup;
   readonly format: PageFormat;
   readonly wake: () => void;
+  /** Null if the subscriber has a connection of its own. */
+  sharedConnection: SharedConnection | null = null;
+  /** Its id on the shared connection. */
+  id = 0;
+  /** The size of the last update if that was part of a copy of a prefix; otherwise 0. */
+  lastCopiedBytes = 0;
   /** Whether the updates produced so far add up to a complete mirror as of some log entry. */
   isComplete = false;
   /** Whether the client must be sent its position, even if nothing has changed. */
@@ -86,6 +99,13 @@ export class Subscriber {
     return this.#currentUpdate !== null;
   }
 
+  /** Whether there is no further update, as far as the changes have been matched against the groups. */
+  get isCaughtUp(): boolean {
+    return (
+      this.isComplete && !this.mustSendPosition && this.mirrorCursor.changeOffset >= this.group.lastChangeEndOffset
+    );
+  }
+
   /** The memory that removing this subscriber would free. */
   heldBytes(replica: Replica): number {
     return (
@@ -100,25 +120,29 @@ export class Subscriber {
   }
 
   /** Sends one update, or the rest of it. Returns false if it has to continue later, or if there is nothing to send. */
-  sendUpdate(sink: StreamSink, context: StreamContext): boolean {
+  sendUpdate(sink: StreamSink, context: StreamContext, header = ''): boolean {
     const { terminator } = this.format;
     // Nothing may follow a terminator.
     if (this.isFinished && terminator !== null) return false;
-    const isSent = this.#sendParts(sink, context);
+    const isSent = this.#sendParts(sink, context, header);
     if (this.isFinished && terminator !== null) context.output.bytes(terminator);
     return isSent;
   }
 
-  #sendParts(sink: StreamSink, context: StreamContext): boolean {
+  #sendParts(sink: StreamSink, context: StreamContext, header: string): boolean {
     if (this.#currentUpdate === null) {
       // The initial mirror can be large, so it is time-sliced.
       if (!sink.ensureCapacity() || (!this.isComplete && !context.continueOrYield())) return false;
+      const isCopying = !this.isComplete && !this.mirrorCursor.selection.isExact;
       this.#currentUpdate = this.#source.next(this);
       this.#partsSent = 0;
       if (this.#currentUpdate === null) {
         this.isFinished = this.#isFinishing && !this.isWaiting;
         return false;
       }
+      const { parts, textBytes, valueBytes } = this.#currentUpdate;
+      this.lastCopiedBytes = isCopying ? textBytes + valueBytes : 0;
+      if (parts.length > 0) context.output.latin1(header);
     }
     const update = this.#currentUpdate;
     for (; this.#partsSent < update.parts.length; this.#partsSent++) {

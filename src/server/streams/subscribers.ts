@@ -6,8 +6,8 @@ import type { ListingRequest } from '../../requests/arguments.ts';
 import { PAGE_BYTES_MAX, type PageFormat } from '../requests/page.ts';
 import { clusterTagOf } from '../requests/protocol.ts';
 import type { PortMemory } from '../sharing/memory.ts';
-import type { Stream, StreamContext, StreamSink } from './stream.ts';
-import { EncodedUpdate, Subscriber, type SubscriberGroup } from './subscriber.ts';
+import type { DenialCheck, Stream, StreamContext, StreamSink } from './stream.ts';
+import { EncodedUpdate, type SharedConnection, Subscriber, type SubscriberGroup } from './subscriber.ts';
 
 /** A client that receives nothing for twice this long may assume that the node is dead or partitioned. */
 const HEARTBEAT_INTERVAL_MS = 5000;
@@ -43,10 +43,16 @@ interface CachedUpdate {
  * are at the same position get the same bytes.
  */
 export class Subscribers {
+  /** Each of these gets one heartbeat for all its subscribers. */
+  readonly sharedConnections = new Set<SharedConnection>();
   readonly #replica: Replica;
   readonly #clock: Clock;
   readonly #memory: Pick<PortMemory, 'add' | 'addValue' | 'share'>;
   readonly #subscribers = new Set<Subscriber>();
+  /** The subscribers with a connection, and therefore heartbeats, of their own. */
+  readonly #unsharedSubscribers = new Set<Subscriber>();
+  /** The subscribers that may be missing changes, so that statistics need not visit the idle ones. */
+  readonly #laggingSubscribers = new Set<Subscriber>();
   /** The groups, by prefix and by exact key. */
   readonly #groupsByPrefix = new Map<string, SubscriberGroup>();
   readonly #groupsByExactKey = new Map<string, SubscriberGroup>();
@@ -54,8 +60,8 @@ export class Subscribers {
   readonly #prefixCountsByLength = new Map<number, number>();
   /** The changes before this offset have been matched against the groups. */
   #scannedChangeOffset: ChangeOffset = 0;
-  /** The subscribers to serve in the next event loop iterations. */
-  readonly #subscribersToWake = new Set<Subscriber>();
+  /** The connections to serve in the next event loop iterations. */
+  readonly #connectionsToWake = new Set<Subscriber | SharedConnection>();
   /** The subscribers that wait until the current entry is completely applied. */
   readonly #subscribersAwaitingApply = new Set<Subscriber>();
   /** The most recent step, for the next subscriber at the same position. */
@@ -79,7 +85,7 @@ export class Subscribers {
   summary(): SubscribersSummary {
     const { changes, keyOrderBytes: orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
-    for (const { mirrorCursor, group } of this.#subscribers) {
+    for (const { mirrorCursor, group } of this.#laggingSubscribers) {
       const unscannedBytes =
         mirrorCursor.changeOffset < group.lastChangeEndOffset ? changes.bytesSince(mirrorCursor.changeOffset) : 0;
       lagBytes = Math.max(lagBytes, unscannedBytes + mirrorCursor.pendingBytes);
@@ -88,17 +94,27 @@ export class Subscribers {
   }
 
   /** @param wake called when there is something to send. It must only schedule work. */
-  add({ key, isExact, position }: ListingRequest, format: PageFormat, wake: () => void): Subscriber {
+  add(
+    { key, isExact, position }: ListingRequest,
+    format: PageFormat,
+    wake: () => void,
+    sharedConnection: SharedConnection | null = null,
+  ): Subscriber {
     const { store } = this.#replica.view;
     if (this.size === 0) this.#startObserving();
     this.#scanChanges();
-    const since = position === null ? null : this.#changesSince(position);
+    // Resending one item is cheaper than searching the changes for it, and a client may resume thousands at once.
+    const since = position === null || (isExact && sharedConnection !== null) ? null : this.#changesSince(position);
     const group = this.#joinGroup({ key, isExact });
-    const mirrorCursor = new MirrorCursor({ key, isExact }, store, since);
+    // The request's key is a slice of Node.js's buffer pool, and would keep 8 KiB in memory.
+    const mirrorCursor = new MirrorCursor({ key: Buffer.alloc(key.length, key), isExact }, store, since);
     const mustReset = since === null && (position !== null || format.startsWithReset);
     const subscriber = new Subscriber(this, group, mirrorCursor, format, mustReset, wake);
     group.subscribers.add(subscriber);
     this.#subscribers.add(subscriber);
+    this.#laggingSubscribers.add(subscriber);
+    subscriber.sharedConnection = sharedConnection;
+    if (sharedConnection === null) this.#unsharedSubscribers.add(subscriber);
     return subscriber;
   }
 
@@ -106,7 +122,9 @@ export class Subscribers {
     if (!this.#subscribers.delete(subscriber)) return;
     if (subscriber.mirrorCursor.pendingBytes > 0) this.#memory.add(-subscriber.mirrorCursor.pendingBytes);
     subscriber.group.subscribers.delete(subscriber);
-    this.#subscribersToWake.delete(subscriber);
+    this.#unsharedSubscribers.delete(subscriber);
+    this.#laggingSubscribers.delete(subscriber);
+    this.#connectionsToWake.delete(subscriber);
     this.#subscribersAwaitingApply.delete(subscriber);
     this.#leaveGroup(subscriber);
     if (this.size > 0) return;
@@ -115,7 +133,25 @@ export class Subscribers {
     this.#cacheUpdate(null);
   }
 
+  /** Notifies the subscribers of all changes so far. Returns the position, or null while an entry is partly applied. */
+  scanToPosition(): string | null {
+    const { index } = this.#replica.view;
+    this.#scanChanges();
+    return index === null ? null : this.#positionAt(index);
+  }
+
+  #positionAt(index: number): string {
+    return `${clusterTagOf(this.#replica)}-${index}`;
+  }
+
   next(subscriber: Subscriber): EncodedUpdate | null {
+    this.#scanChanges();
+    const update = this.#nextUpdate(subscriber);
+    if (subscriber.isCaughtUp) this.#laggingSubscribers.delete(subscriber);
+    return update;
+  }
+
+  #nextUpdate(subscriber: Subscriber): EncodedUpdate | null {
     const { index, store, timeMs } = this.#replica.view;
     const { mirrorCursor, group, format } = subscriber;
     // While an entry is partly applied, the store does not correspond to any position.
@@ -125,8 +161,7 @@ export class Subscribers {
       return null;
     }
     this.#skipUnrelatedChanges(subscriber);
-    if (subscriber.isComplete && !subscriber.mustSendPosition && mirrorCursor.changeOffset >= group.lastChangeEndOffset)
-      return null;
+    if (subscriber.isCaughtUp) return null;
     const from = mirrorCursor.changeOffset;
     const last = this.#cachedUpdate;
     const isSame = last?.subscriber.group === group && last.subscriber.format.id === format.id;
@@ -142,11 +177,13 @@ export class Subscribers {
     subscriber.mustReset = false;
     const wasComplete = subscriber.isComplete;
     const { pendingBytes } = mirrorCursor;
+    if (wasComplete && mirrorCursor.selection.isExact && from < group.lastChangeEndOffset)
+      mirrorCursor.markKeyChanged(store);
     subscriber.isComplete = mirrorCursor.step(store, timeMs, page);
     this.#memory.add(mirrorCursor.pendingBytes - pendingBytes);
     if (subscriber.isComplete) {
       subscriber.mustSendPosition = false;
-      page.position(`${clusterTagOf(this.#replica)}-${index}`);
+      page.position(this.#positionAt(index));
     }
     const step = new EncodedUpdate(page.take());
     step.referenceCount = 1;
@@ -197,12 +234,13 @@ export class Subscribers {
     this.#cancelHeartbeat = this.#clock.after(HEARTBEAT_INTERVAL_MS, this.#sendHeartbeat);
     this.#replica.read({
       onReadReady: () => {
-        for (const subscriber of this.#subscribers) {
+        for (const subscriber of this.#unsharedSubscribers) {
           subscriber.mustSendPosition = true;
           // Resetting an empty mirror changes nothing, but shows that the node is alive.
           if (!subscriber.mirrorCursor.hasStarted) subscriber.mustReset = true;
         }
-        this.#wakeAll(this.#subscribers);
+        for (const connection of this.sharedConnections) connection.onHeartbeat();
+        this.#wakeAll([...this.#unsharedSubscribers, ...this.sharedConnections]);
       },
       onReadFailed() {},
     });
@@ -211,6 +249,7 @@ export class Subscribers {
   /** Wakes the subscribers whose items have changed. */
   #scanChanges(): void {
     const { changes } = this.#replica.view.store;
+    if (this.#scannedChangeOffset === changes.end) return;
     const changed = new Set<SubscriberGroup>();
     if (changes.hasChangesFrom(this.#scannedChangeOffset)) {
       changes.read(this.#scannedChangeOffset, (block, start, end) => {
@@ -221,7 +260,11 @@ export class Subscribers {
       for (const { group } of this.#subscribers) changed.add(group);
     }
     for (const group of changed) {
-      for (const subscriber of group.subscribers) this.#skipUnrelatedChanges(subscriber);
+      for (const subscriber of group.subscribers) {
+        this.#skipUnrelatedChanges(subscriber);
+        this.#laggingSubscribers.add(subscriber);
+        subscriber.sharedConnection?.onChanged(subscriber);
+      }
       group.lastChangeEndOffset = changes.end;
       this.#wakeAll(group.subscribers);
     }
@@ -243,21 +286,22 @@ export class Subscribers {
       mirrorCursor.changeOffset = Math.max(mirrorCursor.changeOffset, this.#scannedChangeOffset);
   }
 
-  #wakeAll(subscribers: Iterable<Subscriber>): void {
-    const isWaking = this.#subscribersToWake.size > 0;
-    for (const subscriber of subscribers) this.#subscribersToWake.add(subscriber);
+  #wakeAll(targets: Iterable<Subscriber | SharedConnection>): void {
+    const isWaking = this.#connectionsToWake.size > 0;
+    for (const target of targets)
+      this.#connectionsToWake.add(target instanceof Subscriber ? (target.sharedConnection ?? target) : target);
     if (!isWaking) this.#wakeNextBatch();
   }
 
   readonly #wakeNextBatch = (): void => {
     let left = WAKEUPS_PER_ITERATION;
-    for (const subscriber of this.#subscribersToWake) {
+    for (const connection of this.#connectionsToWake) {
       if (left-- === 0) {
         this.#clock.endOfIteration(this.#wakeNextBatch);
         return;
       }
-      this.#subscribersToWake.delete(subscriber);
-      subscriber.wake();
+      this.#connectionsToWake.delete(connection);
+      connection.wake();
     }
   };
 
@@ -282,10 +326,10 @@ export class Subscribers {
   }
 }
 
-/** The stream of a `follow` request. */
+/** The stream of a `follow` request without an id. */
 export class Subscription implements Stream {
-  readonly selection: KeySelection;
   readonly allowsRequests = true;
+  readonly #selection: KeySelection;
   readonly #subscribers: Subscribers;
   readonly #format: PageFormat;
   readonly #wake: () => void;
@@ -296,7 +340,7 @@ export class Subscription implements Stream {
 
   constructor(subscribers: Subscribers, request: ListingRequest, format: PageFormat, wake: () => void) {
     this.#subscribers = subscribers;
-    this.selection = { key: request.key, isExact: request.isExact };
+    this.#selection = { key: request.key, isExact: request.isExact };
     this.#initialRequest = request;
     this.#format = format;
     this.#wake = wake;
@@ -322,6 +366,10 @@ export class Subscription implements Stream {
 
   sync(): void {
     if (this.#subscriber !== null) this.#subscriber.mustSendPosition = true;
+  }
+
+  reauthorize(denialOf: DenialCheck): boolean {
+    return denialOf(this.#selection) === null;
   }
 
   finish(): void {

@@ -4,7 +4,7 @@ import type { Counters } from '../requests/counters.ts';
 import type { ConnectionInfo } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
-import type { Stream, StreamContext, StreamSink } from './stream.ts';
+import type { DenialCheck, Stream, StreamContext, StreamSink } from './stream.ts';
 
 /**
  * `watch`: a lossy log of the changes that this node applies, or of the keys that its clients read.
@@ -87,7 +87,6 @@ export class Watchers implements ChangeObserver {
 
 /** The bounded line buffer of one watcher. Lines that do not fit are dropped, and the next line reports how many. */
 export class Watch implements Stream {
-  readonly selection = null;
   readonly allowsRequests = false;
   readonly isMidMessage = false;
   readonly owesOutput = false;
@@ -140,6 +139,10 @@ export class Watch implements Stream {
   // A lossy log has no position to report, and nothing that it must still deliver.
   sync(): void {}
   finish(): void {}
+
+  reauthorize(denialOf: DenialCheck): boolean {
+    return denialOf(null) === null;
+  }
 
   close(): void {
     this.#watchers.remove(this);

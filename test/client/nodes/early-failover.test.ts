@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createSender } from '../../../src/client/nodes/failover.ts';
 import { watchStream } from '../../../src/client/nodes/watch-stream.ts';
-import { subscribe } from '../../../src/client/subscription.ts';
 import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
 
 const FAILOVER_MS_MAX = 600;
@@ -51,8 +50,8 @@ describe('a client whose node stops responding', () => {
   });
 
   it('moves all subscriptions as soon as one of them waits for the node', async () => {
-    const { nodes, pool, timeOf } = await createConnectedNetwork();
-    const subscribing = Promise.all([subscribe(pool, 'a', false, []), subscribe(pool, 'b', false, [])]);
+    const { nodes, streams, timeOf } = await createConnectedNetwork();
+    const subscribing = Promise.all([streams.follow('a'), streams.follow('b')]);
     await timeOf(subscribing);
     const [waiting] = await subscribing;
     nodes[0].state = 'frozen';
@@ -124,8 +123,8 @@ describe('a client whose node is healthy', () => {
   });
 
   it('reads the replies that arrived while the application was suspended beyond all timeouts', async () => {
-    const { events, pool, get, incr, step, run, timeOf } = await createConnectedNetwork();
-    const subscribing = subscribe(pool, 'a', false, []);
+    const { events, streams, get, incr, step, run, timeOf } = await createConnectedNetwork();
+    const subscribing = streams.follow('a');
     await timeOf(subscribing);
     const subscription = await subscribing;
     const results = Promise.all([get(), incr(), subscription.current()]);
@@ -136,8 +135,8 @@ describe('a client whose node is healthy', () => {
   });
 
   it('sends no probes for an idle subscription or watch', async () => {
-    const { nodes, pool, run } = await createConnectedNetwork();
-    void subscribe(pool, 'a', false, []);
+    const { nodes, pool, streams, run } = await createConnectedNetwork();
+    void streams.follow('a');
     void watchStream(pool, Buffer.from('watch\r\n'), () => {}, []);
     await run(4_000);
     expect(nodes.map(({ dials }) => dials)).toEqual([4, 0, 0]);

@@ -5,13 +5,15 @@ import type { ClientSettings } from '../../../src/client/nodes/connection.ts';
 import { createSender } from '../../../src/client/nodes/failover.ts';
 import { PROBE_REQUEST } from '../../../src/client/nodes/health-check.ts';
 import { createNodePool } from '../../../src/client/nodes/pool.ts';
+import { Streams } from '../../../src/client/streams.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
 const STEP_MS = 10;
 const REPLIES: readonly (readonly [RegExp, string])[] = [
   [/^mn notice/, 'MN'],
-  [/^mn/, 'MN\r\nEN h-1'],
-  [/^follow/, 'EN h-1'],
+  [/^mn/, 'MN\r\nID $id\r\nEN h-1'],
+  [/^follow/, 'OK\r\nID $id\r\nEN h-1'],
+  [/^unfollow/, 'NOT_FOUND'],
   [/^watch/, 'OK'],
   [/^session end/, 'OK'],
   [/^session/, 'OK a-1 0'],
@@ -48,7 +50,8 @@ export class ScriptedNode {
     if (this.state === 'full') return 'ERROR Too many open connections';
     if (this.state === 'denying') return 'CLIENT_ERROR authentication failure';
     if (!this.hasSessions && request.startsWith('session')) return 'ERROR';
-    return REPLIES.find(([pattern]) => pattern.test(request))?.[1] ?? 'ERROR';
+    const reply = REPLIES.find(([pattern]) => pattern.test(request))?.[1] ?? 'ERROR';
+    return reply.replace('$id', / I(\d+)/.exec(request)?.[1] ?? '');
   }
 }
 
@@ -152,6 +155,7 @@ export function createNetwork(nodes: readonly ScriptedNode[], overrides: Partial
     settings,
     pool,
     sender,
+    streams: new Streams(pool, '', new AbortController().signal),
     step,
     run,
     timeOf,

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { backoffMs } from '../../../src/client/nodes/timers.ts';
-import { subscribe } from '../../../src/client/subscription.ts';
 import { createNetwork, ScriptedNode } from './fake-network.ts';
 
 async function createSubscriptions(count: number) {
@@ -8,7 +7,7 @@ async function createSubscriptions(count: number) {
   const network = createNetwork([node]);
   const stop = new AbortController();
   const subscribing = Promise.all(
-    Array.from({ length: count }, () => subscribe(network.pool, 'a', false, [stop.signal])),
+    Array.from({ length: count }, () => network.streams.follow('a', { signal: stop.signal })),
   );
   await network.timeOf(subscribing);
   const subscriptions = await subscribing;

@@ -1,0 +1,148 @@
+/**
+ * Keeps all subscriptions of a client on one connection, and moves them to the next node after every failure.
+ *
+ * If the node is too old for that or at its limit, a subscription falls back to a connection of its own
+ * (`subscription-stream.ts`). The shared connection stays open even to an old node: an upgrade closes it, and the
+ * subscriptions return as soon as it reaches a newer node.
+ */
+import type { RaftkvError } from '../../base/errors.ts';
+import { notDoneError, unreachableError } from './outcomes.ts';
+import type { NodePool } from './pool.ts';
+import { NodeSelector } from './selector.ts';
+import { SharedConnection, type SharedStream } from './shared-connection.ts';
+import { SubscriptionStream } from './subscription-stream.ts';
+import { IdleTimer } from './timers.ts';
+
+/**
+ * How long the connection outlives its last subscription, since lock waiters come and go. It gets no heartbeats then,
+ * so this must be less than their timeout.
+ */
+const LINGER_MS = 5000;
+/** The pause after losing a connection that carried no subscription, while others have connections of their own. */
+const RECONNECT_DELAY_MS = 1000;
+
+export class SharedStreams {
+  readonly pool: NodePool;
+  readonly #closing: AbortSignal;
+  readonly #streams = new Set<SharedStream>();
+  readonly #fallbacks = new Map<SharedStream, SubscriptionStream>();
+  readonly #lingerTimer: IdleTimer;
+  readonly #reconnectTimer: IdleTimer;
+  #selector: NodeSelector | null = null;
+  #connection: SharedConnection | null = null;
+
+  /** @param closing ends all subscriptions. They share one listener, because adding one takes linear time. */
+  constructor(pool: NodePool, closing: AbortSignal) {
+    this.pool = pool;
+    this.#closing = closing;
+    this.#lingerTimer = new IdleTimer(pool.settings.clock, LINGER_MS, () => this.#disconnect());
+    this.#reconnectTimer = new IdleTimer(pool.settings.clock, RECONNECT_DELAY_MS, () => this.#connect());
+    closing.addEventListener('abort', () => {
+      this.#disconnect();
+      for (const stream of this.#streams) stream.onEnded(closing.reason);
+    });
+  }
+
+  add(stream: SharedStream): void {
+    this.#streams.add(stream);
+    this.#lingerTimer.pause();
+    if (this.#closing.aborted) stream.onEnded(this.#closing.reason);
+    else if (this.#connection === null) this.#connect();
+    else this.#place(stream, this.#connection);
+  }
+
+  remove(stream: SharedStream): void {
+    this.#streams.delete(stream);
+    this.#closeFallback(stream);
+    this.#connection?.remove(stream);
+    if (this.#streams.size > 0) return;
+    if (this.#connection === null || this.#connection.state === 'connecting') this.#disconnect();
+    else this.#lingerTimer.restart();
+  }
+
+  /** See `SubscriptionStream.requestSync`. */
+  requestSync(stream: SharedStream): void {
+    this.#fallbacks.get(stream)?.requestSync();
+    this.#connection?.requestSync(stream);
+  }
+
+  /** See `SubscriptionStream.markCaughtUp`. */
+  markCaughtUp(stream: SharedStream): void {
+    const fallback = this.#fallbacks.get(stream);
+    if (fallback === undefined) this.#selector?.recordSuccess();
+    else fallback.markCaughtUp();
+    this.#connection?.markCaughtUp(stream);
+  }
+
+  #connect(): void {
+    if (this.#connection !== null || this.#streams.size === 0) return;
+    this.#selector ??= this.#createSelector();
+    const node = this.#selector.select();
+    if (node === null) return;
+    const connection: SharedConnection = new SharedConnection(this.#selector, node, {
+      onReady: () => {
+        for (const stream of this.#streams) this.#place(stream, connection);
+      },
+      onRefused: (stream, reason) => this.#fallBack(stream, reason),
+      onClosed: (error) => {
+        if (this.#connection === connection) this.#failOver(error);
+      },
+    });
+    this.#connection = connection;
+  }
+
+  #createSelector(): NodeSelector {
+    return new NodeSelector(this.pool, {
+      onRetry: () => this.#connect(),
+      onConnectFailed: (error) => this.#reportDisconnected(error),
+      onNodeFailed: (node, reason) => {
+        if (this.#connection?.node === node) this.#failOver(unreachableError(reason));
+      },
+      onClusterMismatch: (error) => this.#failOver(error),
+    });
+  }
+
+  #place(stream: SharedStream, connection: SharedConnection): void {
+    if (connection.state === 'sharing') {
+      this.#closeFallback(stream);
+      connection.add(stream);
+    } else if (connection.state === 'unsupported') {
+      this.#fallBack(stream, `${connection.node.label} is too old to share a connection between subscriptions`);
+    }
+  }
+
+  #fallBack(stream: SharedStream, reason: string): void {
+    if (!stream.mayFallBack) stream.onEnded(notDoneError(reason));
+    else if (!this.#fallbacks.has(stream)) this.#fallbacks.set(stream, new SubscriptionStream(this.pool, stream));
+  }
+
+  #closeFallback(stream: SharedStream): void {
+    this.#fallbacks.get(stream)?.close();
+    this.#fallbacks.delete(stream);
+  }
+
+  #failOver(error: RaftkvError): void {
+    const connection = this.#connection;
+    const wasInUse = this.#streams.size > this.#fallbacks.size;
+    this.#connection = null;
+    if (connection !== null) this.#selector?.moveOnFrom(connection.node, error.message, wasInUse);
+    connection?.close();
+    this.#reportDisconnected(error);
+    if (connection === null) return;
+    if (wasInUse) this.#connect();
+    else this.#reconnectTimer.restart();
+  }
+
+  #reportDisconnected(error: RaftkvError): void {
+    for (const stream of this.#streams) if (!this.#fallbacks.has(stream)) stream.onDisconnected(error);
+  }
+
+  #disconnect(): void {
+    this.#lingerTimer.stop();
+    this.#reconnectTimer.stop();
+    this.#selector?.close();
+    this.#selector = null;
+    this.#connection?.close();
+    this.#connection = null;
+  }
+}
