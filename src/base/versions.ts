@@ -22,7 +22,7 @@ interface VersionSupport {
 }
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
-export const supportedVersions: VersionSupport = { protocolMin: 5, protocolMax: 6, logLevels: [FIRST_LEVEL, 5, 6] };
+export const supportedVersions: VersionSupport = { protocolMin: 5, protocolMax: 7, logLevels: [FIRST_LEVEL, 5, 6, 7] };
 
 /** The remedy for data written by a newer version of raftkv. */
 export const NEWER_DATA_REMEDY = 'Start the release of raftkv that wrote it, or a newer one.';

@@ -66,7 +66,9 @@ export function notDoneReply(why: string, fields = ''): Buffer {
 }
 
 export function outcomeUnknownReply(why: string): Buffer {
-  const remedy = 'The write may have taken effect, or may still do so. Read the item before retrying.';
+  const remedy =
+    'The write may have taken effect, or may still do so, even after you read the item. ' +
+    'Retry only a conditional write, with its original condition.';
   return errorReply({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 

@@ -1,6 +1,7 @@
-import { decodeCachedResult, encodeCachedText } from './cached-results.ts';
 import { buildChangeEvent, type ChangeObserver } from './changes.ts';
 import { ClassicCommands } from './classic-commands.ts';
+import { decodeCachedResult, encodeCachedText } from './client-sessions/cached-results.ts';
+import type { CachedResult } from './client-sessions/result-cache.ts';
 import { NewValue } from './items/new-value.ts';
 import { type MachineState, nextCas, removeIfExpired, runExpiryAndCompactionStep } from './machine-state.ts';
 import { MetaCommands } from './meta-commands.ts';
@@ -20,7 +21,6 @@ import {
   type ResultCode,
   type ResultDetail,
 } from './operations/operations.ts';
-import type { CachedResult } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 
 /** The listeners of a state machine, which may be replaced at any time. Not part of the replicated state. */
@@ -77,13 +77,15 @@ export class CommandExecutor {
 
   execute(payload: Buffer, limits: BatchHeader): ResultCode {
     const { op, sessionId, sessionEpoch: epoch, writeNumber, author } = this.#command;
-    const { clientSessions, timeMs } = this.#state;
+    const { clientSessions, timeMs, level } = this.#state;
     this.item = null;
     this.text = '';
     this.detail = null;
     if (op === Op.part) return this.#bufferCommandPart(payload, limits);
     if (isSessionOp(op))
-      return this.#setResult(clientSessions.execute(op, sessionId, writeNumber, nextCas(this.#state), timeMs, author));
+      return this.#setResult(
+        clientSessions.execute(op, sessionId, writeNumber, nextCas(this.#state), timeMs, author, level),
+      );
     const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, writeNumber, timeMs, author);
     if (cached !== null) return this.#replayCachedResult(cached);
     this.#hooks.beforeCommand?.(this.#command, payload);

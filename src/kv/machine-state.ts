@@ -1,7 +1,8 @@
 import { FIRST_LEVEL } from '../base/versions.ts';
+import { ClientSessions } from './client-sessions/table.ts';
 import { Store } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
-import { ClientSessions, ProposerSessions } from './sessions.ts';
+import { ProposerSessions } from './sessions.ts';
 
 /** The data of the replicated state machine, and small helpers that all kinds of commands share. */
 

@@ -3,12 +3,14 @@ import { cachedViewOf, copyBytes } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
 import { assertLevelSupported, FIRST_LEVEL } from '../base/versions.ts';
+import { encodeAuthor, encodeClientSessions } from './client-sessions/encoding.ts';
+import { LARGE_TABLE_LEVEL, type SessionsView } from './client-sessions/table.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import { KEY_BYTES_MAX } from './operations/batch.ts';
 import { WordField } from './records/segment.ts';
-import { encodeAuthor, encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
+import type { UnfinishedCommand } from './sessions.ts';
 
 /**
  * Encodes the state machine as a snapshot, which is a sequence of chunks. All fields are little-endian. The enclosing
@@ -38,7 +40,7 @@ import { encodeAuthor, encodeClientSessions, type UnfinishedCommand } from './se
  * from version 5 on, the second chunk:
  *  0  u32 zero
  *  4  from version 6 on, the author of the pending delayed flush: u16 length (0: none), user name
- *  …  client sessions, each:
+ *  …  from version 7 on, u32 number of client sessions. Before, the client sessions themselves, each:
  *      0  u64 id
  *      8  u64 epoch
  *     16  u64 last
@@ -46,6 +48,11 @@ import { encodeAuthor, encodeClientSessions, type UnfinishedCommand } from './se
  *     32  u32 count         number of cached results; they are stored oldest first and end with write `last`
  *     36  from version 6 on, the owner: u16 length (0: none), user name
  *      …  cached results, each: u8 code (0: none), u8 length of the text, text
+ *
+ * from version 7 on, as many chunks as the client sessions need:
+ *  0  u32 zero
+ *  4  whole client sessions as above, but the texts are packed: byte 128 + n stands for the two digits of n, and
+ *     byte 228 repeats the text from the last comma on
  *
  * all remaining chunks:
  *  0  u32 crc           CRC-32 of the rest of the chunk, seeded with the previous chunk's crc
@@ -87,6 +94,7 @@ export function levelForSnapshotVersion(version: number): number {
 export const CHECKSUM_BYTES = 4;
 export const HEADER_BYTES = 64;
 export const SESSION_BYTES = 32;
+export const SESSION_COUNT_BYTES = 4;
 export const ITEM_HEADER_BYTES = 36;
 /** The free space that a chunk needs to start another item: an item header and the longest key. */
 const ITEM_HEADER_AND_KEY_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
@@ -106,9 +114,11 @@ export class SnapshotIterator {
   readonly items: number;
   readonly #iterator: StoreIterator;
   readonly #unfinishedCommands: UnfinishedCommand[];
+  readonly #clientSessions: SessionsView;
+  readonly #level: number;
   /** The next header chunk to return before the items; null once all have been returned. */
   #nextHeaderChunk: Buffer | null;
-  #clientSessionsChunk: Buffer | null;
+  #secondChunk: Buffer | null;
   /** The end of a value that did not fit into the previous chunk. The next chunk starts with it. */
   #valueRemainder: Buffer = NO_BYTES;
   /** The checksum of the previous chunk; null if this snapshot version has no checksums of its own. */
@@ -125,9 +135,11 @@ export class SnapshotIterator {
     this.#iterator = state.store.beginSnapshot();
     this.items = this.#iterator.itemsLeft;
     this.#unfinishedCommands = state.sessions.unfinished();
+    this.#clientSessions = state.clientSessions.beginView();
+    this.#level = state.level;
     this.#nextHeaderChunk = encodeHeaderChunk(state, this.#iterator);
     this.#previousChunkCrc = state.level === FIRST_LEVEL ? 0 : null;
-    this.#clientSessionsChunk = state.level === FIRST_LEVEL ? null : secondChunkOf(state);
+    this.#secondChunk = state.level === FIRST_LEVEL ? null : secondChunkOf(state, this.#clientSessions);
   }
 
   /** True until `next` returns null or `close` is called. */
@@ -138,7 +150,7 @@ export class SnapshotIterator {
   /**
    * Returns the next chunk, which is valid until the next call, or null after the last chunk. `bytesMax` limits the
    * size of item chunks, and so the work per call. It does not apply to header chunks; the first has `SESSION_BYTES`
-   * for each node that has ever proposed a write.
+   * for each node that has ever proposed a write. A chunk of client sessions may exceed it by one session.
    * @throws RaftkvError INVARIANT_BROKEN if the iterator was closed early, or if `bytesMax` is too small
    */
   next(bytesMax: number): Buffer | null {
@@ -146,10 +158,12 @@ export class SnapshotIterator {
     if (this.#stage === 'closed') throw invariantError('was asked for a chunk after it was closed');
     const header = this.#nextHeaderChunk;
     if (header !== null) {
-      this.#nextHeaderChunk = this.#clientSessionsChunk;
-      this.#clientSessionsChunk = null;
+      this.#nextHeaderChunk = this.#secondChunk;
+      this.#secondChunk = null;
       return this.#addChecksum(header);
     }
+    if (this.#clientSessions.sessionsLeft > 0)
+      return chunkOf(encodeClientSessions(this.#clientSessions, this.#level, bytesMax - CHECKSUM_BYTES));
     if (this.#valueRemainder.length === 0 && this.#unfinishedCommands.length === 0 && !this.#iterator.isOpen) {
       this.#stage = 'ended';
       return null;
@@ -164,6 +178,7 @@ export class SnapshotIterator {
     this.#stage = 'closed';
     this.#nextHeaderChunk = null;
     this.#valueRemainder = NO_BYTES;
+    this.#clientSessions.close();
     this.#iterator.close();
   }
 
@@ -244,9 +259,17 @@ function encodeHeaderChunk(state: MachineState, iterator: StoreIterator): Buffer
   return bytes;
 }
 
-function secondChunkOf({ flushAuthor, clientSessions, level }: MachineState): Buffer {
-  const checksum = Buffer.alloc(CHECKSUM_BYTES);
-  return Buffer.concat([checksum, encodeAuthor(flushAuthor, level), encodeClientSessions(clientSessions, level)]);
+function secondChunkOf({ flushAuthor, level }: MachineState, sessions: SessionsView): Buffer {
+  const author = encodeAuthor(flushAuthor, level);
+  if (level < LARGE_TABLE_LEVEL)
+    return chunkOf([author, ...encodeClientSessions(sessions, level, Number.POSITIVE_INFINITY)]);
+  const count = Buffer.alloc(SESSION_COUNT_BYTES);
+  count.writeUInt32LE(sessions.sessionsLeft);
+  return chunkOf([author, count]);
+}
+
+function chunkOf(parts: readonly Uint8Array[]): Buffer {
+  return Buffer.concat([Buffer.alloc(CHECKSUM_BYTES), ...parts]);
 }
 
 function writeItemHeader(view: DataView, at: number, item: StoredItem): void {

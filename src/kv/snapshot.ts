@@ -1,6 +1,8 @@
 import { RaftkvError } from '../base/errors.ts';
 import { readUint64 } from '../base/uint64.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
+import { decodeAuthor, decodeClientSessions } from './client-sessions/encoding.ts';
+import { ClientSessions, LARGE_TABLE_LEVEL } from './client-sessions/table.ts';
 import { INLINE_VALUE_BYTES_MAX, NewValue } from './items/new-value.ts';
 import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES_PER_ITEM, Store } from './items/store.ts';
 import type { MachineState } from './machine-state.ts';
@@ -13,13 +15,14 @@ import {
 } from './operations/batch.ts';
 import { casFromHalves, RECACHE_WON_FLAG, STALE_FLAG } from './operations/meta.ts';
 import { LargeValue } from './records/large-value.ts';
-import { ClientSessions, decodeAuthor, decodeClientSessions, ProposerSessions } from './sessions.ts';
+import { ProposerSessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
   ITEM_HEADER_BYTES,
   levelForSnapshotVersion,
   SESSION_BYTES,
+  SESSION_COUNT_BYTES,
   type SnapshotIterator,
 } from './snapshot-iterator.ts';
 import { StateMachine } from './state-machine.ts';
@@ -48,8 +51,9 @@ const NO_BYTES = Buffer.alloc(0);
 export class SnapshotLoader {
   readonly #store = new Store();
   readonly #sessions = new ProposerSessions();
-  /** Null until the chunk with the client sessions has been loaded. */
-  #clientSessions: ClientSessions | null = null;
+  readonly #clientSessions = new ClientSessions();
+  /** How many client sessions the snapshot has. Null until the second chunk has been loaded. */
+  #clientSessionCount: number | null = null;
   #flushAuthor = '';
   #header: Header | null = null;
   readonly #value = new NewValue();
@@ -74,9 +78,11 @@ export class SnapshotLoader {
     if (chunk.length < CHECKSUM_BYTES) throw corruptError('has a chunk that is too short');
     if (this.#header === null) {
       this.#header = this.#readHeader(chunk);
-      if (this.#header.level === FIRST_LEVEL) this.#clientSessions = new ClientSessions();
-    } else if (this.#clientSessions === null) {
-      this.#readSecondChunk(chunk, this.#header);
+      if (this.#header.level === FIRST_LEVEL) this.#clientSessionCount = 0;
+    } else if (this.#clientSessionCount === null) {
+      this.#clientSessionCount = this.#readSecondChunk(chunk, this.#header);
+    } else if (this.#clientSessions.size < this.#clientSessionCount) {
+      this.#readClientSessions(chunk, CHECKSUM_BYTES, this.#header.level);
     } else {
       this.#readItems(chunk);
     }
@@ -89,7 +95,9 @@ export class SnapshotLoader {
   finish(index = 0): StateMachine {
     const header = this.#header;
     const clientSessions = this.#clientSessions;
-    if (header === null || clientSessions === null) throw corruptError('is empty');
+    if (header === null || this.#clientSessionCount === null) throw corruptError('is empty');
+    if (clientSessions.size !== this.#clientSessionCount)
+      throw corruptError(`should have ${this.#clientSessionCount} client sessions but has ${clientSessions.size}`);
     const { items, itemBytes, ...scalars } = header;
     const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES_PER_ITEM;
     if (this.items !== items || loadedBytes !== itemBytes || this.#splitItemHeaderAndKey !== null) {
@@ -143,13 +151,23 @@ export class SnapshotLoader {
     if (this.#sessions.size !== count) throw corruptError('has two sessions for the same node');
   }
 
-  #readSecondChunk(chunk: Buffer, { level, flushAtMs }: Header): void {
+  /** Returns the number of client sessions in the snapshot. */
+  #readSecondChunk(chunk: Buffer, { level, flushAtMs }: Header): number {
     const flush = decodeAuthor(chunk, CHECKSUM_BYTES, level);
     if (flush === null || (flush.author !== '' && flushAtMs === Number.POSITIVE_INFINITY))
       throw corruptError('has an invalid author of a delayed flush');
     this.#flushAuthor = flush.author;
-    this.#clientSessions = decodeClientSessions(chunk, flush.end, level);
-    if (this.#clientSessions === null) throw corruptError('has an invalid client session');
+    if (level < LARGE_TABLE_LEVEL) {
+      this.#readClientSessions(chunk, flush.end, level);
+      return this.#clientSessions.size;
+    }
+    if (chunk.length !== flush.end + SESSION_COUNT_BYTES) throw corruptError('has an invalid client session count');
+    return chunk.readUInt32LE(flush.end);
+  }
+
+  #readClientSessions(chunk: Buffer, at: number, level: number): void {
+    if (!decodeClientSessions(chunk, at, level, this.#clientSessions))
+      throw corruptError('has an invalid client session');
   }
 
   #readItems(chunk: Buffer): void {

@@ -1,8 +1,9 @@
 import { FIRST_LEVEL } from '../base/versions.ts';
+import type { ClientSession, SessionsView } from './client-sessions/table.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
-import { CACHED_RESULTS_MAX, type UnfinishedCommand } from './sessions.ts';
+import type { UnfinishedCommand } from './sessions.ts';
 
 /**
  * Computes a digest of the replicated state, which replicas compare to detect divergence. It covers all items, sessions
@@ -30,6 +31,7 @@ const BYTES_PER_SLICE = 256 * 1024;
 export function digestOf(state: MachineState): string {
   const digest = new SetDigest();
   addMetadata(digest, state);
+  for (const session of state.clientSessions.values()) digestClientSession(digest, session);
   for (const command of state.sessions.unfinished()) {
     digestUnfinishedCommandMetadata(digest, command);
     digest.addBytes(command.bytes, 0, command.bytes.length).endMember();
@@ -46,6 +48,7 @@ export class StateDigest {
   readonly #digest = new SetDigest();
   readonly #iterator: StoreIterator;
   readonly #unfinishedCommands: UnfinishedCommand[];
+  readonly #clientSessions: SessionsView;
   /**
    * The large value or unfinished command being digested, and the offset reached in it; null between values. These
    * bytes stay valid even if the item changes.
@@ -59,6 +62,7 @@ export class StateDigest {
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
     this.#unfinishedCommands = state.sessions.unfinished();
+    this.#clientSessions = state.clientSessions.beginView();
     addMetadata(this.#digest, state);
   }
 
@@ -73,6 +77,11 @@ export class StateDigest {
     for (let steps = ITEMS_PER_SLICE; steps > 0 && bytesLeft > 0; steps--) {
       if (this.#currentValue !== null) {
         bytesLeft -= this.#digestValueChunk(this.#currentValue, bytesLeft);
+        continue;
+      }
+      const session = this.#clientSessions.next();
+      if (session !== undefined) {
+        digestClientSession(this.#digest, session);
         continue;
       }
       const command = this.#unfinishedCommands.pop();
@@ -95,6 +104,7 @@ export class StateDigest {
   close(): void {
     if (this.#isDone) return;
     this.#isClosed = true;
+    this.#clientSessions.close();
     this.#iterator.close();
   }
 
@@ -147,20 +157,21 @@ function digestUnfinishedCommandMetadata(digest: SetDigest, { proposer, totalByt
   digest.beginMember(KIND_UNFINISHED_COMMAND).addNumber(proposer).addNumber(totalBytes).addNumber(bytes.length);
 }
 
-/** Digests everything except items and unfinished commands. */
+function digestClientSession(digest: SetDigest, { id, owner, epoch, last, lastUsedMs, results }: ClientSession): void {
+  if (owner !== '') digest.beginMember(KIND_SESSION_OWNER).addNumber(id).addText(owner).endMember();
+  digest.beginMember(KIND_CLIENT_SESSION).addNumber(id).addNumber(epoch).addNumber(last).addNumber(lastUsedMs);
+  // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
+  const cached = results.get(0);
+  digest.addText(cached === undefined ? '' : cached.code + cached.text).endMember();
+}
+
+/** Digests everything except items, client sessions and unfinished commands. */
 function addMetadata(digest: SetDigest, state: MachineState): void {
-  const { sessions, clientSessions, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
+  const { sessions, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.beginMember(KIND_LEVEL).addNumber(level).endMember();
   // Authors are separate members, so that a state without any has the same digest as in versions that lack them.
   if (flushAuthor !== '') digest.beginMember(KIND_FLUSH_AUTHOR).addText(flushAuthor).endMember();
-  for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clientSessions.values()) {
-    if (owner !== '') digest.beginMember(KIND_SESSION_OWNER).addNumber(id).addText(owner).endMember();
-    digest.beginMember(KIND_CLIENT_SESSION).addNumber(id).addNumber(epoch).addNumber(last).addNumber(lastUsedMs);
-    // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
-    const cached = cachedResults[last % CACHED_RESULTS_MAX];
-    digest.addText(cached === undefined ? '' : cached.code + cached.text).endMember();
-  }
   for (const [proposer, { sessionId, incarnation, lastSequence }] of sessions.entries()) {
     digest
       .beginMember(KIND_SESSION)

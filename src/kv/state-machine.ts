@@ -1,5 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { ChangeObserver } from './changes.ts';
+import { ClientSessions } from './client-sessions/table.ts';
 import { CommandExecutor, type ExecutionHooks } from './command-executor.ts';
 import type { Store } from './items/store.ts';
 import { emptyState, type MachineState } from './machine-state.ts';
@@ -13,7 +14,7 @@ import {
 } from './operations/batch.ts';
 import { validateBatch } from './operations/batch-validation.ts';
 import type { ApplyOutcome, Item, ResultSink, TimeSlice } from './operations/operations.ts';
-import { ClientSessions, ProposerSessions, type SessionProgress } from './sessions.ts';
+import { ProposerSessions, type SessionProgress } from './sessions.ts';
 import { SnapshotIterator } from './snapshot-iterator.ts';
 import { digestOf, StateDigest } from './state-digest.ts';
 

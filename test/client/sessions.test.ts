@@ -8,6 +8,7 @@ import { createClient } from '../../src/client/client.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
+import { limitSessions } from '../support/session-limit.ts';
 import { type TextClient, turn } from '../support/text-client.ts';
 
 /** A node backed by `replica`, on a network with fault injection. */
@@ -203,7 +204,34 @@ describe('a frozen node that resumes with old writes', () => {
   });
 });
 
+describe('a client without a session', () => {
+  it.each([
+    ['set', (client: Client) => client.set('a', 'second')],
+    ['delete', (client: Client) => client.delete('a')],
+    ['touch', (client: Client) => client.touch('a', 1)],
+  ])('does not acknowledge a %s that a frozen node may still apply', async (command, write) => {
+    const { nodes, client } = await newCluster(systemClock, new FakeReplica({ level: FIRST_LEVEL }));
+    await client.add('a', 'first');
+    nodes[0].freeze();
+    const outcome = write(client).catch((error) => error.code);
+    await nodes[0].received(`${command} a`);
+    nodes[0].hangUp();
+    expect(await outcome).toBe('OUTCOME_UNKNOWN');
+    expect(await client.getItem('a')).toMatchObject({ value: Buffer.from('first'), ttlSeconds: null });
+  });
+});
+
 describe('a session', () => {
+  it('that was evicted is replaced without an error', async () => {
+    limitSessions(1);
+    const { nodes, client } = await newCluster();
+    expect(await client.incr('n')).toBe(1n);
+    await ask(await newClient(nodes[1].port), 'session\r\n');
+    const calls = [client.incr('n'), client.get('n'), client.transact(setTwoKeys), client.incr('n')];
+    expect(await Promise.all(calls)).toEqual([2n, '2', undefined, 3n]);
+    expect(nodes[0].sent().match(/^session\r$/gm)).toHaveLength(2);
+  });
+
   it('continues after a rejected write', async () => {
     const { client } = await newCluster();
     await client.set('text', 'x');

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { decodeCachedResult, encodeCachedText } from '../../src/kv/cached-results.ts';
+import { decodeCachedResult, encodeCachedText } from '../../src/kv/client-sessions/cached-results.ts';
 import type { Result } from '../../src/kv/operations/operations.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;

@@ -19,9 +19,9 @@ class Store {
   timeMs = START_MS;
   #sequence = 0;
 
-  constructor() {
+  constructor(level = highestSupportedLevel()) {
     this.machine.apply(createRegistrationBatch(0, 1, 1), 0, 1, null);
-    this.machine.raiseLevel(highestSupportedLevel());
+    this.machine.raiseLevel(level);
   }
 
   /** Returns the result code, followed by the number if there is one. */
@@ -119,8 +119,8 @@ describe('a client session', () => {
     expect(store.machine.get('a')?.value).toBe('x');
   });
 
-  it('is rejected at the session limit, unless an idle session can be evicted', () => {
-    const store = new Store();
+  it('is rejected at the session limit of level 6, unless an idle session can be evicted', () => {
+    const store = new Store(6);
     const sessions = Array.from({ length: 1024 }, () => store.begin());
     expect(store.run(Op.beginSession)).toBe('tooManySessions');
     store.timeMs += 5 * MINUTE_MS;

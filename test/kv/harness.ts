@@ -1,4 +1,4 @@
-import { encodeCachedText } from '../../src/kv/cached-results.ts';
+import { encodeCachedText } from '../../src/kv/client-sessions/cached-results.ts';
 import {
   createClockBatch,
   createRegistrationBatch,

@@ -9,19 +9,19 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * A simulated next release, defined as patches to the current source. It has everything that a new rule for the log
  * would require, so that tests can run both releases in one cluster (docs/internals/formats.md):
  *
- * - version 7 of the peer protocol, with a message that only nodes of this version understand;
- * - cluster level 7, with a new log operation, `count`, which is used for `incr`;
+ * - version 8 of the peer protocol, with a message that only nodes of this version understand;
+ * - cluster level 8, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 7;
+export const NEXT_VERSION = 8;
 /** The output of `raftkv --version`. */
 const PROGRAM_VERSION = '0.5.0';
 
 const version: readonly Change[] = [
   {
     file: 'base/versions.ts',
-    find: 'protocolMin: 5, protocolMax: 6, logLevels: [FIRST_LEVEL, 5, 6]',
-    replace: `protocolMin: 5, protocolMax: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, ${NEXT_VERSION}]`,
+    find: 'protocolMin: 5, protocolMax: 7, logLevels: [FIRST_LEVEL, 5, 6, 7]',
+    replace: `protocolMin: 5, protocolMax: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, 7, ${NEXT_VERSION}]`,
   },
 ];
 

@@ -39,11 +39,13 @@ export class AuthorChecks {
   readonly sessions: string[] = [];
   readonly #world: World;
   readonly #hasLogins: boolean;
+  readonly #evictsSessions: boolean;
   readonly #owners = new Map<string, Ownership>();
 
-  constructor(world: World, { hasLogins }: Plan) {
+  constructor(world: World, { hasLogins, sessionsMax }: Plan) {
     this.#world = world;
     this.#hasLogins = hasLogins;
+    this.#evictsSessions = sessionsMax !== null;
   }
 
   observe(machine: StateMachine): void {
@@ -71,6 +73,7 @@ export class AuthorChecks {
 
   /** @param nowMs the cluster time at the node that has replied `session ended` */
   rejected(session: string, { user, call }: SessionAttempt, nowMs: number): void {
+    if (this.#evictsSessions) return;
     const owner = this.#owners.get(session);
     if (owner === undefined || call < owner.sinceTimestamp || nowMs - owner.sinceMs >= SESSION_LIFETIME_MS) return;
     if (owner.user === user) this.#fail(`session ${session} was reported as ended to its owner ${user}`);

@@ -2,6 +2,7 @@
  * The production code that a simulated node runs: startup from disk, the client port, and its side of the handshake.
  */
 export { highestSupportedLevel, supportedVersions } from '../../src/base/versions.ts';
+export { largeTable } from '../../src/kv/client-sessions/table.ts';
 export { openReplica } from '../../src/replica/assembly/open-replica.ts';
 export { attachTracers } from '../../src/server/feed/tracers.ts';
 export { checkHello, decodeHello, encodeHello } from '../../src/transport/handshake.ts';

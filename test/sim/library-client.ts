@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { createSender, type RequestEffect, type Sender } from '../../src/client/nodes/failover.ts';
+import { createSender, type Sender } from '../../src/client/nodes/failover.ts';
 import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import {
@@ -80,7 +80,8 @@ export class LibraryClient {
         const node = nodes.find(({ id }) => id === port) ?? null;
         let isUsed = false;
         const socket = new ClientSocket(world, random, node, id, (bytes) => {
-          if (!isUsed && !['mn notice\r\n', PROBE_REQUEST].includes(bytes.toString('latin1'))) {
+          const request = bytes.toString('latin1');
+          if (!isUsed && !request.startsWith('mn notice') && request !== PROBE_REQUEST) {
             isUsed = true;
             this.#connectionsUsed++;
           }
@@ -160,12 +161,10 @@ export class LibraryClient {
     const isTransaction = STORES.test(line) && call % 4 === 0;
     const request = Buffer.from(isTransaction ? `begin\r\n${line}commit\r\n` : line, 'latin1');
     const shape = isTransaction ? { lastLine: COMMITTED, numberAt: request.length - 'commit\r\n'.length } : {};
-    // Without a session, a repeatable write is allowed to take effect twice, which the history could not explain.
-    const isRepeatable = isInSession && !isTransaction && REPEATABLE.test(line);
-    const writeEffect: RequestEffect = isRepeatable ? 'repeatable' : 'once';
-    const output = await this.#sender.send([key], request, isRead ? 'read' : writeEffect, shape).then(
+    const connectionsUsed = this.#connectionsUsed;
+    const output = await this.#sender.send([key], request, isRead ? 'read' : 'once', shape).then(
       (reply) => (isTransaction ? committedOf(reply) : outputOf(input, reply)),
-      (error: unknown) => this.#failed(error, isInSession),
+      (error: unknown) => this.#failed(error, isInSession, this.#connectionsUsed > connectionsUsed),
     );
     this.#history.replies++;
     this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
@@ -175,13 +174,14 @@ export class LibraryClient {
     return output;
   }
 
-  #failed(error: unknown, isInSession: boolean): Outcome {
+  #failed(error: unknown, isInSession: boolean, mayHaveFailedOver: boolean): Outcome {
     const { code, message } = error instanceof RaftkvError ? error : { code: '', message: String(error) };
     if (code === 'NOT_DONE') return 'nothing';
     const [, response] = /^the node answered "(.*)"$/.exec(message) ?? [];
     if (code === 'REQUEST_REFUSED' && response !== undefined) return { kind: 'reply', text: response };
-    const hasCause =
-      /no answer within|was closed/.test(message) || (this.#losesSessions && /session ended/.test(message));
+    // An eviction alone must cause no error: the outcome is unknown only if a response was lost as well.
+    const mayLoseSession = this.#losesSessions || (this.#plan.sessionsMax !== null && mayHaveFailedOver);
+    const hasCause = /no answer within|was closed/.test(message) || (mayLoseSession && /session ended/.test(message));
     const isExpected = code === 'OUTCOME_UNKNOWN' && (!isInSession || hasCause);
     if (!isExpected) this.#world.fail('known outcomes in a session', `client ${this.#id}: ${message}`);
     return undefined;
@@ -228,7 +228,6 @@ export class LibraryClient {
 }
 
 const STORES = /^(set|add|replace|cas) /;
-const REPEATABLE = /^(set|delete|touch) /;
 const COMMITTED = /^(COMMITTED|NOT_COMMITTED|ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 
 /** The result of a transaction's only command. Unlike a plain `set`, one that is too large changes nothing. */

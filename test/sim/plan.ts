@@ -105,6 +105,8 @@ export interface Plan {
   readonly hasLogins: boolean;
   /** Until this time, the cluster stays below the level that records authors; 0 if it is not held back. */
   readonly authorsFromMs: number;
+  /** A session limit so low that clients evict each other's sessions; null for the real limit. */
+  readonly sessionsMax: number | null;
   /** The average time between two faults. */
   readonly faultIntervalMs: number;
   /** The duration of the fault phase. */
@@ -282,6 +284,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
     hasLogins,
     authorsFromMs: isLevelLate ? faultPhaseMs * logins.between(0.1, 0.5) : 0,
+    sessionsMax: new Random(seed, 31).pick([null, null, null, null, null, null, 1, 2, 4]),
     faultIntervalMs: electionTimeoutMs * random.pick([0.3, 1, 2, 4]),
     faultPhaseMs,
     misconfiguration:

@@ -1,5 +1,5 @@
 import { Random } from '../support/random.ts';
-import { newer } from './binaries.ts';
+import { newer, older } from './binaries.ts';
 import { ClusterChecks } from './checks.ts';
 import { Client } from './clients.ts';
 import { holdLevelBack } from './delayed-level.ts';
@@ -37,8 +37,20 @@ const SUBSCRIBER_COUNTS = [0, 0, 1, 2] as const;
 const SESSION_CLIENTS = 3;
 
 export function runSeed(seed: number, onTrace: ((line: string) => void) | null = null): RunResult {
-  const startedMs = cpuMs();
   const plan = planOf(seed);
+  const tables = [newer.largeTable, (older ?? newer).largeTable];
+  const { sessionsMax } = newer.largeTable;
+  for (const table of tables) table.sessionsMax = plan.sessionsMax ?? sessionsMax;
+  try {
+    return runPlan(plan, onTrace);
+  } finally {
+    for (const table of tables) table.sessionsMax = sessionsMax;
+  }
+}
+
+function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResult {
+  const startedMs = cpuMs();
+  const { seed } = plan;
   const random = new Random(seed, 2);
   const world = new World(onTrace);
   world.trace(() => JSON.stringify(plan));

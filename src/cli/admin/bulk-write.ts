@@ -13,7 +13,7 @@ const TARGET_TIMEOUT_MS = 60_000;
 
 const NODE_TIMEOUT_MS = 3_000;
 
-/** @param onSession requests a client session, and receives its name, which is empty if the cluster offers none */
+/** @param onSession receives the name of each client session, which is empty if the cluster offers none */
 export function connectNodes(nodes: readonly ServerAccess[], onSession?: (session: string) => void): GracefulSender {
   const [{ tls, login } = { tls: null, login: null }] = nodes;
   return createSender({
@@ -24,7 +24,7 @@ export function connectNodes(nodes: readonly ServerAccess[], onSession?: (sessio
     nodeTimeoutMs: NODE_TIMEOUT_MS,
     clock: systemClock,
     random: systemRandom,
-    hasSession: onSession !== undefined,
+    hasSession: true,
     ...(onSession && { onSession }),
     dial: createVerifyingDial(nodes),
   });

@@ -5,10 +5,7 @@ import { ERROR_REPLY } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { SequencedCall } from './session-window.ts';
 
-/**
- * What a request does to the store, and so whether it may be resent without a session when its outcome is unknown:
- * `read` always; `repeatable` because twice in a row has the effect of once; `once` never.
- */
+/** A `read` can always be resent. A write must take effect `once`, so only a session makes it safe to resend. */
 export type RequestEffect = 'read' | 'repeatable' | 'once';
 
 /** The framing of a multi-line request or response. */
@@ -55,7 +52,6 @@ interface Caller {
  * because the cluster rejects writes after a gap in the sequence.
  */
 export class Call implements OrderedCall<Call>, SequencedCall {
-  readonly effect: RequestEffect;
   readonly isRead: boolean;
   readonly result: Promise<Reply>;
   // Owned by `KeyOrder`.
@@ -73,7 +69,6 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   constructor(bytes: Buffer, effect: RequestEffect, shape: ResponseShape) {
     this.#bytes = bytes;
     this.#shape = shape;
-    this.effect = effect;
     this.isRead = effect === 'read';
     this.result = new Promise((resolve, reject) => {
       this.#caller = { resolve, reject };

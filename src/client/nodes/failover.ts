@@ -3,9 +3,8 @@
  *
  * Every node serves every key, so the client uses one node at a time. If that node dies or stops responding, the client
  * fails over to the next one and resends all pending requests. In a session, writes carry sequence numbers, so each
- * still takes effect once. Without a session, a write whose outcome is unknown is resent only if its `RequestEffect`
- * allows. In a session, failing over is therefore cheap enough to do early, as soon as `health-check.ts` finds a better
- * node.
+ * still takes effect once. Without a session, a write whose outcome is unknown is never resent. In a session, failing
+ * over is cheap enough to do early, as soon as `health-check.ts` finds a better node.
  *
  * Reads have their own connection: a node responds in order, so a read sent after a write would wait until that write
  * is on disk. Only a read that must see a pending write uses the write connection (`key-order.ts`).

@@ -17,7 +17,7 @@ export type HandshakeResult =
   | { readonly kind: 'ready' }
   /** The handshake will repeat itself after a delay. */
   | { readonly kind: 'delayed'; readonly reason: string }
-  /** The session has expired, is denied, or is shared. Another `start` opens a new one. */
+  /** The session has expired, was evicted, is denied, or is shared. Another `start` opens a new one. */
   | { readonly kind: 'session-lost' }
   | { readonly kind: 'node-unusable'; readonly reason: string };
 
@@ -108,8 +108,8 @@ export class Handshake {
   }
 
   /**
-   * A write that may have been applied is never resent, not even a repeatable one: a new session would apply it again,
-   * over the writes of other clients.
+   * A write that may have been applied is never resent: a new session would apply it again, over the writes of other
+   * clients. One whose only attempt was answered with `session ended` has had no effect, and moves to the new session.
    */
   #abandonSession(reason: string): HandshakeResult {
     this.#calls.startWriteEpoch();

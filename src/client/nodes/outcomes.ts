@@ -30,7 +30,9 @@ export function isTransactionsUnsupported(error: unknown): boolean {
 }
 
 export function outcomeUnknownError(reason: string): RaftkvError {
-  const remedy = 'The write may have taken effect, or may still do so. Read the item before you try again.';
+  const remedy =
+    'The write may have taken effect, or may still do so, even after you read the item. ' +
+    'Only a conditional write is safe to retry: the same add, or cas with the original CAS value.';
   return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${reason}`, remedy);
 }
 

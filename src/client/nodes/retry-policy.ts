@@ -20,9 +20,9 @@ type Recovery =
 type ResendRisk =
   /** A numbered write, or a read that depends on no write. */
   | 'none'
-  /** The first attempt may take effect after the second, or a read may overtake the write that it must see. */
+  /** A read may overtake the write that it must see. */
   | 'reordering'
-  /** The write may take effect twice. */
+  /** A write without a session may take effect twice. Even a `set` could then replace a newer, acknowledged value. */
   | 'duplication';
 
 const RECOVERIES: Record<ResendRisk, Record<AttemptFailure, Recovery>> = {
@@ -37,5 +37,5 @@ export function chooseRecovery(call: Call, failure: AttemptFailure): Recovery {
 
 function resendRiskOf(call: Call): ResendRisk {
   if (call.isNumbered || call.route === 'reads') return 'none';
-  return call.effect === 'once' ? 'duplication' : 'reordering';
+  return call.isRead ? 'reordering' : 'duplication';
 }

@@ -99,7 +99,7 @@ const GAUGES: MetricTable<number> = {
   },
   raftkv_client_sessions: statusMetric(
     'clientSessions',
-    'Number of client sessions open in the cluster, out of 1,024.',
+    'Number of client sessions open in the cluster, out of 32,768 (1,024 below cluster level 7).',
   ),
   raftkv_client_connections: clientMetric('connections', 'Number of open client connections.'),
   raftkv_client_connections_limit: clientMetric(

@@ -30,12 +30,13 @@ import { snapshotRestoreCommand } from '../../../src/cli/commands/snapshot/resto
 import { snapshotSaveCommand } from '../../../src/cli/commands/snapshot/save.ts';
 import { readBackup } from '../../../src/cli/history/backup-file.ts';
 import { describeError, UsageError } from '../../../src/cli/terminal/output.ts';
+import { ClientSessions } from '../../../src/kv/client-sessions/table.ts';
 import { Store } from '../../../src/kv/items/store.ts';
 import type { MachineState } from '../../../src/kv/machine-state.ts';
 import { createRegistrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../../src/kv/operations/command-list.ts';
 import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts';
-import { ClientSessions, ProposerSessions } from '../../../src/kv/sessions.ts';
+import { ProposerSessions } from '../../../src/kv/sessions.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
 import { lockForTool, readOnlyDisk } from '../../../src/offline/directory.ts';

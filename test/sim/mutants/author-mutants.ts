@@ -53,7 +53,7 @@ export const authorMutants: readonly Mutant[] = [
   {
     name: 'anyone-resumes',
     fault: "lets any user resume another user's session",
-    file: 'kv/sessions.ts',
+    file: 'kv/client-sessions/table.ts',
     within: 'execute',
     find: 'session === undefined || !mayUse(session, author)',
     replace: 'session === undefined',
@@ -61,7 +61,7 @@ export const authorMutants: readonly Mutant[] = [
   {
     name: 'anyone-writes-in-session',
     fault: "accepts a write in another user's session",
-    file: 'kv/sessions.ts',
+    file: 'kv/client-sessions/table.ts',
     within: 'admitWrite',
     find: ' || !mayUse(session, author)',
     replace: '',
@@ -78,15 +78,15 @@ export const authorMutants: readonly Mutant[] = [
   {
     name: 'older-session-never-owned',
     fault: 'leaves a session from before the level without an owner when it is resumed',
-    file: 'kv/sessions.ts',
+    file: 'kv/client-sessions/table.ts',
     within: 'execute',
-    find: 'session.owner ||= author.toByteString();',
+    find: 'this.#claim(session, author);',
     replace: '',
   },
   {
     name: 'no-author-uses-any-session',
     fault: 'lets any user into a session through a node that has not applied the level entry',
-    file: 'kv/sessions.ts',
+    file: 'kv/client-sessions/table.ts',
     within: 'mayUse',
     find: 'owner === ANONYMOUS',
     replace: 'true',
@@ -103,7 +103,7 @@ export const authorMutants: readonly Mutant[] = [
   {
     name: 'snapshot-without-owners',
     fault: 'loses the owners of sessions when it loads a snapshot',
-    file: 'kv/sessions.ts',
+    file: 'kv/client-sessions/encoding.ts',
     within: 'decodeClientSessions',
     find: 'owner: owner.author',
     replace: "owner: ''",

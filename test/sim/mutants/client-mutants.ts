@@ -13,11 +13,11 @@ export const clientMutants: readonly Mutant[] = [
   },
   {
     name: 'write-repeated-in-new-session',
-    fault: 'resends a repeatable write in a new session, although the old session may have applied it',
+    fault: 'resends a write in a new session, although the old session may have applied it',
     file: 'client/nodes/handshake.ts',
     within: '#abandonSession',
     find: 'this.#calls.fail(call, reason);',
-    replace: "this.#calls.recover(call, 'response-lost', reason);",
+    replace: "call.endAttempt('lost');",
     test: 'test/client/sessions.test.ts',
   },
   {

@@ -54,7 +54,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     if (run.listed === 0) printWildcardHint(options.prefix);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
-    sender.close();
+    await sender.close();
     file.close();
   }
 }

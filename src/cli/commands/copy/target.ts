@@ -51,7 +51,7 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
   };
   const write = async ({ word }: WireKey, line: string, value?: Buffer): Promise<string> => {
     const parts = value === undefined ? [toLatin1Bytes(line)] : [toLatin1Bytes(line), value, toLatin1Bytes('\r\n')];
-    return (await sender.send([word], Buffer.concat(parts), 'repeatable')).line;
+    return (await sender.send([word], Buffer.concat(parts), 'once')).line;
   };
 
   return {
@@ -69,7 +69,7 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
       const stored = isStale ? computeCas({ ...item, isStale: false }) : cas;
       const options = `T${ttlSeconds === null ? 0 : ttlToExptime(ttlSeconds, systemClock)} F${flags} E${stored} ${condition}`;
       const reply = await write(name, `ms ${name.word} ${value.length}${name.flag} ${options}\r\n`, value);
-      // A request retried after a node failure is rejected if the first attempt was committed, so check the result.
+      // Another run may have stored the same copy meanwhile.
       if (reply !== 'HD' && (await readCas(name)) !== stored) return 'kept';
       if (isStale) await write(name, `md ${name.word}${name.flag} I C${stored} E${cas}\r\n`);
       return outcome;

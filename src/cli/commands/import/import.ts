@@ -87,7 +87,7 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   } finally {
     unwatch();
     progress.end();
-    sender.close();
+    await sender.close();
     input.close();
     job.writes.close();
   }

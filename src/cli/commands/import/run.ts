@@ -134,7 +134,7 @@ async function writeItem({ target, shouldOverwrite, tally }: ImportJob, item: Pl
       throw error;
     });
     if (isStored) return countAs(written);
-    // Either a client has written the key, or this write was resent after a failover and its first attempt succeeded.
+    // A client or another import has written the key.
     const existing = await target.find(item).catch(rethrowAsUnknown);
     if (existing?.isIdentical) return countAs(written);
     if (existing !== null && !shouldOverwrite) break;

@@ -61,7 +61,7 @@ export class ImportTarget {
   async write({ key, value, flags, expiresAtMs }: PortableItem, cas: string | null): Promise<boolean> {
     const name = base64Key(key);
     const line = `ms ${name} ${value.length} b F${flags} T${exptimeOf(expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
-    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'repeatable');
+    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'once');
     return reply.line === 'HD';
   }
 
@@ -79,7 +79,7 @@ export class ImportTarget {
     const body = `${commands.join('\r\n')}\r\n`;
     const shape = { lastLine: COMMIT_LAST_LINE_PATTERN, numberAt: body.length };
     try {
-      await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'repeatable', shape);
+      await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'once', shape);
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code !== 'NOT_DONE') throw error;
       // A cluster without transactions is too old to have permissions. If it is down instead, the next request fails.

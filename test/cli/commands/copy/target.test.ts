@@ -91,7 +91,7 @@ describe('the copy target', () => {
   it.each([
     ['added', false],
     ['replaced', true],
-  ])('recognizes its own retried write: %s', async (outcome, hasCopy) => {
+  ])('recognizes the same copy from a concurrent run: %s', async (outcome, hasCopy) => {
     const target = await newTarget((write) => write());
     if (hasCopy) await target.copyBefore('old');
     expect([await target.copy('new'), await target.ask('mg a v')]).toEqual([outcome, 'VA 3\r\nnew\r\n']);

@@ -1,5 +1,5 @@
-import type { Result, ResultCode, ResultDetail } from './operations/operations.ts';
-import type { CachedResult } from './sessions.ts';
+import type { Result, ResultCode, ResultDetail } from '../operations/operations.ts';
+import type { CachedResult } from './result-cache.ts';
 
 /**
  * Converts between results and the text form in which a client session caches them for retries. This text is part of
