@@ -1,4 +1,5 @@
 /** raftkv's error class and error codes, and helpers for writing error messages. */
+import { printable, printableLines } from './printable.ts';
 
 /** Identifies the kind of an error. A code never changes its meaning, so scripts may depend on it. */
 export type ErrorCode =
@@ -68,7 +69,8 @@ export class RaftkvError extends Error {
   readonly remedy: string;
 
   constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause });
+    // Messages quote keys, paths and replies, and applications log them as they are.
+    super(printableLines(message ?? ''), cause === undefined ? undefined : { cause });
     this.name = 'RaftkvError';
     this.code = code;
     this.remedy = remedy;
@@ -91,7 +93,7 @@ export function isError(value: unknown): value is Error {
 
 const PREVIEW_CHARACTERS_MAX = 60;
 
-/** Formats a value as JSON for an error message, truncated to a readable length. */
+/** Formats a value as JSON for an error message, escaped and truncated to a readable length. */
 export function previewValue(value: unknown): string {
   let text: string;
   try {
@@ -100,7 +102,7 @@ export function previewValue(value: unknown): string {
   } catch {
     text = typeof value;
   }
-  return text.length <= PREVIEW_CHARACTERS_MAX ? text : `${text.slice(0, PREVIEW_CHARACTERS_MAX)}…`;
+  return printable(text.length <= PREVIEW_CHARACTERS_MAX ? text : `${text.slice(0, PREVIEW_CHARACTERS_MAX)}…`);
 }
 
 /** A name counts as a typo of another if their edit distance is at most this fraction of the longer one's length. */

@@ -5,6 +5,7 @@
  */
 import { rmSync, writeSync } from 'node:fs';
 import type { Logger } from '../base/logger.ts';
+import { printableLines } from '../base/printable.ts';
 import type { Config } from '../config/schema.ts';
 import { fatalMessage, onParentExit, sendToParent } from '../node/messages.ts';
 import { reduceFullGcFrequency } from '../node/resources.ts';
@@ -28,7 +29,8 @@ export function runChild(): void {
   reduceFullGcFrequency();
 
   const write = (level: string) => (fields: object, message: string) => {
-    writeSync(1, `${new Date().toISOString()} ${level} node ${id}: ${message} ${JSON.stringify(fields)}\n`);
+    const line = `${new Date().toISOString()} ${level} node ${id}: ${message} ${JSON.stringify(fields)}\n`;
+    writeSync(1, printableLines(line));
   };
   const logger: Logger = { debug() {}, info: write('info'), warn: write('warn'), error: write('error') };
 

@@ -1,9 +1,8 @@
 import { fstatSync, writeSync } from 'node:fs';
 import { type DestinationStream, type Logger as PinoLogger, pino, stdTimeFunctions } from 'pino';
-import { printable } from '../../base/logger.ts';
+import { printable, printableLines } from '../../base/printable.ts';
 import { loadConfig } from '../../config/load.ts';
 import type { CommonOptions } from './options.ts';
-import { printableLines } from './output.ts';
 
 /** Log output for `raftkv node` and `raftkv spawn`: JSON lines, pretty-printed on a terminal. */
 
@@ -20,7 +19,8 @@ export function createLogger(level: string, fields: object, to: DestinationStrea
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
     },
-    to,
+    // JSON leaves C1 controls and bidirectional marks unescaped, and log files are read in terminals too.
+    { write: (line) => to.write(printableLines(line)) },
   );
 }
 

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { countText } from '../../base/format.ts';
-import { printable } from '../../base/logger.ts';
+import { printable, printableLines } from '../../base/printable.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -121,11 +121,6 @@ export function keyText(key: string): string {
 export function bytesField(name: string, latin1: string): Record<string, string> {
   const bytes = Buffer.from(latin1, 'latin1');
   return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') };
-}
-
-/** Applies `printable` to each line, preserving the line breaks. */
-export function printableLines(text: string): string {
-  return text.split(/\r?\n/).map(printable).join('\n');
 }
 
 /**

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createFileSink, createOutput, createPretty } from '../../../src/cli/terminal/log.ts';
+import { createFileSink, createLogger, createOutput, createPretty } from '../../../src/cli/terminal/log.ts';
 
 describe('log lines', () => {
   it('are dropped if they cannot be written, and counted once writing resumes', () => {
@@ -42,4 +42,12 @@ describe('log lines', () => {
     expect(coloured.length).toBeGreaterThan(2);
     for (const part of coloured.slice(1)) expect(part).toMatch(/^\[\d+m/);
   });
+});
+
+it('escapes terminal controls in log lines, which still parse to the same fields', () => {
+  const user = 'a\u009b\u202e\u2028\n';
+  const lines: string[] = [];
+  createLogger('info', {}, { write: (line) => lines.push(line) }).info({ audit: 'backup', user }, user);
+  expect(lines.join()).toMatch(/^[ -~]+\n$/);
+  expect(JSON.parse(lines.join())).toMatchObject({ user, msg: user });
 });
