@@ -1,28 +1,33 @@
 // The functions shown in the guides under docs/guides. `store` is the client that `connect` returns.
 import { randomUUID } from 'node:crypto';
-import { hold, lead, lock } from 'raftkv';
+import { hold, keyPart, lead, lock } from 'raftkv';
 
 const SESSION_SECONDS = 30 * 60;
 
+export function sessionKey(id) {
+  const [user, ...token] = String(id).split(':');
+  return `session:${keyPart(user)}:${keyPart(token.join(':'))}`;
+}
+
 export async function createSession(store, user) {
   const id = `${encodeURIComponent(user)}:${randomUUID()}`;
-  await store.setJson(`session:${id}`, { user }, { ttlSeconds: SESSION_SECONDS });
+  await store.setJson(sessionKey(id), { user }, { ttlSeconds: SESSION_SECONDS });
   return id;
 }
 
 export async function readSession(store, id) {
-  const session = await store.getJson(`session:${id}`);
-  if (session !== null) await store.touch(`session:${id}`, SESSION_SECONDS);
+  const session = await store.getJson(sessionKey(id));
+  if (session !== null) await store.touch(sessionKey(id), SESSION_SECONDS);
   return session;
 }
 
 export async function logOutEverywhere(store, user) {
-  return store.deleteAll(`session:${encodeURIComponent(user)}:`);
+  return store.deleteAll(`session:${keyPart(encodeURIComponent(user))}:`);
 }
 
 export async function isAllowed(store, user, { requests, seconds }) {
   const period = Math.floor(Date.now() / 1000 / seconds);
-  const count = await store.incr(`requests:${user}:${period}`, 1, { ttlSeconds: 2 * seconds });
+  const count = await store.incr(`requests:${keyPart(user)}:${period}`, 1, { ttlSeconds: 2 * seconds });
   return count <= requests;
 }
 
@@ -53,23 +58,23 @@ export async function transfer(store, from, to, amount) {
 
 export async function saveUser(store, user) {
   await store.transact(async (transaction) => {
-    const owner = await transaction.get(`email:${user.email}`);
+    const owner = await transaction.get(`email:${keyPart(user.email)}`);
     if (owner !== null && owner !== user.id) throw new Error(`${user.email} belongs to another user`);
-    const old = await transaction.getJson(`user:${user.id}`);
-    if (old !== null) transaction.delete(`email:${old.email}`);
-    transaction.set(`email:${user.email}`, user.id);
-    transaction.setJson(`user:${user.id}`, user);
+    const old = await transaction.getJson(`user:${keyPart(user.id)}`);
+    if (old !== null) transaction.delete(`email:${keyPart(old.email)}`);
+    transaction.set(`email:${keyPart(user.email)}`, user.id);
+    transaction.setJson(`user:${keyPart(user.id)}`, user);
   });
 }
 
 export async function placeOrder(store, order) {
   await store.transact(async (transaction) => {
     for (const { product, count } of order.lines) {
-      const stock = Number(await transaction.get(`stock:${product}`)) - count;
+      const stock = Number(await transaction.get(`stock:${keyPart(product)}`)) - count;
       if (stock < 0) throw new Error(`there is not enough ${product}`);
-      transaction.set(`stock:${product}`, `${stock}`);
+      transaction.set(`stock:${keyPart(product)}`, `${stock}`);
     }
-    transaction.setJson(`order:${order.id}`, order);
+    transaction.setJson(`order:${keyPart(order.id)}`, order);
   });
 }
 

@@ -5,9 +5,9 @@
  * the item. If that is too long, the key is truncated and ends with a digest of the name. The full name is then stored
  * in front of the value, and the item's flags hold its length in bytes. Stored data depends on this format.
  */
-import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
+import { DIGEST_SUFFIX, digestSuffixOf, truncateUtf8 } from '../client/key-part.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
 import { clientPrefixOf, listEntries, listKeys, renewItem } from '../client/wrappers.ts';
@@ -24,8 +24,11 @@ export interface Keyspace {
   keyOf(name: string): string;
   get(name: string): Promise<Item | null>;
   set(name: string, value: string | Uint8Array, options: WriteOptions): Promise<void>;
-  /** Atomically replaces the value of an existing item. Does nothing if the item is missing. */
-  update(name: string, change: (item: Item) => Promise<string>, options: WriteOptions): Promise<void>;
+  /**
+   * Atomically replaces the value of an existing item, or deletes the item if `change` returns null. Returns false if
+   * the item is missing.
+   */
+  update(name: string, change: (item: Item) => Promise<string | null>, options: WriteOptions): Promise<boolean>;
   /** Sets the TTL of an item returned by `get`, unless the item has been written or deleted since. */
   renew(name: string, item: Item, options: WriteOptions): Promise<void>;
   /** Like `renew`, but also replaces the value. */
@@ -44,8 +47,6 @@ export const KEYSPACE_RULES: OptionRules<KeyspaceOptions> = { prefix: TEXT_RULE 
 
 /** How much of an overlong key is kept, so that prefix listings still find it. The remainder holds the digest. */
 const TRUNCATED_KEY_BYTES_MAX = 200;
-/** Cannot match a regular key, in which every `%` is followed by a digit. */
-const DIGEST_SUFFIX = /%~[\w-]{43}$/;
 /** Bounds the number of deletes that a filtered `clear` has in flight. */
 const DELETE_BATCH_KEYS = 1_000;
 
@@ -75,9 +76,13 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     set: async (name, value, options) => client.set(...encode(name, value, options)),
     async update(name, change, options) {
       const key = keyOf(name);
-      await client.transact(async (transaction) => {
+      return client.transact(async (transaction) => {
         const item = await transaction.getItem(key);
-        if (item !== null) transaction.set(...encode(name, await change(decode(key, item)[1]), options));
+        if (item === null) return false;
+        const value = await change(decode(key, item)[1]);
+        if (value === null) transaction.delete(key);
+        else transaction.set(...encode(name, value, options));
+        return true;
       });
     },
     async renew(name, item, { ttlSeconds }) {
@@ -153,7 +158,7 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
     const name = toName(given);
     const key = escapeName(name);
     if (reservedBytes + Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
-    return `${headOf(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
+    return headOf(key) + digestSuffixOf(name);
   };
   /** Returns null if the name is stored in the value. */
   const nameInKey = (key: string) =>
@@ -193,14 +198,6 @@ export function toName(key: unknown): string {
   if (typeof key === 'object' && name === '[object Object]')
     throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${previewValue(key)}`);
   return name;
-}
-
-/** Truncates to at most `bytesMax` bytes without leaving a partial character. */
-function truncateUtf8(text: string, bytesMax: number): string {
-  return Buffer.from(text)
-    .subarray(0, bytesMax)
-    .toString()
-    .replace(/\uFFFD$/, '');
 }
 
 /** Expires an item in `ms`, rounded up to whole seconds. A deadline that has passed gives the shortest TTL. */

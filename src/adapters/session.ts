@@ -1,5 +1,5 @@
 /**
- * The express-session store (`raftkv/session`), with the options of connect-redis.
+ * The express-session store (`raftkv/session`), with the options of connect-redis. It also serves `@fastify/session`.
  *
  * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
  * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
@@ -38,6 +38,11 @@ type Callback<Result = unknown> = (error: unknown, result?: Result) => void;
 export interface SessionStore extends session.Store {
   get(id: string, callback?: Callback<SessionData | null>): Promise<SessionData | null>;
   set(id: string, data: SessionData, callback?: Callback): Promise<void>;
+  /**
+   * For `@fastify/session`: like `set`, but fails with the code `ENOENT` if the session has been destroyed or
+   * regenerated, so that a slow request cannot undo a logout.
+   */
+  compareAndSet(id: string, generation: string, data: SessionData, callback?: Callback): Promise<void>;
   touch(id: string, data: SessionData, callback?: Callback): Promise<void>;
   destroy(id: string, callback?: Callback): Promise<void>;
   all(callback?: Callback<Record<string, SessionData>>): Promise<Record<string, SessionData>>;
@@ -72,7 +77,7 @@ const RENEWAL_MARGIN_MS = 1_000;
 const MAX_AGE_TOLERANCE_MS = 1_000;
 
 /**
- * Returns a store for express-session. The default `prefix` is `session:`.
+ * Returns a store for express-session or `@fastify/session`. The default `prefix` is `session:`.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function sessionStore(client: Client, options: SessionStoreOptions = {}): SessionStore {
@@ -90,6 +95,9 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
     }
     set(id: string, data: SessionData, callback?: Callback) {
       return withCallback(sessions.set(id, data), callback);
+    }
+    compareAndSet(id: string, generation: string, data: SessionData, callback?: Callback) {
+      return withCallback(sessions.compareAndSet(id, generation, data), callback);
     }
     override touch(id: string, data: SessionData, callback?: Callback) {
       return withCallback(sessions.touch(id, data), callback);
@@ -167,6 +175,15 @@ function openSessions(client: Client, options: SessionStoreOptions) {
       if (ms <= 0) return destroy(id);
       await items.set(id, serializer.stringify(data), disableTTL ? {} : ttlOptions(ms));
     },
+    async compareAndSet(id: string, generation: string, data: SessionData) {
+      const ms = lifetimeMs(data);
+      const value = ms <= 0 ? null : serializer.stringify(data);
+      const replace = async (item: Item) => {
+        if ((generationOf(await parse(item)) ?? id) !== generation) throw sessionGoneError();
+        return value;
+      };
+      if (!(await items.update(id, replace, disableTTL ? {} : ttlOptions(ms)))) throw sessionGoneError();
+    },
     async touch(id: string, data: SessionData) {
       const item = disableTouch || disableTTL ? null : await items.get(id);
       if (item === null) return;
@@ -206,6 +223,17 @@ function openSessions(client: Client, options: SessionStoreOptions) {
       return count;
     },
   };
+}
+
+/** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */
+function generationOf(data: SessionData): unknown {
+  return Reflect.get(data, '__fastifySessionMetadata')?.generation;
+}
+
+/** Not a RaftkvError, because `@fastify/session` prescribes the code. */
+function sessionGoneError(): Error {
+  const error = new Error('the session was not saved, because it has expired, or was destroyed or regenerated');
+  return Object.assign(error, { code: 'ENOENT' });
 }
 
 /**

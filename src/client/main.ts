@@ -14,6 +14,7 @@ import { createClient } from './client.ts';
 import { parseUrl } from './options.ts';
 
 export type * from './api.ts';
+export { keyPart } from './key-part.ts';
 export { type ErrorCode, RaftkvError };
 
 /**

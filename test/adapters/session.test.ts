@@ -311,3 +311,16 @@ describe('the options of connect-redis', () => {
     expect(open).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
   });
 });
+
+it('saves with compareAndSet only while the session has the expected generation', async () => {
+  const { client, store } = await newStore();
+  const generation = (name: string) => dataOf(60_000, { __fastifySessionMetadata: { generation: name } });
+  await store.set('id', dataOf(null));
+  const race = await Promise.allSettled(['a', 'b'].map((name) => store.compareAndSet('id', 'id', generation(name))));
+  expect(race).toMatchObject([{ status: 'fulfilled' }, { reason: { code: 'ENOENT' } }]);
+  expect((await client.getItem('session:id'))?.ttlSeconds).toBeLessThanOrEqual(60);
+  await expect(store.compareAndSet('id', 'b', dataOf(0))).rejects.toMatchObject({ code: 'ENOENT' });
+  await store.compareAndSet('id', 'a', dataOf(0));
+  await expect(store.compareAndSet('id', 'a', generation('a'))).rejects.toMatchObject({ code: 'ENOENT' });
+  expect(await store.ids()).toEqual([]);
+});

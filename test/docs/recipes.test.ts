@@ -67,6 +67,18 @@ describe('the recipe', () => {
     expect(answers.filter(Boolean)).toHaveLength(5);
   });
 
+  it.each(['Ada Lovelace', '名'.repeat(300)])('accepts any text from users (%#)', async (text) => {
+    const id = await recipes.createSession(store, text);
+    expect(await recipes.readSession(store, id)).toEqual({ user: text });
+    expect(await recipes.readSession(store, text)).toBeNull();
+    expect(await recipes.logOutEverywhere(store, text)).toBe(1);
+    expect(await recipes.isAllowed(store, text, { requests: 1, seconds: 3600 })).toBe(true);
+    const app = connect({ nodes: cluster.addresses, keyPrefix: 'app:' });
+    clients.push(app);
+    await recipes.saveUser(app, { id: text, email: text });
+    await expect(recipes.saveUser(app, { id: 'other', email: text })).rejects.toThrow('another user');
+  });
+
   it('for a lock admits one holder at a time, even while the leader is killed', async () => {
     const tokens: bigint[] = [];
     let working = 0;

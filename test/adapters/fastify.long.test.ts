@@ -1,0 +1,62 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { sessionStore } from '../../src/adapters/session.ts';
+import { newLibraryClient } from '../support/client-port.ts';
+import { installPackages } from '../support/install-packages.ts';
+
+/** A dependency of these packages declares that it needs Node.js 22, so they are not dev dependencies. */
+const PACKAGES = ['fastify@5', '@fastify/cookie@11', '@fastify/session@11'];
+
+interface Session {
+  user?: string;
+  destroy(): Promise<void>;
+  regenerate(): Promise<void>;
+}
+
+let folder: string;
+let isInstalled = false;
+
+beforeAll(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  isInstalled = await installPackages(folder, PACKAGES);
+});
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+beforeEach(({ skip }) => skip(!isInstalled, 'npm cannot install Fastify here'));
+
+/** Logs in, and returns a function that runs a handler in a request with that login's cookie. */
+async function logIn() {
+  const load = createRequire(join(folder, 'package.json'));
+  const app = load('fastify')();
+  onTestFinished(() => app.close());
+  const store = sessionStore(await newLibraryClient());
+  const cookie = { secure: false, maxAge: 600_000 };
+  await app.register(load('@fastify/cookie'));
+  await app.register(load('@fastify/session'), { store, cookie, secret: 's'.repeat(32) });
+  const handlers: ((session: Session) => unknown)[] = [(session) => Object.assign(session, { user: 'ada' })];
+  app.get('/:index', async ({ params, session }: { params: { index: number }; session: Session }) => ({
+    result: await handlers[params.index]?.(session),
+  }));
+  const cookies = { sessionId: (await app.inject('/0')).cookies[0].value };
+  return async (handler: (session: Session) => unknown): Promise<unknown> => {
+    const response = await app.inject({ url: `/${handlers.push(handler) - 1}`, cookies });
+    expect(response.statusCode).toBe(200);
+    return response.json().result;
+  };
+}
+
+it('keeps a Fastify session through concurrent requests', async () => {
+  const request = await logIn();
+  const users = await Promise.all(Array.from({ length: 20 }, () => request(({ user }) => user)));
+  expect(new Set(users)).toEqual(new Set(['ada']));
+  await request((session) => Object.assign(session, { user: 'grace' }));
+  expect(await request(({ user }) => user)).toBe('grace');
+});
+
+it.each(['destroy', 'regenerate'] as const)('does not let a slow Fastify request undo %s', async (method) => {
+  const request = await logIn();
+  await request(() => request((session) => session[method]()));
+  expect(await request(({ user }) => user)).toBeUndefined();
+});
