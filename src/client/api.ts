@@ -64,6 +64,11 @@ export interface Item {
   readonly ttlSeconds: number | null;
 }
 
+export interface DeleteAllOptions {
+  /** Allows the prefix `''`, which deletes every item under `keyPrefix`, or without one, in the whole cluster. */
+  readonly allowEmptyPrefix?: boolean;
+}
+
 export interface IterateOptions {
   /** Starts after this key. */
   readonly after?: string;
@@ -201,7 +206,10 @@ export interface Client {
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** Returns the value as bytes with its metadata, or null if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
-  /** Returns the values that exist. The read is atomic for up to 100 keys whose values total at most 64 KiB. */
+  /**
+   * Returns the values that exist. The read is atomic for up to 100 keys whose values total at most 64 KiB, except
+   * that keys with spaces or line breaks are read separately.
+   */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   set(key: string, value: string | Uint8Array, options?: SetOptions): Promise<void>;
   /** Stores the value as JSON. */
@@ -264,6 +272,10 @@ export interface RaftkvClient extends Client {
   readonly keyPrefix: string;
   /** Aborted as soon as `close` is called. */
   readonly closeSignal: AbortSignal;
+  /** See `Client.deleteAll`. The options matter only for the prefix `''`. */
+  deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
+  // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
+  deleteAll(prefix: string): Promise<number>;
   /**
    * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
    * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.

@@ -22,8 +22,10 @@ export type OptionRules<Options> = { readonly [Name in keyof Required<Options>]:
 
 const FLAGS_MAX = 2 ** 32 - 1;
 export const KEY_BYTES_MAX = 250;
+const PROTOCOL_SEPARATOR = /[ \r\n]/;
 const DEFAULT_PORT = 11211;
 export const UINT64_MAX = 2n ** 64n - 1n;
+export const INVALID_KEY_REMEDY = "To use any text in a key, import keyPart from raftkv: 'user:' + keyPart(name).";
 
 export const TEXT_RULE: OptionRule = { expectation: 'text', accepts: (value) => typeof value === 'string' };
 export const OBJECT_RULE: OptionRule = {
@@ -120,22 +122,26 @@ export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== 'function') throw invalidRequestError(`${name} must be a function, not ${previewValue(value)}`);
 }
 
-/** Returns the key as it is stored. The text protocol separates keys by spaces and commands by line breaks. */
+/** The text protocol separates keys by spaces and commands by line breaks. */
+export function needsBase64(key: string): boolean {
+  return PROTOCOL_SEPARATOR.test(key);
+}
+
+/** Returns the key as it is stored. For writes and transactions, which cannot send a key in base64. */
 export function checkKey(key: string, keyPrefix = ''): string {
   const stored = checkListedKey(key, keyPrefix);
-  if (/[ \r\n]/.test(key))
-    throw invalidRequestError(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
+  if (needsBase64(key)) throw invalidKeyError(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
   return stored;
 }
 
-/** Like `checkKey`, but allows any text: listings send keys in base64, and other clients may have stored such keys. */
+/** Like `checkKey`, but allows any text. For listings, reads and deletes, since other clients may store such keys. */
 export function checkListedKey(key: string, keyPrefix = ''): string {
   // A lone surrogate cannot be encoded in UTF-8, and would turn into a different key.
   if (typeof key !== 'string' || key === '' || /\p{Surrogate}/u.test(key))
-    throw invalidRequestError(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
+    throw invalidKeyError(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
   const stored = keyPrefix + key;
   if (Buffer.byteLength(stored) > KEY_BYTES_MAX)
-    throw invalidRequestError(
+    throw invalidKeyError(
       `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${previewValue(key)}`,
     );
   return stored;
@@ -146,11 +152,11 @@ export function checkPrefix(prefix: string, keyPrefix: string): string {
   return prefix === '' ? keyPrefix : checkListedKey(prefix, keyPrefix);
 }
 
-/** Like `checkKey` for each key, without duplicates. */
+/** Like `checkListedKey` for each key, without duplicates. */
 export function checkKeys(keys: Iterable<string>, keyPrefix: string): string[] {
   if (typeof keys === 'string' || typeof Object(keys)[Symbol.iterator] !== 'function')
     throw invalidRequestError(`keys must be a list of strings, not ${previewValue(keys)}`);
-  return [...new Set(keys)].map((key) => checkKey(key, keyPrefix));
+  return [...new Set(keys)].map((key) => checkListedKey(key, keyPrefix));
 }
 
 export function checkCasValue(unique: string): string {
@@ -201,4 +207,8 @@ export function parseAddress(text: string): NodeAddress {
 
 function invalidRequestError(message: string): RaftkvError {
   return new RaftkvError('REQUEST_INVALID', message);
+}
+
+function invalidKeyError(message: string): RaftkvError {
+  return new RaftkvError('REQUEST_INVALID', message, INVALID_KEY_REMEDY);
 }

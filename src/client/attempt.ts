@@ -83,7 +83,7 @@ export class TransactionAttempt {
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
     if (write) return this.#commands.store(key, write, item?.unique ?? null);
-    return item === null || this.#commands.delete(key, item.unique, 'once');
+    return item === null || this.#commands.delete(key, item.unique);
   }
 
   /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */
@@ -123,6 +123,8 @@ export class TransactionAttempt {
 
   async #read(key: string): Promise<Item | null> {
     try {
+      // `getItem` accepts more keys than the commit could check.
+      this.#commands.toPrefixedKey(key);
       const item = await this.#commands.getItem(key);
       this.#readResults.set(key, item);
       return item;

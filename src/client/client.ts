@@ -3,7 +3,7 @@
  * applications can destructure it, or wrap it as in `{ ...client, get }`.
  */
 import type { Clock } from '../base/clock.ts';
-import type { ClientOptions, RaftkvClient } from './api.ts';
+import type { ClientOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
 import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
@@ -19,16 +19,24 @@ import { Streams } from './streams.ts';
 import { Transactions } from './transaction.ts';
 import { markOriginal } from './wrappers.ts';
 
+/** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
+export type Base64Items = Pick<RaftkvClient, 'getItem' | 'delete'>;
+
+/** See `assembleClient`. */
+export function createClient(...args: Parameters<typeof assembleClient>): RaftkvClient {
+  return assembleClient(...args).client;
+}
+
 /**
  * @param random chooses the first node, and provides jitter
  * @throws RaftkvError CONFIG_INVALID
  */
-export function createClient(
+export function assembleClient(
   options: ClientOptions,
   clock: Clock,
   random: () => number,
   network: Pick<ClientSettings, 'dial' | 'probeDelayMs'> = {},
-): RaftkvClient {
+): { readonly client: RaftkvClient; readonly base64Items: Base64Items } {
   const { observer, on, off } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
@@ -51,10 +59,11 @@ export function createClient(
     ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
-  return markOriginal(client, {
+  markOriginal(client, {
     createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
-    followShared: (key, signal) => streams.follow(key, { exact: true, signal }),
+    followShared: (key, signal) => streams.followShared(key, signal),
   });
+  return { client, base64Items: base64Methods(run, commands) };
 }
 
 function itemMethods(run: RunCall, commands: Commands) {
@@ -71,6 +80,13 @@ function itemMethods(run: RunCall, commands: Commands) {
     incr: (key, by, options) => run('incr', key, () => commands.incr(key, by, options)),
     touch: (key, ttlSeconds, unique) => run('touch', key, () => commands.touch(key, ttlSeconds, unique)),
   } satisfies Partial<RaftkvClient>;
+}
+
+function base64Methods(run: RunCall, commands: Commands): Base64Items {
+  return {
+    getItem: (key) => run('getItem', key, () => commands.getListed(key)),
+    delete: (key, unique) => run('delete', key, () => commands.deleteListed(key, unique)),
+  };
 }
 
 function transactionMethods(run: RunCall, transactions: Transactions) {
@@ -91,8 +107,10 @@ function listingMethods(run: RunCall, listings: Listings, commands: Commands) {
       }),
     entries: (prefix, options = {}) => listings.entries(prefix, options, (request) => run('entries', prefix, request)),
     keys: (prefix, options = {}) => listings.keys(prefix, options, (request) => run('keys', prefix, request)),
-    deleteAll: (prefix) =>
-      run('deleteAll', prefix, () => listings.deleteAll(prefix, (item) => commands.deleteListed(item))),
+    deleteAll: (prefix: string, options?: DeleteAllOptions) =>
+      run('deleteAll', prefix, () =>
+        listings.deleteAll(prefix, options, (key, unique) => commands.deleteListed(key, unique)),
+      ),
   } satisfies Partial<RaftkvClient>;
 }
 

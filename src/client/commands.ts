@@ -11,9 +11,11 @@ import {
   checkDelta,
   checkKey,
   checkKeys,
+  checkListedKey,
   checkOptions,
   checkSetOptions,
   INCR_OPTION_RULES,
+  needsBase64,
   toBytes,
   WRITE_OPTION_RULES,
 } from './arguments.ts';
@@ -27,7 +29,7 @@ import {
   ttlToExptime,
   type Write,
 } from './items.ts';
-import { decodeListedKey, type ListedItem } from './listing.ts';
+import { decodeListedKey, toBase64 } from './listing.ts';
 import type { RequestEffect, Sender } from './nodes/failover.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
@@ -67,13 +69,14 @@ export class Commands {
     this.#clock = clock;
   }
 
-  /** Validates the key, and returns it with the key prefix. */
+  /** Validates the key of a write or transaction, and returns it with the key prefix. */
   toPrefixedKey(key: string): string {
     return checkKey(key, this.#keyPrefix);
   }
 
   async get(key: string): Promise<string | null> {
-    const stored = this.toPrefixedKey(key);
+    const stored = checkListedKey(key, this.#keyPrefix);
+    if (needsBase64(key)) return (await this.getItem(key))?.value.toString() ?? null;
     const { values } = await this.#send('read', [stored], `get ${stored}`);
     return values.get(stored)?.toString() ?? null;
   }
@@ -82,15 +85,20 @@ export class Commands {
     return parseJson(key, await this.get(key));
   }
 
-  async getItem(key: string): Promise<Item | null> {
-    const stored = this.toPrefixedKey(key);
-    const { line, values } = await this.#send('read', [stored], `mg ${stored} v f t c`);
+  getItem(key: string): Promise<Item | null> {
+    const stored = checkListedKey(key, this.#keyPrefix);
+    return this.#metaGet(stored, metaKey(stored));
+  }
+
+  async #metaGet(stored: string, keyArgument: string): Promise<Item | null> {
+    const { line, values } = await this.#send('read', [stored], `mg ${keyArgument} v f t c`);
     const value = values.get('');
     return value === undefined ? null : itemFromMetaFlags(parseMetaFlags(line), value);
   }
 
   async getMany(keys: Iterable<string>): Promise<Map<string, string>> {
     const stored = checkKeys(keys, this.#keyPrefix);
+    if (stored.some(needsBase64)) return this.#getManyMixed(stored.map((key) => key.slice(this.#keyPrefix.length)));
     const replies: Promise<Reply>[] = [];
     for (let start = 0; start < stored.length; start += KEYS_PER_GET_MAX) {
       const batch = stored.slice(start, start + KEYS_PER_GET_MAX);
@@ -98,6 +106,20 @@ export class Commands {
     }
     const found = (await Promise.all(replies)).flatMap(({ values }) => [...values]);
     return new Map(found.map(([key, value]) => [key.slice(this.#keyPrefix.length), value.toString()]));
+  }
+
+  /** A multi-key `get` has no base64 form. The other keys still share one, which keeps them consistent. */
+  async #getManyMixed(keys: readonly string[]): Promise<Map<string, string>> {
+    const [plain, encoded] = await Promise.all([
+      this.getMany(keys.filter((key) => !needsBase64(key))),
+      Promise.all(keys.map((key) => (needsBase64(key) ? this.get(key) : null))),
+    ]);
+    const found = new Map<string, string>();
+    for (const [index, key] of keys.entries()) {
+      const value = encoded[index] ?? plain.get(key);
+      if (value !== undefined) found.set(key, value);
+    }
+    return found;
   }
 
   async set(key: string, value: string | Uint8Array, options: SetOptions = {}): Promise<void> {
@@ -120,26 +142,29 @@ export class Commands {
     const stored = this.toPrefixedKey(key);
     const parts = storeCommand(stored, write, unique, this.#clock);
     if (write.keepTtl === 'required' && unique !== null) return this.commit([{ key, parts }]);
-    if (unique === undefined) return didSucceed(this.#send('repeatable', [stored], ...parts), 'STORED', []);
+    if (unique === undefined) return didSucceed(this.#send('once', [stored], ...parts), 'STORED', []);
     return didSucceed(this.#send('once', [stored], ...parts), 'STORED', CONDITION_FAILED);
   }
 
-  /** @param effect `once` if the caller could not tell a resent delete from a failed condition */
-  delete(key: string, unique?: string, effect: RequestEffect = 'repeatable'): Promise<boolean> {
-    const stored = this.toPrefixedKey(key);
-    if (unique === undefined)
-      return didSucceed(this.#send(effect, [stored], `delete ${stored}`), 'DELETED', ['NOT_FOUND']);
-    return didSucceed(
-      this.#send(effect, [stored], `md ${stored} C${checkCasValue(unique)}`),
-      'HD',
-      META_CONDITION_FAILED,
-    );
+  delete(key: string, unique?: string): Promise<boolean> {
+    const stored = checkListedKey(key, this.#keyPrefix);
+    if (unique !== undefined || needsBase64(key)) return this.#metaDelete(stored, metaKey(stored), unique);
+    return didSucceed(this.#send('once', [stored], `delete ${stored}`), 'DELETED', ['NOT_FOUND']);
   }
 
-  /** Deletes an item from a listing, whose key may be any bytes, unless it has changed since. */
-  deleteListed({ key, metaFlags: words }: ListedItem): Promise<boolean> {
-    const reply = this.#send('repeatable', [decodeListedKey(key) ?? key], `md ${key} b C${words.get('c')}`);
-    return didSucceed(reply, 'HD', META_CONDITION_FAILED);
+  #metaDelete(stored: string, keyArgument: string, unique: string | undefined): Promise<boolean> {
+    const line = unique === undefined ? `md ${keyArgument}` : `md ${keyArgument} C${checkCasValue(unique)}`;
+    return didSucceed(this.#send('once', [stored], line), 'HD', META_CONDITION_FAILED);
+  }
+
+  /** Reads an item by its key in a listing: any bytes, in base64, including the key prefix. */
+  getListed(key: string): Promise<Item | null> {
+    return this.#metaGet(decodeListedKey(key) ?? key, `${key} b`);
+  }
+
+  /** See `getListed` for the key. */
+  deleteListed(key: string, unique?: string): Promise<boolean> {
+    return this.#metaDelete(decodeListedKey(key) ?? key, `${key} b`, unique);
   }
 
   async incr(key: string, by: number | bigint = 1, options: IncrOptions = {}): Promise<bigint> {
@@ -158,7 +183,7 @@ export class Commands {
     checkOptions({ ttlSeconds }, INCR_OPTION_RULES);
     const stored = this.toPrefixedKey(key);
     const line = `touch ${stored} ${ttlToExptime(ttlSeconds ?? 0, this.#clock)}`;
-    if (unique === undefined) return didSucceed(this.#send('repeatable', [stored], line), 'TOUCHED', ['NOT_FOUND']);
+    if (unique === undefined) return didSucceed(this.#send('once', [stored], line), 'TOUCHED', ['NOT_FOUND']);
     return this.commit([
       { key, parts: [`check ${stored} ${checkCasValue(unique)}`] },
       { key, parts: [line] },
@@ -200,6 +225,11 @@ export class Commands {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     return this.#sender.send(storedKeys, joinWithCrlf(parts), effect);
   }
+}
+
+/** The key of a meta command, followed by the flag `b` if it is in base64. */
+function metaKey(stored: string): string {
+  return needsBase64(stored) ? `${toBase64(stored)} b` : stored;
 }
 
 async function didSucceed(reply: Promise<Reply>, success: string, failures: readonly string[]): Promise<boolean> {

@@ -1,7 +1,8 @@
 /** Listings by prefix. Keys are sent and received in base64, because other clients may store keys with any bytes. */
 import { isUtf8 } from 'node:buffer';
-import type { Item, IterateOptions, ListOptions } from './api.ts';
-import { checkListedKey, checkOptions, checkPrefix, type OptionRules, TEXT_RULE } from './arguments.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
+import type { DeleteAllOptions, Item, IterateOptions, ListOptions } from './api.ts';
+import { BOOLEAN_RULE, checkListedKey, checkOptions, checkPrefix, type OptionRules, TEXT_RULE } from './arguments.ts';
 import { itemFromMetaFlags, joinWithCrlf, parseMetaFlags } from './items.ts';
 import { runMultiStep } from './multi-step.ts';
 import type { Sender } from './nodes/failover.ts';
@@ -25,6 +26,7 @@ const LIST_LAST_LINE_PATTERN = /^EN/;
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';
 
+const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = { allowEmptyPrefix: BOOLEAN_RULE };
 const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE };
 const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   ...ITERATE_OPTION_RULES,
@@ -34,7 +36,7 @@ const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   },
 };
 
-const toBase64 = (text: string) => Buffer.from(text).toString('base64');
+export const toBase64 = (text: string) => Buffer.from(text).toString('base64');
 export const encodePrefixArgument = (prefix: string) => (prefix === '' ? '*' : toBase64(prefix));
 
 /** Decodes a listed key. Returns null if it is not valid UTF-8. */
@@ -78,17 +80,33 @@ export class Listings {
       for (const [key] of this.#decode(page)) yield key;
   }
 
-  /** Returns how many items were deleted. The prefix must not be empty, which guards against deleting everything. */
-  async deleteAll(prefix: string, deleteItem: (item: ListedItem) => Promise<boolean>): Promise<number> {
-    checkListedKey(prefix);
+  /** Returns how many items were deleted. */
+  async deleteAll(
+    prefix: string,
+    options: DeleteAllOptions | undefined,
+    deleteItem: (key: ListedItem['key'], unique?: string) => Promise<boolean>,
+  ): Promise<number> {
+    if (prefix === '') this.#checkEmptyPrefixAllowed(options);
     return runMultiStep(async (track) => {
       let count = 0;
       for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY)) {
-        const results = await Promise.all(page.map((item) => track(deleteItem(item))));
+        const results = await Promise.all(page.map(({ key, metaFlags }) => track(deleteItem(key, metaFlags.get('c')))));
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
       return count;
     });
+  }
+
+  /** An empty prefix is often an unset variable, and a `keyPrefix` may cover all the data of an application. */
+  #checkEmptyPrefixAllowed(options: DeleteAllOptions | undefined): void {
+    checkOptions(options, DELETE_ALL_OPTION_RULES);
+    if (options?.allowEmptyPrefix) return;
+    const scope = this.#keyPrefix === '' ? 'in the cluster' : `under the keyPrefix ${previewValue(this.#keyPrefix)}`;
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `an empty prefix would delete every item ${scope}`,
+      "If you intend that, call deleteAll('', { allowEmptyPrefix: true }).",
+    );
   }
 
   async *#fetchPages(

@@ -48,7 +48,7 @@ function options<Options>(
   ];
 }
 
-/** Listings accept any text, because other clients may have stored it. */
+/** Listings, reads and deletes accept any text, because other clients may have stored it. */
 const LISTED = ['', 'x'.repeat(251), '\ud800', 5, 5n, null, undefined, {}, Symbol('a')];
 const KEYS = ['a b', 'a\r\nflush_all', ...LISTED];
 /** The empty string is a valid prefix of all keys. */
@@ -74,10 +74,10 @@ const signal = AbortSignal.abort();
 const work = async () => {};
 
 const CALLS: ArgumentsOf<library.RaftkvClient> = {
-  get: { right: ['a'], wrong: [KEYS] },
-  getJson: { right: ['a'], wrong: [KEYS] },
-  getItem: { right: ['a'], wrong: [KEYS] },
-  getMany: { right: [['a']], wrong: [['abc', 5, null, undefined, {}, ...KEYS.map((key) => ['b', key])]] },
+  get: { right: ['a'], wrong: [LISTED] },
+  getJson: { right: ['a'], wrong: [LISTED] },
+  getItem: { right: ['a'], wrong: [LISTED] },
+  getMany: { right: [['a']], wrong: [['abc', 5, null, undefined, {}, ...LISTED.map((key) => ['b', key])]] },
   set: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, SET] },
   setJson: {
     right: ['a', {}, {}],
@@ -85,7 +85,7 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
   },
   add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, [...WRITE, { keepTtl: true }]] },
   cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, ...UNIQUES], SET] },
-  delete: { right: ['a', '1'], wrong: [KEYS, UNIQUES] },
+  delete: { right: ['a', '1'], wrong: [LISTED, UNIQUES] },
   incr: {
     right: ['a', 1, {}],
     wrong: [
@@ -148,12 +148,13 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
       ],
     },
     tryLock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
+    keyPart: { right: ['a'], wrong: [[undefined, null, {}, ['a'], Number.NaN]] },
     lock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
     lead: {
       right: [client, 'a', { ttlSeconds: 1 }, work],
       wrong: [clients, KEYS, [...WAIT, ...[5, 'x'.repeat(1025)].map((value) => ({ ttlSeconds: 1, value }))], FUNCTIONS],
     },
-    currentLeader: { right: [client, 'a'], wrong: [clients, KEYS] },
+    currentLeader: { right: [client, 'a'], wrong: [clients, LISTED] },
     hold: {
       right: [client, 'a', 'x', { ttlSeconds: 1 }],
       wrong: [clients, KEYS, VALUES, [undefined, {}, ...options<LockOptions>({ ttlSeconds: SECONDS })]],

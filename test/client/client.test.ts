@@ -160,7 +160,7 @@ describe('the client', () => {
     const store = await newStore();
     const wrong = { code: 'REQUEST_INVALID' };
     for (const key of ['', 'a b', 'a\r\nflush_all', 'x'.repeat(251), '\ud800'])
-      await expect(store.get(key), key).rejects.toMatchObject(wrong);
+      await expect(store.set(key, 'x'), key).rejects.toMatchObject(wrong);
     // Values that untyped JavaScript can pass.
     for (const value of ['5', '{}', 'null']) {
       await expect(store.set('a', JSON.parse(value)), value).rejects.toMatchObject(wrong);

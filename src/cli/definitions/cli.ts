@@ -15,6 +15,7 @@ export function addCliCommand(program: Command): void {
     .option('--json', 'print the output as JSON', false)
     .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
+    .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
     .examples(`
   $ raftkv cli                                     start an interactive shell

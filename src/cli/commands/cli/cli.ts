@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { systemClock, systemRandom } from '../../../base/clock.ts';
-import { createClient } from '../../../client/client.ts';
+import { RaftkvError } from '../../../base/errors.ts';
+import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
+import { assembleClient } from '../../../client/client.ts';
 import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { createVerifyingDial, verifyCluster } from '../../admin/cluster-check.ts';
@@ -27,6 +29,7 @@ export interface CliOptions {
   readonly json: boolean;
   readonly ttl?: number;
   readonly keepTtl?: boolean;
+  readonly keyBase64?: boolean;
   readonly file?: string;
 }
 
@@ -45,11 +48,13 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
   const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS };
-  const client = createClient(settings, systemClock, systemRandom, { dial: createVerifyingDial(nodes) });
+  const { client, base64Items } = assembleClient(settings, systemClock, systemRandom, {
+    dial: createVerifyingDial(nodes),
+  });
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal) =>
-    runAndPrint({ client, keys, transaction, signal }, request, options.json, valueSuffix);
+    runAndPrint({ client, base64Items, keys, transaction, signal }, request, options.json, valueSuffix);
   const onFailure = async (line: string) => {
     if (await transaction.handleFailedLine(line))
       printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
@@ -71,11 +76,11 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
 }
 
 /** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
-function buildRequest(words: readonly string[], { ttl, keepTtl, file }: CliOptions): StoreRequest {
+function buildRequest(words: readonly string[], { ttl, keepTtl, keyBase64, file }: CliOptions): StoreRequest {
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
-  if (file === undefined && !isFromStdin) return { words, ttlSeconds: ttl, keepTtl };
+  if (file === undefined && !isFromStdin) return { words, ttlSeconds: ttl, keepTtl, keyBase64 };
   const fileValue = readFileSync(file === undefined || file === '-' ? STANDARD_INPUT : file);
-  return { words: isFromStdin ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, fileValue };
+  return { words: isFromStdin ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, keyBase64, fileValue };
 }
 
 /** Runs one command and prints its result. `valueSuffix` is appended to a raw value when stdout is not a terminal. */
@@ -87,13 +92,19 @@ async function runAndPrint(
 ): Promise<number> {
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
     print(`${asJson ? JSON.stringify(json) : text}\n`);
-  const result = await runStoreCommand(request, { ...context, show }).catch(
-    rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'),
-  );
+  const result = await runStoreCommand(request, { ...context, show })
+    .catch(rethrowWithoutLibraryRemedy)
+    .catch(rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'));
   const { text, value, isSuccess } = result;
   if (asJson) show(result);
   else if (value !== undefined && !process.stdout.isTTY) printBytes(Buffer.concat([value, Buffer.from(valueSuffix)]));
   else if (isSuccess) show(result);
   else printError(text);
   return isSuccess ? EXIT_OK : EXIT_FAILURE;
+}
+
+/** The remedy for an invalid key is a JavaScript function, which is of no use in a shell. */
+function rethrowWithoutLibraryRemedy(error: unknown): never {
+  const isInvalidKey = error instanceof RaftkvError && error.remedy === INVALID_KEY_REMEDY;
+  throw isInvalidKey ? new RaftkvError(error.code, error.message) : error;
 }

@@ -1,9 +1,11 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue } from '../../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api.ts';
+import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
+import type { Base64Items } from '../../../client/client.ts';
 import { outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
-import { quoteWordIfNeeded, type StoreRequest } from './words.ts';
+import { quoteWordIfNeeded, type StoreRequest, unquoteWord } from './words.ts';
 
 /** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
@@ -22,6 +24,7 @@ export interface StoreResult {
 /** The dependencies passed to every command. */
 export interface StoreContext {
   readonly client: Client;
+  readonly base64Items: Base64Items;
   /** The transaction that `begin` opens. */
   readonly transaction: ShellTransaction;
   /** Lists the keys that start with `prefix`, quoted for the shell. */
@@ -50,7 +53,7 @@ const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString(
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   get: {
-    usage: 'get <key>...',
+    usage: 'get <key>... [--key-base64]',
     summary: 'show the value of one or more items',
     example: 'get a',
     isAllowedInTransaction: true,
@@ -59,7 +62,11 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
       const [first] = items;
       return {
-        text: items.map(({ key, item }) => describeItem(items.length > 1 ? `${key}: ` : '', item)).join('\n'),
+        text: items
+          .map(({ key, item }) =>
+            describeItem(items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '', item),
+          )
+          .join('\n'),
         json: items.length > 1 ? items.map(itemToJson) : first && itemToJson(first),
         isSuccess: items.every(({ item }) => item !== null),
         ...(items.length === 1 && first?.item && { value: first.item.value }),
@@ -100,7 +107,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       ),
   },
   delete: {
-    usage: 'delete <key>',
+    usage: 'delete <key> [--key-base64]',
     summary: 'remove an item',
     example: 'delete a',
     isAllowedInTransaction: true,
@@ -135,7 +142,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     async run({ keys }, [prefix]) {
       const found = await keys(argumentText(prefix));
       if (found.length === 0) printWildcardHint(argumentText(prefix));
-      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isSuccess: true };
+      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found.map(unquoteWord), isSuccess: true };
     },
   },
   list: {
@@ -223,15 +230,16 @@ export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help
 
 /** Runs one command. @throws UsageError, or any RaftkvError from the client */
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
-  const { words, ttlSeconds, keepTtl = false, fileValue } = request;
+  const { words, ttlSeconds, keepTtl = false, keyBase64 = false, fileValue } = request;
   const [name = '', ...rest] = words;
   if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesTtl, takesKeepTtl, takesFile } = parseUsage(command);
+  const { min, max, takesTtl, takesKeepTtl, takesKeyBase64, takesFile } = parseUsage(command);
   const hasInvalidOption =
     (ttlSeconds !== undefined && !takesTtl) ||
     (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
+    (keyBase64 && !takesKeyBase64) ||
     (fileValue !== undefined && !takesFile);
   if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
   const { transaction, client } = context;
@@ -239,20 +247,29 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
     throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
   if (transaction.items !== null && !command.isAllowedInTransaction)
     throw new UsageError(`${name} is not allowed in a transaction`);
-  const items = transaction.items ?? client;
+  if (keyBase64 && transaction.items !== null) throw new UsageError('--key-base64 is not allowed in a transaction');
+  if (keyBase64) rest.forEach(checkBase64Key);
+  const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
   return command.run({ ...context, items }, args, {
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
 }
 
+function checkBase64Key(key: string): void {
+  const bytes = Buffer.from(key, 'base64');
+  if (bytes.toString('base64') !== key || bytes.length === 0 || bytes.length > KEY_BYTES_MAX)
+    throw new UsageError(`--key-base64 needs 1 to ${KEY_BYTES_MAX} bytes in padded base64, not ${previewValue(key)}`);
+}
+
 function parseUsage({ usage }: StoreCommand) {
   const [, ...words] = usage.replace(OPTION_USAGE, '').split(' ');
   return {
     min: words.filter((word) => word.startsWith('<')).length,
-    max: usage.endsWith('...') ? Number.POSITIVE_INFINITY : words.length,
+    max: usage.includes('...') ? Number.POSITIVE_INFINITY : words.length,
     takesTtl: usage.includes('--ttl'),
     takesKeepTtl: usage.includes('--keep-ttl'),
+    takesKeyBase64: usage.includes('--key-base64'),
     takesFile: words.includes('<value>'),
   };
 }

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
+import { printable } from '../../../base/printable.ts';
 import { parseId } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -13,6 +14,8 @@ export interface StoreRequest {
   readonly ttlSeconds?: number | undefined;
   /** `--keep-ttl`. */
   readonly keepTtl?: boolean | undefined;
+  /** `--key-base64`. */
+  readonly keyBase64?: boolean | undefined;
   /** `--file`: the file's contents, used as the value. */
   readonly fileValue?: Buffer | undefined;
 }
@@ -77,7 +80,12 @@ function decodeEscapes(text: string): string {
 
 /** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
 export function quoteWordIfNeeded(word: string): string {
-  return /^[^\s'"-][^\s]*$/.test(word) ? word : JSON.stringify(word);
+  return /^[^\s'"-][^\s]*$/.test(word) && printable(word) === word ? word : printable(JSON.stringify(word));
+}
+
+/** Reverses `quoteWordIfNeeded`. */
+export function unquoteWord(word: string): string {
+  return word.startsWith('"') ? JSON.parse(word) : word;
 }
 
 /** Parses a command line into its words and options. @throws UsageError */
@@ -85,12 +93,17 @@ export function parseRequest(text: string): StoreRequest {
   const words = readWords(text);
   if (words === null) throw new UsageError('a quote is not closed');
   try {
-    const options = { ttl: { type: 'string' }, file: { type: 'string' }, 'keep-ttl': { type: 'boolean' } } as const;
+    const options = {
+      ttl: { type: 'string' },
+      file: { type: 'string' },
+      'keep-ttl': { type: 'boolean' },
+      'key-base64': { type: 'boolean' },
+    } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = values.ttl === undefined ? undefined : parseId(values.ttl);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = values.file === undefined ? undefined : readFileSync(values.file);
-    return { words: positionals, ttlSeconds, keepTtl: values['keep-ttl'], fileValue };
+    return { words: positionals, ttlSeconds, keepTtl: values['keep-ttl'], keyBase64: values['key-base64'], fileValue };
   } catch (error) {
     if (error instanceof InvalidArgumentError) throw new UsageError(`--ttl: ${error.message}`);
     if (error instanceof TypeError) throw new UsageError(error.message);

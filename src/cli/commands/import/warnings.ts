@@ -47,6 +47,7 @@ export class ImportWarnings {
     if (this.#binaryKeyCount > 0)
       yield `the input has ${formatCountWithNoun(this.#binaryKeyCount, 'key')} with spaces, control characters or ` +
         `binary data, such as ${this.#binaryKeySamples.join(', ')}.\n` +
-        'Most clients cannot read or delete such keys. Rename them, or use meta commands with base64 keys.';
+        'Most memcached clients cannot use such keys, and the client library cannot write those with spaces, line ' +
+        'breaks or binary data. Rename them, unless you only read and delete them, which `raftkv cli` can do for any key.';
   }
 }

@@ -1,4 +1,8 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { systemClock, systemRandom } from '../../../../src/base/clock.ts';
+import { printable } from '../../../../src/base/printable.ts';
 import { listKeys } from '../../../../src/cli/commands/cli/keys.ts';
 import {
   COMMAND_NAMES,
@@ -9,23 +13,29 @@ import {
 import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.ts';
 import { parseRequest, type StoreRequest } from '../../../../src/cli/commands/cli/words.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
-import { connect } from '../../../../src/client/main.ts';
+import { assembleClient } from '../../../../src/client/client.ts';
+import { storeRawKeys } from '../../../client/raw-keys.ts';
 import { serveStore } from '../../../support/client-port.ts';
 import { turn } from '../../../support/text-client.ts';
 import { serveScript } from '../copy/scripted-server.ts';
 
 async function newStore() {
   const { port } = await serveStore();
-  const client = connect({ nodes: [`127.0.0.1:${port}`] });
+  const { client, base64Items } = assembleClient({ nodes: [`127.0.0.1:${port}`] }, systemClock, systemRandom);
   onTestFinished(() => client.close());
   const address = { host: '127.0.0.1', port };
+  const stopped = createServer().listen(0, address.host);
+  await once(stopped, 'listening');
+  const closedPort = (stopped.address() as AddressInfo).port;
+  await once(stopped.close(), 'close');
   const context: StoreContext = {
     client,
+    base64Items,
     transaction: new ShellTransaction(client),
     keys: (prefix) =>
       listKeys(
         [
-          { address: { ...address, port: 1 }, tls: null, login: null },
+          { address: { ...address, port: closedPort }, tls: null, login: null },
           { address, tls: null, login: null },
         ],
         prefix,
@@ -35,12 +45,39 @@ async function newStore() {
   };
   return {
     client,
+    port,
     run: (request: string | StoreRequest, more: Partial<StoreContext> = {}) =>
       runStoreCommand(typeof request === 'string' ? parseRequest(request) : request, { ...context, ...more }),
   };
 }
 
 describe('raftkv cli commands', () => {
+  it('read and delete each key as `keys` prints it', async () => {
+    const { run, port } = await newStore();
+    const keys = ['"a', '-a', 'a\0', 'a\n', 'a\u001b', 'a\\u001b', 'a\u202e', 'city:New York'];
+    await storeRawKeys(port, keys);
+    const { text, json } = await run('keys');
+    expect(json).toEqual(keys);
+    for (const word of text.split('\n').map(printable)) {
+      expect((await run(`get -- ${word}`)).isSuccess, word).toBe(true);
+      expect((await run(`delete -- ${word}`)).text, word).toBe('deleted');
+    }
+  });
+
+  it('read and delete a binary key in base64', async () => {
+    const { run, port } = await newStore();
+    await storeRawKeys(port, [Buffer.alloc(250, 0xff)]);
+    const [, key] = /base64: (.*)\)/.exec((await run('keys')).text) ?? [];
+    expect((await run(`get ${key} --key-base64`)).value).toEqual(Buffer.from('0'));
+    for (const line of ['get a', 'get ""', 'get "YQ== q"', `get AAAA${key}`, 'set YQ== x'])
+      await expect(run(`${line} --key-base64`), line).rejects.toThrow(UsageError);
+    await run('begin');
+    await expect(run(`delete ${key} --key-base64`)).rejects.toThrow('not allowed in a transaction');
+    await run('abort');
+    expect((await run(`delete ${key} --key-base64`)).text).toBe('deleted');
+    expect((await run('keys')).json).toEqual([]);
+  });
+
   it('show an item with its properties, and as JSON', async () => {
     const { run } = await newStore();
     expect(await run('set a hello --ttl 60')).toMatchObject({ text: 'stored', isSuccess: true });
@@ -96,7 +133,7 @@ describe('raftkv cli commands', () => {
     const { client, run } = await newStore();
     for (const key of ['b', 'user:ü', 'user:a', `'x`, 'C:\\new']) await client.set(key, '1');
     expect((await run('keys user:')).text).toBe('user:a\nuser:ü');
-    expect((await run('keys')).json).toEqual([`"'x"`, 'C:\\new', 'b', 'user:a', 'user:ü']);
+    expect((await run('keys')).json).toEqual([`'x`, 'C:\\new', 'b', 'user:a', 'user:ü']);
     expect((await run('keys missing')).text).toBe('none');
   });
 
