@@ -11,6 +11,12 @@ export function lockIdOf(uuid: string): string {
   return uuid.replace(/^\w+-(\w+)-4/, `${FIRST_GROUP}-$1-8`);
 }
 
+/** Returns what follows the id in a lock's item; empty if nothing does. */
+export function lockValueOf(itemText: string): string {
+  const space = itemText.indexOf(' ');
+  return space < 0 ? '' : itemText.slice(space + 1);
+}
+
 export function isLock(item: { readonly value: string; readonly expiresAtMs: number }): boolean {
   return Number.isFinite(item.expiresAtMs) && LOCK_VALUE.test(item.value);
 }

@@ -57,10 +57,11 @@ async function runWhileLeader(
   stopped: AbortSignal,
   clock: Clock,
 ): Promise<'finished' | 'lost'> {
-  const signal = AbortSignal.any([lock.signal, stopped]);
+  const lost = lock.signal;
+  const signal = AbortSignal.any([lost, stopped]);
   try {
     await work({ token: lock.token, signal });
-    return lock.signal.aborted ? 'lost' : 'finished';
+    return lost.aborted ? 'lost' : 'finished';
   } catch (error) {
     // Work is expected to fail when its signal is aborted.
     if (!signal.aborted) throw error;

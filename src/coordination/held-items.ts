@@ -1,25 +1,32 @@
 /**
  * Detects when the item of a lock or hold is deleted or overwritten.
  *
- * All items of a client are polled with one `getMany` on its existing connection. `follow` would react sooner, but
- * needs a connection per key, which hundreds of locks cannot afford, and nodes of version 0.1.0 do not support it.
+ * An item is polled unless a subscription shows it intact. Subscribing through a wrapper or on an older node could cost
+ * a connection per key, so there all items stay polled, with one `getMany`.
  */
+import { onAbort } from '../base/abort.ts';
 import { type Clock, repeat } from '../base/clock.ts';
+import { RaftkvError } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { closeSignalOf, internalsOf } from '../client/wrappers.ts';
+import { watchItem } from './item-watch.ts';
 
-/** Bounds how late a holder learns that its item was deleted or overwritten, at five reads per second and client. */
+/** A lock that is released sooner costs no subscription. */
+const SUBSCRIBE_DELAY_MS = 100;
+/** Bounds how late a holder without a subscription learns of a change. */
 const POLL_INTERVAL_MS = 200;
+/** A poll transfers the values, so without a subscription a larger one is checked only when it is renewed. */
+const POLLED_VALUE_BYTES_MAX = 4096;
 
 /** Four renewals per TTL leave time for retries. */
 export const renewalIntervalMs = (ttlSeconds: number): number => (ttlSeconds * 1000) / 4;
 
 interface HeldItem {
   readonly key: string;
-  readonly value: string;
-  /** Called after each poll that finds the item missing or with another value. */
+  readonly value: Buffer;
+  /** Called repeatedly while the item is missing or has another value. */
   readonly onChanged: () => void;
-  /** Called when a poll finds the client closed. This covers wrappers that have no `closeSignal`. */
   readonly onClosed: () => void;
 }
 
@@ -27,7 +34,8 @@ export class HeldItems {
   readonly #client: Client;
   readonly #clock: Clock;
   readonly #items = new Set<HeldItem>();
-  #stopPolling: () => unknown = () => {};
+  readonly #polledItems = new Set<HeldItem>();
+  #cleanups: (() => unknown)[] = [];
 
   constructor(client: Client, clock: Clock) {
     this.#client = client;
@@ -35,25 +43,55 @@ export class HeldItems {
   }
 
   /** Watches an item that this client has stored, until the returned function is called. */
-  watch(item: HeldItem): () => void {
-    if (this.#items.size === 0) this.#stopPolling = repeat(this.#clock, POLL_INTERVAL_MS, () => this.#poll());
-    this.#items.add(item);
+  watch(held: HeldItem): () => void {
+    if (this.#items.size === 0)
+      this.#cleanups = [
+        repeat(this.#clock, POLL_INTERVAL_MS, () => this.#poll([...this.#polledItems])),
+        onAbort(closeSignalOf(this.#client), () => this.#reportClosed()),
+      ];
+    this.#items.add(held);
+    this.#setPolled(held, true);
+    const stopWatching = watchItem(this.#clock, {
+      key: held.key,
+      startDelayMs: SUBSCRIBE_DELAY_MS,
+      subscribe: (signal) => internalsOf(this.#client)?.followShared(held.key, signal),
+      onItem: (item) => {
+        const isIntact = item?.value.equals(held.value) ?? false;
+        this.#setPolled(held, !isIntact);
+        if (!isIntact && item !== undefined) held.onChanged();
+      },
+    });
     return () => {
-      if (this.#items.delete(item) && this.#items.size === 0) this.#stopPolling();
+      stopWatching();
+      this.#setPolled(held, false);
+      if (this.#items.delete(held) && this.#items.size === 0) for (const cleanup of this.#cleanups) cleanup();
     };
   }
 
-  async #poll(): Promise<void> {
-    const items = this.#items;
-    // An item that is added during the read may have been stored after the read, so it waits for the next poll.
-    const polled = [...items];
+  #setPolled(held: HeldItem, isPolled: boolean): void {
+    if (isPolled && held.value.length <= POLLED_VALUE_BYTES_MAX) this.#polledItems.add(held);
+    else this.#polledItems.delete(held);
+  }
+
+  /** Ignores an unreachable cluster, which each holder notices when it renews. */
+  async #poll(items: readonly HeldItem[]): Promise<void> {
+    const [first] = items;
+    if (first === undefined) return;
     try {
-      const values = await this.#client.getMany(polled.map(({ key }) => key));
-      for (const item of polled) if (items.has(item) && values.get(item.key) !== item.value) item.onChanged();
+      const values = await this.#client.getMany(items.map(({ key }) => key));
+      for (const held of items)
+        if (this.#items.has(held) && values.get(held.key) !== held.value.toString()) held.onChanged();
     } catch (error) {
-      // Other errors are ignored. If the cluster is unreachable, the holder of each lock or ephemeral key finds out
-      // when its own TTL renewal fails.
-      if (error instanceof ClientClosed) for (const item of items) item.onClosed();
+      // A wrapper may have no `closeSignal`.
+      if (error instanceof ClientClosed) this.#reportClosed();
+      if (!(error instanceof RaftkvError && error.code === 'ACCESS_REFUSED')) return;
+      // One denied key fails the whole read. Find it, and leave it out until its next attempt to subscribe.
+      if (items.length === 1) this.#setPolled(first, false);
+      else await Promise.all(items.map((held) => this.#poll([held])));
     }
+  }
+
+  #reportClosed(): void {
+    for (const held of this.#items) held.onClosed();
   }
 }

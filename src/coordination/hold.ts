@@ -6,12 +6,10 @@
  * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
  */
 
-import { onAbort } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Item } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { renewItem } from '../client/wrappers.ts';
+import { createItem, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
@@ -26,8 +24,6 @@ export interface Hold {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** Watching reads the value several times per second, so a larger value is checked only when it is renewed. */
-const WATCHED_VALUE_BYTES_MAX = 4096;
 /** The delay after a failed renewal. It is short, so that an item that expired in an outage returns promptly. */
 const RETRY_DELAY_MS = 250;
 
@@ -50,7 +46,7 @@ class HoldLease {
   readonly #key: string;
   readonly #value: Buffer;
   readonly #ttlSeconds: number;
-  /** The cas unique of this holder's last write; null if it is unknown. */
+  /** The cas unique of this holder's last write; null once the item is known to be someone else's. */
   #lastWrittenCas: string | null = null;
   /** The functions that stop the background work; null while it is not running. */
   #cleanups: (() => unknown)[] | null = null;
@@ -71,10 +67,10 @@ class HoldLease {
     if (closeSignal.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
     const onClosed = () => this.#markLost('the client was closed');
-    this.#cleanups = [repeat(clock, renewalIntervalMs(this.#ttlSeconds), renew), onAbort(closeSignal, onClosed)];
-    if (this.#value.length > WATCHED_VALUE_BYTES_MAX) return;
-    const item = { key: this.#key, value: this.#value.toString(), onChanged: renew, onClosed };
-    this.#cleanups.push(heldItems.watch(item));
+    this.#cleanups = [
+      repeat(clock, renewalIntervalMs(this.#ttlSeconds), renew),
+      heldItems.watch({ key: this.#key, value: this.#value, onChanged: renew, onClosed }),
+    ];
   }
 
   async release(): Promise<void> {
@@ -84,13 +80,9 @@ class HoldLease {
     if (this.#lastWrittenCas !== null) await this.#context.client.delete(this.#key, this.#lastWrittenCas);
   }
 
-  /** Stores the value, and learns its cas unique from a pipelined read. */
   async #write(command: 'set' | 'add'): Promise<void> {
-    const [result, item] = await Promise.all([
-      this.#context.client[command](this.#key, this.#value.toString(), { ttlSeconds: this.#ttlSeconds }),
-      this.#context.client.getItem(this.#key),
-    ]);
-    if (result !== false && item?.value.equals(this.#value)) this.#lastWrittenCas = item.unique;
+    const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds };
+    this.#lastWrittenCas = await createItem(this.#context.client, this.#key, item);
   }
 
   #renewOnce(): Promise<void> {
@@ -104,25 +96,22 @@ class HoldLease {
   }
 
   async #renew(): Promise<void> {
+    const { client } = this.#context;
+    if (this.#lastWrittenCas !== null) {
+      const own = { value: this.#value, unique: this.#lastWrittenCas, flags: 0 };
+      this.#lastWrittenCas = await renewItem(client, this.#key, own, this.#ttlSeconds);
+    }
     // Repeats if the item changes or expires between the read and the write.
-    while (this.#cleanups !== null) {
-      const item = await this.#context.client.getItem(this.#key);
+    while (this.#lastWrittenCas === null && this.#cleanups !== null) {
+      const item = await client.getItem(this.#key);
       if (this.#cleanups === null) return;
       if (item === null) return this.#write('add');
       if (!item.value.equals(this.#value)) return this.#markLost('it was overwritten with a different value');
-      if (await this.#extendTtl(item)) return;
+      // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
+      // allows one second for rounding.
+      if (item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return;
+      if ((await renewItem(client, this.#key, item, this.#ttlSeconds)) !== null) return;
     }
-  }
-
-  /** Returns false if the item has changed since it was read. */
-  async #extendTtl(item: Item): Promise<boolean> {
-    const isOwner = item.unique === this.#lastWrittenCas;
-    // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
-    // allows one second for rounding.
-    if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return true;
-    const unique = await renewItem(this.#context.client, this.#key, item, this.#ttlSeconds);
-    if (isOwner && unique !== null) this.#lastWrittenCas = unique;
-    return unique !== null;
   }
 
   #handleRenewalError(error: unknown): void {

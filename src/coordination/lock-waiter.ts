@@ -2,27 +2,28 @@
  * Waiting for a lock, at a constant number of writes per waiter.
  *
  * The calls of one client queue locally, so only one of them at a time competes in the cluster or holds the lock. The
- * competing calls of different clients take tickets (`tickets.ts`). A waiter whose turn has not come only reads.
+ * competing calls of different clients take tickets (`tickets.ts`). Each follows the lock and its queue, and
+ * writes again only when its turn has come.
  */
 
-import { onAbort, pause, unlessAborted, withAnySignal } from '../base/abort.ts';
+import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
+import { RaftkvError } from '../base/errors.ts';
+import { checkKey } from '../client/arguments.ts';
 import { TurnQueue } from '../client/turn-queue.ts';
+import { WRITE_REFUSED_DISK_FULL } from '../memcached/reply-texts.ts';
 import type { Context } from './context.ts';
-import { ItemWatch } from './item-watch.ts';
-import { type Lock, type LockOptions, type LockRequest, takeLock } from './lock.ts';
-import { advanceQueue, joinQueue, readQueue, type TicketQueue } from './tickets.ts';
+import { type Lock, type LockLease, type LockOptions, type LockRequest, lockOf, takeLease } from './lock.ts';
+import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
+import * as tickets from './tickets.ts';
 
 export interface WaitOptions extends LockOptions {
   /** Aborts the wait. */
   readonly signal?: AbortSignal;
 }
 
-/** How long the next ticket gets to take a free lock before it is skipped: this time, or these many round trips. */
-const TICKET_TIMEOUT_MS_MIN = 100;
+/** Taking a lock that has become free needs up to two round trips. The rest is a margin. */
 const TICKET_TIMEOUT_ROUND_TRIPS = 4;
-/** While the lock is free, a waiter polls after this time per ticket ahead of it. It is about one handoff. */
-const POLL_MS_PER_TICKET = 5;
 /** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
 const RELEASE_GRACE_MS = 500;
 
@@ -38,6 +39,8 @@ export async function waitForLock(
   options: WaitOptions & LockRequest,
 ): Promise<Lock> {
   options.signal?.throwIfAborted();
+  // Other rules are left to the client, because a wrapper may rewrite keys.
+  if (typeof key !== 'string') checkKey(key, '');
   const { contenders } = context;
   const contender = contenders.get(key) ?? new Contender(context, key, () => contenders.delete(key));
   contenders.set(key, contender);
@@ -58,15 +61,21 @@ class Contender {
   readonly #localCallQueue: TurnQueue;
   /** Rejects the queued calls when the competing call fails. Otherwise they would time out one after another. */
   #failureController = new AbortController();
-  /** Both are passed on from call to call, so that an aborted call leaves no unused ticket. 0 means no ticket. */
+  /** Passed on from call to call, so that an aborted call leaves no unused ticket. 0 means no ticket. */
   #ticketNumber = 0;
-  #watch: ItemWatch | null = null;
+  /** This client's request for a longer ticket timeout. */
+  #timeoutRequest: { readonly timeoutMs: number; readonly unique: string } | null = null;
+  /** Null while the lock is not known to be contended. */
+  #watch: LockWatch | null = null;
+  /** The writes with which the holder leaves the queue. Only its release waits for them. */
+  #leavingQueue: Promise<unknown> | undefined;
 
   constructor(context: Context, key: string, onIdle: () => void) {
     this.#context = context;
     this.#key = key;
     this.#localCallQueue = new TurnQueue(() => {
       this.#stopWatching();
+      this.#withdrawTimeoutRequest();
       onIdle();
     });
   }
@@ -90,17 +99,19 @@ class Contender {
     );
   }
 
-  #keepTurnWhileHeld(lock: Lock): Lock {
-    // A leader may hold its lock for days, and needs no subscription meanwhile.
+  #keepTurnWhileHeld(lease: LockLease): Lock {
+    // A leader may hold its lock for days, and need not follow the queue meanwhile.
     if (!this.#localCallQueue.hasWaiters) this.#stopWatching();
     let hasTurn = true;
     const leave = () => {
       if (hasTurn) this.#localCallQueue.leave();
       hasTurn = false;
     };
-    onAbort(lock.signal, leave);
-    const release = () => lock.release().finally(leave);
-    return { ...lock, release, [Symbol.asyncDispose]: release };
+    lease.onLost = leave;
+    if (!lease.isHeld()) leave();
+    return lockOf(lease, async () => {
+      if (await lease.release().finally(leave)) await this.#leavingQueue;
+    });
   }
 
   #stopWatching(): void {
@@ -108,83 +119,126 @@ class Contender {
     this.#watch = null;
   }
 
-  async #competeForLock(request: LockRequest, signal: AbortSignal): Promise<Lock> {
-    const { client, clock } = this.#context;
-    /** When this waiter first saw the lock free at the current position of the queue. */
-    let free: { readonly served: number; readonly sinceMs: number } | null = null;
+  async #competeForLock(request: LockRequest, signal: AbortSignal): Promise<LockLease> {
+    if (this.#watch === null) {
+      const lease = await this.#take(request, signal, tickets.queueKeyOf(this.#key)).catch(ignoreRejectedWrite);
+      if (lease !== null) return lease;
+    }
     for (;;) {
-      signal.throwIfAborted();
+      const queue = await this.#awaitTurn(request, signal);
+      const lease = await this.#take(request, signal);
+      if (lease === null) continue;
+      if (this.#ticketNumber === 0) this.#stopWatching();
+      // If this fails, the next waiter skips the ticket after a delay.
+      const advancing = tickets.advanceQueue(this.#context.client, this.#key, queue, this.#ticketNumber);
+      this.#leavingQueue = advancing.catch(() => {});
+      this.#ticketNumber = 0;
+      this.#withdrawTimeoutRequest();
+      return lease;
+    }
+  }
+
+  /** Resolves when the lock is free, and the tickets ahead have been served or have timed out. */
+  async #awaitTurn(request: LockRequest, signal: AbortSignal): Promise<tickets.TicketQueue> {
+    const { client, clock } = this.#context;
+    /** Since when the lock has been free at the current position of the queue. */
+    let free: { readonly served: number; readonly sinceMs: number; timeoutMs: number } | null = null;
+    let state: LockState | null = null;
+    for (;;) {
       const startMs = clock.monotonicMs();
-      const { isHeld, queue } = await unlessAborted(this.#readLockAndJoinQueue(signal), signal);
-      if (isHeld) {
-        free = null;
-        this.#watch ??= new ItemWatch(client, this.#key, clock);
-        await this.#watch.wait(signal);
-        continue;
+      if (state === null || !this.#hasTicket(state.queue))
+        state = await unlessAborted(this.#readAndJoinQueue(request, signal), signal);
+      const { isHeld, queue, isConfirmed } = state;
+      let remainingMs = Number.POSITIVE_INFINITY;
+      if (isHeld) free = null;
+      else {
+        const ahead = this.#ticketNumber - queue.served - 1;
+        if (ahead <= 0) return queue;
+        if (free === null || free.served !== queue.served)
+          free = { served: queue.served, sinceMs: clock.monotonicMs(), timeoutMs: tickets.TICKET_TIMEOUT_MS };
+        // Only a read that started after the timeout proves that the tickets ahead have missed it.
+        if (isConfirmed && startMs >= skipTimeMs(free, ahead)) {
+          free.timeoutMs = await unlessAborted(tickets.readTicketTimeoutMs(client, this.#key), signal);
+          if (startMs >= skipTimeMs(free, ahead)) return queue;
+        }
+        remainingMs = Math.max(0, skipTimeMs(free, ahead) - clock.monotonicMs());
       }
-      const nowMs = clock.monotonicMs();
-      if (free === null || free.served !== queue.served) free = { served: queue.served, sinceMs: nowMs };
-      const ahead = this.#hasTicket(queue) ? this.#ticketNumber - queue.served - 1 : 0;
-      const remainingMs = delayBeforeSkippingTicketMs(ahead, nowMs - startMs) - (nowMs - free.sinceMs);
-      if (remainingMs > 0) {
-        await pause(Math.min(remainingMs, ahead * POLL_MS_PER_TICKET), signal, clock);
-        continue;
-      }
-      const lock = await this.#takeUnlessAborted(request, queue, signal);
-      if (lock !== null) return lock;
+      this.#watch ??= new LockWatch(this.#context, this.#key);
+      state = await this.#watch.next(state, remainingMs, signal);
     }
   }
 
   /** Reads the lock and its queue, and takes a ticket if this client has to wait and has none. */
-  async #readLockAndJoinQueue(signal: AbortSignal): Promise<{ readonly isHeld: boolean; readonly queue: TicketQueue }> {
-    const [item, queue] = await Promise.all([
-      this.#context.client.getItem(this.#key),
-      readQueue(this.#context.client, this.#key),
-    ]);
-    const isHeld = item !== null;
-    if (this.#hasTicket(queue) || signal.aborted) return { isHeld, queue };
-    const mustWait = isHeld || queue.issued > queue.served;
+  async #readAndJoinQueue({ ttlSeconds }: LockRequest, signal: AbortSignal): Promise<LockState> {
+    const { client, clock } = this.#context;
+    const startMs = clock.monotonicMs();
+    const state = await readLockState(this.#context, this.#key);
+    signal.throwIfAborted();
+    tickets.renewQueue(client, this.#key, state.queue).catch(() => {});
+    if (this.#hasTicket(state.queue)) return state;
+    const missedMs = this.#ticketNumber === 0 ? 0 : (this.#timeoutRequest?.timeoutMs ?? tickets.TICKET_TIMEOUT_MS);
+    const mustWait = state.isHeld || state.queue.issued > state.queue.served;
+    const readMs = clock.monotonicMs();
     // Without a ticket, for example because the store is full, a waiter tries whenever the lock is free.
-    const joined = mustWait ? await joinQueue(this.#context.client, this.#key).catch(() => null) : null;
-    this.#ticketNumber = joined?.issued ?? 0;
-    return { isHeld, queue: joined ?? queue };
+    const queue = mustWait ? await tickets.joinQueue(client, this.#key, state.queue).catch(() => null) : null;
+    this.#ticketNumber = queue?.issued ?? 0;
+    if (queue === null) return state;
+    // The shorter one, because the other may have waited for a connection or an election.
+    const roundTripMs = Math.min(readMs - startMs, clock.monotonicMs() - readMs);
+    // Doubling gives a skipped waiter its turn whatever delays it. One that needs longer could not keep the lock.
+    const timeoutMs = Math.min(Math.max(TICKET_TIMEOUT_ROUND_TRIPS * roundTripMs, 2 * missedMs), ttlSeconds * 1000);
+    if (timeoutMs > tickets.TICKET_TIMEOUT_MS) await this.#requestTimeout(timeoutMs).catch(() => {});
+    if (signal.aborted) this.#withdrawTimeoutRequest();
+    return { ...state, queue, isConfirmed: false };
   }
 
   /** False if the ticket was skipped, or the queue has expired or restarted. */
-  #hasTicket({ served, issued }: TicketQueue): boolean {
+  #hasTicket({ served, issued }: tickets.TicketQueue): boolean {
     return served < this.#ticketNumber && this.#ticketNumber <= issued;
   }
 
-  async #takeUnlessAborted(request: LockRequest, queue: TicketQueue, signal: AbortSignal): Promise<Lock | null> {
-    const taking = this.#tryTakeLock(request, queue);
+  async #requestTimeout(timeoutMs: number): Promise<void> {
+    const { client } = this.#context;
+    const longestMs = Math.max(timeoutMs, await tickets.readTicketTimeoutMs(client, this.#key));
+    const unique = await tickets.requestTicketTimeout(client, this.#key, longestMs);
+    if (unique !== null) this.#timeoutRequest = { timeoutMs, unique };
+  }
+
+  #withdrawTimeoutRequest(): void {
+    if (this.#timeoutRequest === null) return;
+    this.#context.client.delete(tickets.timeoutKeyOf(this.#key), this.#timeoutRequest.unique).catch(() => {});
+    this.#timeoutRequest = null;
+  }
+
+  async #take(request: LockRequest, signal: AbortSignal, unlessExists?: string): Promise<LockLease | null> {
+    signal.throwIfAborted();
+    const taking = takeLease(this.#context, this.#key, request, unlessExists);
     try {
-      const lock = await unlessAborted(taking, signal);
+      const lease = await unlessAborted(taking, signal);
       signal.throwIfAborted();
-      return lock;
+      return lease;
     } catch (error) {
       // After an abort, the write in flight may still take the lock.
-      const released = taking.then((lock) => lock?.release());
+      const released = taking.then((lease) => lease?.release());
       await awaitRelease(released, signal, this.#context.clock);
       throw error;
     }
   }
+}
 
-  async #tryTakeLock(request: LockRequest, queue: TicketQueue): Promise<Lock | null> {
-    const lock = await takeLock(this.#context, this.#key, request);
-    if (lock === null) return null;
-    // If this fails, the next waiter skips the ticket after a delay.
-    if (this.#hasTicket(queue))
-      await advanceQueue(this.#context.client, this.#key, queue, this.#ticketNumber).catch(() => {});
-    this.#ticketNumber = 0;
-    return lock.signal.aborted ? null : lock;
-  }
+/** A caller can wait for a held lock although the store or disk is full, or the queue's key is too long. */
+function ignoreRejectedWrite(error: unknown): null {
+  if (!(error instanceof RaftkvError)) throw error;
+  if (['REQUEST_REFUSED', 'REQUEST_INVALID'].includes(error.code) || error.message.includes(WRITE_REFUSED_DISK_FULL))
+    return null;
+  throw error;
 }
 
 /**
- * How long the lock must stay free before a waiter skips the tickets ahead of it, whose owners may have died or given
- * up. The delay grows with the position, so that the first live waiter wins, but only logarithmically, so that
- * hundreds of abandoned tickets delay the lock by less than a second.
+ * When a waiter skips the tickets ahead of it, whose owners may have died or given up. The delay grows with the
+ * position, so that the first live waiter wins, but only logarithmically, so that hundreds of abandoned tickets delay
+ * the lock by less than a second.
  */
-function delayBeforeSkippingTicketMs(ticketsAhead: number, roundTripMs: number): number {
-  return Math.max(TICKET_TIMEOUT_MS_MIN, TICKET_TIMEOUT_ROUND_TRIPS * roundTripMs) * Math.log2(1 + ticketsAhead);
+function skipTimeMs(free: { readonly sinceMs: number; readonly timeoutMs: number }, ticketsAhead: number): number {
+  return free.sinceMs + free.timeoutMs * Math.log2(1 + ticketsAhead);
 }

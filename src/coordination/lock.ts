@@ -3,16 +3,14 @@
  * renewed. Its cas unique at creation is the fencing token, because cas uniques increase with every write.
  */
 import { randomUUID } from 'node:crypto';
-import { onAbort } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
-import type { Client, Item } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { renewItem } from '../client/wrappers.ts';
+import { createItem, deleteIfValue, readUniqueOf, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { renewalIntervalMs } from './held-items.ts';
-import { awaitHandoff, readQueueItem } from './tickets.ts';
+import { awaitHandoff, readQueue } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. */
 export interface Lock {
@@ -23,12 +21,14 @@ export interface Lock {
    */
   readonly token: bigint;
   /**
-   * Aborted when the lock is lost: before it expires if it cannot be renewed, about 200 ms after its key was deleted,
-   * overwritten or flushed, or when the client is closed. Stop the work that the lock protects.
+   * Aborted when the lock is lost: before it expires if it cannot be renewed, within about 200 ms if its key is
+   * deleted, overwritten or flushed, when the client is closed, and at the latest when `release` finds it gone. Stop
+   * the work that the lock protects.
    */
   readonly signal: AbortSignal;
   /**
-   * Releases the lock. If other clients are waiting, resolves when one has taken it, or after half a second.
+   * Releases the lock. Resolves at once if it is lost. After `tryLock`, waits up to half a second for a waiting client
+   * to take over.
    * @throws RaftkvError as `Client` does
    */
   release(): Promise<void>;
@@ -49,99 +49,128 @@ export interface LockRequest extends LockOptions {
 
 /** The holder gives up after this fraction of the TTL, to allow for clock drift between it and the nodes. */
 const SAFE_TTL_FRACTION = 0.9;
+const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
-/** Returns null if the lock is held by someone else. */
+/** Implements `tryLock`. */
 export async function takeLock(context: Context, key: string, request: LockRequest): Promise<Lock | null> {
-  const { client, clock, closeSignal } = context;
-  const { ttlSeconds, value } = request;
-  const startMs = clock.monotonicMs();
+  const lease = await takeLease(context, key, request);
+  if (lease === null) return null;
+  // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
+  return lockOf(lease, async () => {
+    const reading = lease.isHeld() ? readQueue(context.client, key) : null;
+    const queue = (await lease.release()) ? await reading : null;
+    if (queue?.item) await awaitHandoff(context, key, queue.item.unique).catch(() => {});
+  });
+}
+
+/** Returns null if someone else holds the lock. See `createItem` for `unlessExists`. */
+export async function takeLease(
+  context: Context,
+  key: string,
+  { ttlSeconds, value: label }: LockRequest,
+  unlessExists?: string,
+): Promise<LockLease | null> {
+  const sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
-  const item = await addLockItem(client, key, value ? `${id} ${value}` : id, ttlSeconds);
-  if (item === null) return null;
-  if (clock.monotonicMs() - startMs >= ttlSeconds * 1000 * SAFE_TTL_FRACTION) {
-    await deleteLockItem(client, key, item);
-    return null;
-  }
-  if (closeSignal.aborted) throw new ClientClosed();
-  const lease = new LockLease(context, key, item, ttlSeconds, startMs);
-  const release = () => lease.release();
-  return { token: BigInt(item.unique), signal: lease.signal, release, [Symbol.asyncDispose]: release };
+  const value = Buffer.from(label ? `${id} ${label}` : id);
+  const unique = await createItem(context.client, key, { command: 'add', value, ttlSeconds, unlessExists });
+  if (unique === null) return null;
+  if (context.closeSignal.aborted) throw new ClientClosed();
+  const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
+  if (lease.isHeld()) return lease;
+  await context.client.delete(key, unique);
+  return null;
 }
 
-/** Returns the `value` of the request with which the lock was taken; empty if it had none. */
-export function lockValueOf(itemText: string): string {
-  const space = itemText.indexOf(' ');
-  return space < 0 ? '' : itemText.slice(space + 1);
+export function lockOf(lease: LockLease, release: () => Promise<void>): Lock {
+  return {
+    token: lease.token,
+    get signal() {
+      return lease.signal;
+    },
+    release,
+    [Symbol.asyncDispose]: release,
+  };
 }
 
-async function addLockItem(client: Client, key: string, text: string, ttlSeconds: number): Promise<Item | null> {
-  // The read is pipelined after the write, which saves a round trip.
-  const [added, read] = await Promise.allSettled([client.add(key, text, { ttlSeconds }), client.getItem(key)]);
-  if (added.status === 'fulfilled' && !added.value) return null;
-  if (added.status === 'rejected' && !(added.reason instanceof RaftkvError && added.reason.code === 'OUTCOME_UNKNOWN'))
-    throw added.reason;
-  // If an `add` with an unknown outcome takes effect only after this read, the lock has no holder until it expires.
-  const item = added.status === 'fulfilled' && read.status === 'fulfilled' ? read.value : await client.getItem(key);
-  return item?.value.equals(Buffer.from(text)) ? item : null;
-}
-
-/** Returns whether the lock still belonged to the holder that created `item`. */
-async function deleteLockItem(client: Client, key: string, item: Item): Promise<boolean> {
-  if (await client.delete(key, item.unique)) return true;
-  // The cas unique changes if a renewal has to rewrite the item.
-  for (let current = await client.getItem(key); current?.value.equals(item.value); current = await client.getItem(key))
-    if (await client.delete(key, current.unique)) return true;
-  return false;
+interface LockItem extends LockOptions {
+  readonly value: Buffer;
+  readonly flags: number;
+  /** Changes if a renewal has to rewrite the item. */
+  unique: string;
 }
 
 /** Renews and watches a lock from when it is taken until it is released or lost. */
-class LockLease {
+export class LockLease {
+  readonly token: bigint;
+  onLost = () => {};
   readonly #lostController = new AbortController();
-  readonly signal: AbortSignal = this.#lostController.signal;
   readonly #context: Context;
   readonly #key: string;
-  readonly #item: Item;
-  readonly #ttlSeconds: number;
-  /** The functions that stop the background work; null once it is stopped. */
-  #cleanups: (() => unknown)[] | null;
+  readonly #item: LockItem;
+  readonly #cleanups: (() => unknown)[];
+  #state: 'held' | 'released' | 'lost' = 'held';
+  #deadlineMs = 0;
   #cancelDeadline = () => {};
   #renewalError: unknown;
 
-  constructor(context: Context, key: string, item: Item, ttlSeconds: number, takenMs: number) {
+  constructor(context: Context, key: string, item: LockItem, sentMs: number) {
+    this.token = BigInt(item.unique);
     this.#context = context;
     this.#key = key;
     this.#item = item;
-    this.#ttlSeconds = ttlSeconds;
-    const onChanged = () => this.#handleChanged();
+    const onChanged = () => this.#markLost(ITEM_CHANGED);
     const onClosed = () => this.#markLost('the client was closed');
-    this.#setDeadline(takenMs);
+    this.#setDeadline(sentMs);
     this.#cleanups = [
-      repeat(context.clock, renewalIntervalMs(ttlSeconds), () => this.#renew()),
-      context.heldItems.watch({ key, value: item.value.toString(), onChanged, onClosed }),
-      onAbort(context.closeSignal, onClosed),
+      repeat(context.clock, renewalIntervalMs(item.ttlSeconds), () => this.#renew()),
+      context.heldItems.watch({ key, value: item.value, onChanged, onClosed }),
     ];
   }
 
-  /** Need not wait for a renewal in flight, which is conditional and so cannot bring the item back. */
-  async release(): Promise<void> {
-    this.#stopBackgroundWork();
-    const [wasHeld, queueItem] = await Promise.all([
-      deleteLockItem(this.#context.client, this.#key, this.#item),
-      readQueueItem(this.#context.client, this.#key),
-    ]);
-    // The lock is free even if the handoff fails.
-    if (wasHeld && queueItem !== null) await awaitHandoff(this.#context, this.#key, queueItem).catch(() => {});
+  get signal(): AbortSignal {
+    this.#checkDeadline();
+    return this.#lostController.signal;
+  }
+
+  isHeld(): boolean {
+    this.#checkDeadline();
+    return this.#state === 'held';
+  }
+
+  /** Returns whether it freed the lock. A renewal in flight is conditional, and so cannot bring the item back. */
+  async release(): Promise<boolean> {
+    const wasHeld = this.isHeld();
+    if (wasHeld) this.#end('released');
+    const deletion = this.#deleteItem();
+    if (this.#state === 'lost' && !this.#context.closeSignal.aborted) {
+      // The item may still exist, but an error from an unreachable cluster would hide the LOCK_LOST.
+      deletion.catch(() => {});
+      return false;
+    }
+    const isDeleted = await deletion;
+    if (wasHeld && !isDeleted) this.#markLost(ITEM_CHANGED);
+    return isDeleted;
+  }
+
+  async #deleteItem(): Promise<boolean> {
+    const { client } = this.#context;
+    return (await client.delete(this.#key, this.#item.unique)) || deleteIfValue(client, this.#key, this.#item.value);
   }
 
   async #renew(): Promise<void> {
-    const startMs = this.#context.clock.monotonicMs();
+    const { client, clock } = this.#context;
+    const sentMs = clock.monotonicMs();
     try {
-      const current = await this.#context.client.getItem(this.#key);
-      if (!current?.value.equals(this.#item.value)) return this.#handleChanged();
-      if (this.#cleanups === null) return;
-      const unique = await renewItem(this.#context.client, this.#key, current, this.#ttlSeconds);
+      const renewed = await renewItem(client, this.#key, this.#item, this.#item.ttlSeconds);
+      // An earlier rewrite may have taken effect although it reported an error.
+      const unique = renewed ?? (await readUniqueOf(client, this.#key, this.#item.value));
       this.#renewalError = undefined;
-      if (unique !== null && this.#cleanups !== null) this.#setDeadline(startMs);
+      if (this.#state !== 'held') return;
+      if (unique === null) return this.#markLost(ITEM_CHANGED);
+      this.#item.unique = unique;
+      if (renewed === null) return this.#renew();
+      this.#setDeadline(sentMs);
     } catch (error) {
       // The next renewal may succeed. If none does, this error is the cause of the loss.
       this.#renewalError = error;
@@ -150,27 +179,31 @@ class LockLease {
 
   /** The write was sent after `sentMs`, so the item cannot expire before `sentMs` plus its TTL. */
   #setDeadline(sentMs: number): void {
+    const { clock } = this.#context;
     this.#cancelDeadline();
-    const remainingMs = sentMs + this.#ttlSeconds * 1000 * SAFE_TTL_FRACTION - this.#context.clock.monotonicMs();
-    this.#cancelDeadline = this.#context.clock.after(Math.max(0, remainingMs), () =>
-      this.#markLost(`it could not be renewed within ${this.#ttlSeconds} s`),
-    );
+    this.#deadlineMs = sentMs + this.#item.ttlSeconds * 1000 * SAFE_TTL_FRACTION;
+    this.#cancelDeadline = clock.after(Math.max(0, this.#deadlineMs - clock.monotonicMs()), () => this.#expire());
   }
 
-  #handleChanged(): void {
-    this.#markLost('its item was deleted, overwritten or has expired');
+  /** The deadline's timer cannot fire during the application's synchronous work. */
+  #checkDeadline(): void {
+    if (this.#state === 'held' && this.#context.clock.monotonicMs() >= this.#deadlineMs) this.#expire();
+  }
+
+  #expire(): void {
+    this.#markLost(`it could not be renewed within ${this.#item.ttlSeconds} s`);
   }
 
   #markLost(reason: string): void {
-    if (this.#cleanups === null) return;
-    this.#stopBackgroundWork();
+    this.#end('lost');
     const message = `the lock ${previewValue(this.#key)} is lost: ${reason}`;
     this.#lostController.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
+    this.onLost();
   }
 
-  #stopBackgroundWork(): void {
+  #end(state: 'released' | 'lost'): void {
+    this.#state = state;
     this.#cancelDeadline();
-    for (const cleanup of this.#cleanups ?? []) cleanup();
-    this.#cleanups = null;
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
 }

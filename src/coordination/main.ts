@@ -4,6 +4,7 @@
  */
 import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { lockValueOf } from '../base/lock-id.ts';
 import type { Client } from '../client/api.ts';
 import {
   asRequired,
@@ -19,12 +20,12 @@ import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
-import { type Lock, type LockOptions, lockValueOf, takeLock } from './lock.ts';
+import { type Lock, type LockOptions, takeLock } from './lock.ts';
 import { type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
 
 export type { Counter, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
-/** The leader reads its own value several times per second. */
+/** The value is sent to every candidate, and a leader without a subscription polls it. */
 const LEADER_VALUE_BYTES_MAX = 1024;
 
 const HOLD_OPTION_RULES: OptionRules<LockOptions> = { ttlSeconds: asRequired(SECONDS_RULE) };

@@ -54,8 +54,6 @@ describe('a client that waits for a lock', () => {
       released.push(held.release());
       held = await waiting;
     }
-    await time.until(() => time.scheduled.filter((delayMs) => delayMs === HANDOFF_POLL_MS).length === 2);
-    time.advance(HANDOFF_POLL_MS);
     await Promise.all(released);
     await held.release();
   });
@@ -74,22 +72,18 @@ describe('a client that waits for a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('yields to other clients in turn, for as long as nobody takes the lock', async () => {
+  it('delays the release of a tryLock by half a second if it has given up', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
-    const first = await lock(asAnotherClient(store), 'job', TTL);
-    const waiting = waitForLock(store, 'job', TTL, time.clock);
-    await time.until(() => time.scheduled.includes(POLL_MS));
-    const released = first.release();
-    const second = await waiting;
-    await released;
+    const held = await takeLock(store, 'job', TTL, time.clock);
     await joinQueue(store, 'job');
-    const releasedAgain = second.release();
+    const released = held?.release();
     for (let pauseMs = HANDOFF_POLL_MS; pauseMs <= 256; pauseMs *= 2) {
       await time.until(() => time.scheduled.includes(pauseMs));
       time.advance(pauseMs);
     }
-    await releasedAgain;
+    await released;
+    expect(await store.get('job.waiting')).toBeNull();
   });
 
   it('keeps waiting although the store accepts no writes', async () => {

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
@@ -76,8 +77,37 @@ describe.each([
 });
 
 describe('the locks of a client', () => {
-  it('share one read per poll and open no connection, and only the changed one is lost', async () => {
+  it('share one connection for their subscriptions, and then notice a change without polling', async () => {
     const { store, time, send, poll } = await newHolder();
+    const getMany = vi.spyOn(store, 'getMany');
+    const locks = await Promise.all(['job', 'job:1', 'job:2'].map((key) => takeLock(store, key, TTL, time.clock)));
+    time.advance(100);
+    // Responses on a connection are in order, so the earlier subscriptions have started too.
+    await (await store.follow('last', { exact: true })).current();
+    await poll();
+    await send(DELETE);
+    await aborted(locks[0]?.signal);
+    expect(locks.map((lock) => lock?.signal.aborted)).toEqual([true, false, false]);
+    expect(getMany).not.toHaveBeenCalled();
+    // Writes, subscriptions, and the connection that sends this query.
+    expect(await send('stats\r\n', 'END\r\n')).toContain('STAT total_connections 3\r\n');
+  });
+
+  it('notice a change although another held key may no longer be read', async () => {
+    const { store, time, send, poll } = await newHolder();
+    const getMany: Client['getMany'] = (keys) =>
+      [...keys].includes('revoked') ? Promise.reject(new RaftkvError('ACCESS_REFUSED', 'denied')) : store.getMany(keys);
+    const confined = { ...store, getMany };
+    await holdItem(confined, 'revoked', 'here', TTL, time.clock);
+    const lock = await takeLock(confined, 'job', TTL, time.clock);
+    await send(DELETE);
+    await poll();
+    expect(lock?.signal.aborted).toBe(true);
+  });
+
+  it('share one read per poll through a wrapper, and only the changed one is lost', async () => {
+    const { store: original, time, send, poll } = await newHolder();
+    const store = { ...original };
     const getMany = vi.spyOn(store, 'getMany');
     const keys = ['job', ...Array.from({ length: 300 }, (_, i) => `job:${i}`)];
     const locks = await Promise.all(keys.map((key) => takeLock(store, key, TTL, time.clock)));
@@ -145,9 +175,11 @@ describe('the item of a hold', () => {
   });
 
   it('is not polled if its value is large', async () => {
-    const { store, time } = await newHolder();
+    const { store, time, poll } = await newHolder();
+    const getMany = vi.spyOn(store, 'getMany');
     const held = await holdItem(store, 'job', 'x'.repeat(4097), TTL, time.clock);
-    expect(time.scheduled).not.toContain(POLL_MS);
+    await poll();
+    expect(getMany).not.toHaveBeenCalled();
     await held.release();
   });
 });

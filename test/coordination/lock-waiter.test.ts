@@ -3,7 +3,7 @@ import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
 import { lock, tryLock } from '../../src/coordination/main.ts';
-import { joinQueue, readQueue } from '../../src/coordination/tickets.ts';
+import { advanceQueue, joinQueue, readQueue } from '../../src/coordination/tickets.ts';
 import { newStore } from '../client/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { waitForLock } from './support.ts';
@@ -28,8 +28,95 @@ async function contend(clients: readonly Client[], perClient: number): Promise<b
   return tokens;
 }
 
+async function queueLength(store: Client): Promise<number> {
+  const { issued, served } = await readQueue(store, 'job');
+  return issued - served;
+}
+
+describe('a slow waiter', () => {
+  /** Frees the lock, and checks that a later client still leaves it to the queue after `ms`. */
+  async function expectPatience(store: Client, ms: number): Promise<void> {
+    await store.delete('job');
+    const time = createManualClock();
+    const get = vi.fn(store.get);
+    const rival = waitForLock({ ...store, get }, 'job', TTL, time.clock).then(() => 'overtook');
+    await time.until(() => time.scheduled.includes(100));
+    time.advance(ms);
+    const waitsAgain = time.until(() => get.mock.calls.length > 0).then(() => 'waits');
+    expect(await Promise.race([rival, waitsAgain])).toBe('waits');
+    expect(await store.get('job')).toBeNull();
+  }
+
+  /** A waiter without subscriptions, which reacts only when its clock advances. */
+  async function newSlowWaiter(roundTripMs: number) {
+    const { store, advance } = await newStore();
+    await store.set('job', 'held');
+    const time = createManualClock();
+    const slow: Client = {
+      ...store,
+      follow: () => new Promise(() => {}),
+      getItem: (key) => store.getItem(key).finally(() => key === 'job' && time.advance(roundTripMs)),
+      incr: (...args) => store.incr(...args).finally(() => time.advance(roundTripMs)),
+    };
+    const waiting = waitForLock(slow, 'job', TTL, time.clock);
+    const isIdle = () => time.pending() > 0;
+    await time.until(isIdle);
+    const poll = () => {
+      time.advance(250);
+      return time.until(isIdle);
+    };
+    return { store, advance, waiting, poll };
+  }
+
+  it('keeps its place for several of its own round trips', async () => {
+    const { store, waiting, poll } = await newSlowWaiter(80);
+    await expectPatience(store, 300);
+    await Promise.all([poll(), waiting]);
+    expect(await store.get('job.waiting.slow')).toBeNull();
+  });
+
+  it('gets twice the time whenever it was skipped', async () => {
+    const { store, waiting, poll } = await newSlowWaiter(0);
+    for (let i = 0; i < 3; i++) {
+      const queue = await readQueue(store, 'job');
+      await advanceQueue(store, 'job', queue, queue.issued);
+      await poll();
+    }
+    await expectPatience(store, 750);
+    await Promise.all([poll(), waiting]);
+  });
+
+  it('keeps its place however long the lock is held', async () => {
+    const { store, advance, waiting, poll } = await newSlowWaiter(0);
+    const { issued } = await readQueue(store, 'job');
+    for (let i = 0; i < 3; i++) {
+      await advance(400_000);
+      await poll();
+      expect(await readQueue(store, 'job')).toMatchObject({ issued });
+    }
+    await store.delete('job');
+    await Promise.all([poll(), waiting]);
+  });
+
+  it('polls when its subscriptions have ended, and subscribes again', async () => {
+    const { store } = await newStore();
+    await store.set('job', 'held');
+    const time = createManualClock();
+    const revoked = new AbortController();
+    const follow = vi.fn((key: string) => store.follow(key, { exact: true, signal: revoked.signal }));
+    const waiting = waitForLock({ ...store, follow }, 'job', TTL, time.clock);
+    await time.until(() => time.scheduled.includes(5000));
+    revoked.abort();
+    await time.until(() => time.scheduled.at(-1) === 250 && time.pending() === 3);
+    await store.delete('job');
+    time.advance(10_000);
+    await waiting;
+    expect(follow).toHaveBeenCalledTimes(4);
+  });
+});
+
 describe('200 waiters for one lock', () => {
-  it('cost two writes each in one client, and share one subscription', { tags: 'long' }, async () => {
+  it('cost two writes each in one client, and share their subscriptions', { tags: 'long' }, async () => {
     const { store, newClient, writes } = await newStore();
     const first = await tryLock(newClient(), 'job', TTL);
     const follow = vi.spyOn(store, 'follow');
@@ -39,7 +126,7 @@ describe('200 waiters for one lock', () => {
     await first?.release();
     expect(await contending).toHaveLength(200);
     expect(writes() - before).toBeLessThanOrEqual(410);
-    expect(follow).toHaveBeenCalledTimes(1);
+    expect(follow.mock.calls.map(([key]) => key)).toEqual(['job', 'job.waiting']);
   });
 
   it('cost at most five writes each over 20 clients', { tags: 'long' }, async () => {
@@ -66,7 +153,7 @@ describe('the queue of a lock', () => {
         return held.release();
       });
       waiters.push(waiter);
-      while ((await readQueue(store, 'job')).issued < i);
+      while ((await queueLength(store)) < i);
     }
     await Promise.all([first.release(), ...waiters]);
     expect(order).toEqual([1, 2, 3, 4, 5]);
@@ -80,14 +167,15 @@ describe('the queue of a lock', () => {
     await time.until(() => time.pending() > 0);
     expect(await store.get('job')).toBeNull();
     time.advance(1000);
-    await waiting;
+    await (await waiting).release();
     expect(await store.get('job.waiting')).toBeNull();
   });
 
   it.each(['', 'text', `${5n << 32n}`])('restarts if its item contains %j', async (value) => {
     const { store } = await newStore();
     await store.set('job.waiting', value);
-    expect(await joinQueue(store, 'job')).toMatchObject({ served: 0, issued: 1 });
+    await joinQueue(store, 'job');
+    expect(await queueLength(store)).toBe(1);
     expect((await store.getItem('job.waiting'))?.ttlSeconds).toBe(600);
   });
 

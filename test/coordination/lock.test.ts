@@ -1,14 +1,14 @@
-import { describe, expect, it } from 'vitest';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
-import type { Client } from '../../src/client/api.ts';
-import { tryLock } from '../../src/coordination/main.ts';
+import type { CallTrace, Client } from '../../src/client/api.ts';
+import { hold, tryLock } from '../../src/coordination/main.ts';
 import { joinQueue } from '../../src/coordination/tickets.ts';
-import { clientOf, fakeNode } from '../client/fake-node.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { takeLock } from './support.ts';
+import { takeLock, waitForLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
@@ -46,14 +46,53 @@ describe('a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('is released by one write, and checks for waiters without awaiting that write', async () => {
-    const node = await fakeNode((socket, text) => {
-      const [, holder] = /^add .*\r\n(.*)\r\nmg /.exec(text) ?? [];
-      socket.write(holder === undefined ? 'HD\r\nNOT_FOUND\r\n' : `STORED\r\nVA 36 f0 t100 c5\r\n${holder}\r\n`);
-    });
-    const lock = await tryLock(clientOf([node]), 'job', TTL);
-    await lock?.release();
-    expect(node.requests.slice(-2)).toEqual(['md job C5\r\n', 'mg job.waiting v f t c\r\n']);
+  it('costs one request to take, one to renew and one to release', async () => {
+    const { store } = await newStore();
+    const time = createManualClock();
+    const calls: string[] = [];
+    const record = (trace: unknown) => (trace as CallTrace).key && calls.push((trace as CallTrace).operation);
+    subscribe('tracing:raftkv:call:start', record);
+    onTestFinished(() => void unsubscribe('tracing:raftkv:call:start', record));
+    const lock = await waitForLock(store, 'job', TTL, time.clock);
+    time.advance(RENEWAL_MS);
+    await lock.release();
+    expect(calls).toEqual(['add', 'touch', 'delete']);
+  });
+
+  it('reports a loss that only its release discovers', async () => {
+    const { store } = await newStore();
+    const { lock } = await newLock(store);
+    await store.set('job', 'another holder');
+    await lock.release();
+    expect([lock.signal.reason?.code, await store.get('job')]).toEqual(['LOCK_LOST', 'another holder']);
+  });
+
+  it('reports a loss right after synchronous work that outlasted its TTL', async () => {
+    const { store } = await newStore();
+    let nowMs = 0;
+    const lock = await waitForLock(store, 'job', TTL, { ...createManualClock().clock, monotonicMs: () => nowMs });
+    nowMs = 100_000;
+    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it('is released without waiting for a node once it is lost', async () => {
+    const { store, replica } = await newStore();
+    const { lock, time } = await newLock(store);
+    replica.hold = true;
+    time.advance(90_000);
+    await lock.release();
+    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it.each([
+    ['tryLock', (client: Client) => tryLock(client, 'job', TTL)],
+    ['hold', (client: Client) => hold(client, 'job', 'here', TTL)],
+  ])('has an unknown outcome, and is removed, if %s cannot read it back', async (_, take) => {
+    const { store } = await newStore();
+    const failure = new RaftkvError('NOT_DONE', 'no node');
+    const getItem = vi.fn(store.getItem).mockRejectedValueOnce(failure).mockRejectedValueOnce(failure);
+    await expect(take({ ...store, getItem })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    while ((await store.get('job')) !== null);
   });
 
   it('leaves the queue of waiters to the next holder if it is released twice', async () => {
@@ -63,6 +102,7 @@ describe('a lock', () => {
     const second = await tryLock(store, 'job', TTL);
     await joinQueue(store, 'job');
     await first?.release();
+    expect(first?.signal.aborted).toBe(false);
     expect(await store.get('job.waiting')).not.toBeNull();
     await store.delete('job.waiting');
     await second?.release();

@@ -1,4 +1,4 @@
-/** Locks of this library and of each released one exclude each other, on nodes of that release. */
+/** Locks of this library and of each released one exclude each other, on nodes of either version. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +14,9 @@ const TTL = { ttlSeconds: 60 };
 /** A build takes minutes on a busy machine. */
 const BUILD_TIMEOUT_MS = 600_000;
 
-describe.each(releases)('with the client library and nodes of %s', (release) => {
+const PAIRS = releases.flatMap((release) => [release, 'this version'].map((nodes) => [release, nodes] as const));
+
+describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, nodes) => {
   let folder: string;
   let cluster: Cluster;
   let released: typeof current;
@@ -23,7 +25,10 @@ describe.each(releases)('with the client library and nodes of %s', (release) => 
     folder = mkdtempSync(join(tmpdir(), 'raftkv-locks-'));
     await buildCommit(release, folder);
     released = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
-    cluster = await startCluster({ nodes: 1, program: () => join(folder, 'bin/raftkv.js') });
+    cluster = await startCluster({
+      nodes: 1,
+      ...(nodes === release && { program: () => join(folder, 'bin/raftkv.js') }),
+    });
   }, BUILD_TIMEOUT_MS);
   afterAll(async () => {
     await cluster?.stop();
@@ -68,6 +73,21 @@ describe.each(releases)('with the client library and nodes of %s', (release) => 
     await Promise.all([released, current, released, current, released, current].map(takeTurns));
     expect(tokens).toHaveLength(30);
     expect(tokens).toEqual([...new Set(tokens)].sort((a, b) => Number(a - b)));
+  });
+
+  it('a holder learns of a loss before it renews, without a connection per lock', async () => {
+    const client = clientOf(current);
+    const admin = await cluster.connect(1);
+    const connections = async () => Number(/curr_connections (\d+)/.exec(await admin.request('stats\r\n', 'block'))?.[1]);
+    const before = await connections();
+    const keys = Array.from({ length: 50 }, (_, i) => `held:${i}`);
+    const locks = await Promise.all(keys.map((key) => current.lock(client, key, { ttlSeconds: 10_000 })));
+    for (const i of [0, 1, 2]) {
+      await client.delete(`held:${i}`);
+      await until('the loss', async () => locks[i]?.signal.reason);
+    }
+    expect(locks.filter(({ signal }) => signal.aborted)).toHaveLength(3);
+    expect((await connections()) - before).toBeLessThanOrEqual(4);
   });
 
   it('a hold is re-created and released', async () => {
