@@ -8,6 +8,7 @@ import type { Size } from './benchmark.ts';
 import { clientFailover } from './client-failover.ts';
 import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
 import { costs } from './costs.ts';
+import { idleClients } from './idle-clients.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { largeStore, snapshots } from './storage.ts';
 import { undo } from './undo.ts';
@@ -37,6 +38,7 @@ const BENCHMARKS: readonly Benchmark[] = [
     summary: 'the pause that the client library sees when nodes die or freeze',
     run: clientFailover,
   },
+  { name: 'idle-clients', summary: 'what idle ephemeral keys and subscriptions cost', run: idleClients },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
   { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },

@@ -78,7 +78,8 @@ describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, 
   it('a holder learns of a loss before it renews, without a connection per lock', async () => {
     const client = clientOf(current);
     const admin = await cluster.connect(1);
-    const connections = async () => Number(/curr_connections (\d+)/.exec(await admin.request('stats\r\n', 'block'))?.[1]);
+    const connections = async () =>
+      Number(/curr_connections (\d+)/.exec(await admin.request('stats\r\n', 'block'))?.[1]);
     const before = await connections();
     const keys = Array.from({ length: 50 }, (_, i) => `held:${i}`);
     const locks = await Promise.all(keys.map((key) => current.lock(client, key, { ttlSeconds: 10_000 })));
