@@ -59,7 +59,7 @@ describe('a client whose node stops responding', () => {
     expect(nodes[1].requests.filter((text) => text.startsWith('follow'))).toHaveLength(2);
   });
 
-  it('neither resends nor gives up on a write without a session before the node timeout', async () => {
+  it('neither resends nor gives up on a write without a session', async () => {
     const { nodes, get, incr, touch, run, timeOf } = await createConnectedNetwork({ hasSessions: false });
     nodes[0].state = 'frozen';
     const writes = Promise.all([incr(), touch()]);
@@ -67,7 +67,7 @@ describe('a client whose node stops responding', () => {
     await run(2_000);
     expect(nodes[1].requests).toEqual(['get a\r\n']);
     await run(1_000);
-    expect(nodes[1].requests).toEqual(['get a\r\n', 'session\r\n', 'touch t 0\r\n']);
+    expect(nodes[1].requests).toEqual(['get a\r\n']);
     nodes[0].state = 'up';
     await timeOf(writes);
   });

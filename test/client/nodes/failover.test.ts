@@ -42,10 +42,12 @@ describe('the two connections of a client', () => {
     const reads = [client.get('a')];
     await nodes[0].received('get a');
     await nodes[0].connected(1);
-    const write = client.set('b', 'x');
+    const lost = client.set('b', 'x');
     await nodes[0].received('set b');
     await nodes[0].connected(2);
     nodes[0].hangUp('set b');
+    await expect(lost).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    const write = client.set('b', 'x');
     await nodes[1].received('set b');
     reads.push(client.get('c'));
     await nodes[1].received('get c');
@@ -74,27 +76,22 @@ describe('the two connections of a client', () => {
 });
 
 describe('a client whose node dies with a request in flight', () => {
-  it('sends a read and a set to the next node', async () => {
-    for (const [request, reply] of [
-      ['get', 'END'],
-      ['set', 'STORED'],
-    ] as const) {
-      const nodes = [await fakeNode(dies), await fakeNode(answers(reply))] as const;
-      const client = clientOf(nodes);
-      await (request === 'get' ? client.get('a') : client.set('a', 'x'));
-      expect(nodes[1].requests).toEqual(nodes[0].requests);
-    }
+  it('sends a read to the next node', async () => {
+    const nodes = [await fakeNode(dies), await fakeNode(answers('END'))] as const;
+    await clientOf(nodes).get('a');
+    expect(nodes[1].requests).toEqual(nodes[0].requests);
   });
 
-  it('never sends an add, a cas or an increment twice', async () => {
+  it('never sends a write twice without a session', async () => {
     const nodes = [await fakeNode(dies), await fakeNode(dies)] as const;
     const client = clientOf(nodes);
     const unknown = { code: 'OUTCOME_UNKNOWN' };
     await expect(client.add('a', 'x')).rejects.toMatchObject(unknown);
     await expect(client.cas('a', 'x', '1')).rejects.toMatchObject(unknown);
     await expect(client.incr('a')).rejects.toMatchObject(unknown);
+    await expect(client.set('a', 'x')).rejects.toMatchObject(unknown);
     const commands = nodes.flatMap(({ requests }) => requests).map((text) => text.split(' ')[0]);
-    expect(commands.sort()).toEqual(['add', 'cas', 'ma']);
+    expect(commands.sort()).toEqual(['add', 'cas', 'ma', 'set']);
   });
 });
 
