@@ -131,12 +131,12 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'me')) return readMetaDebug(this, buffer, consumed);
         if (tokens.is(0, buffer, 'mn')) {
           const asksNotice = tokens.count >= 2 && tokens.is(1, buffer, 'notice');
-          this.argument = tokens.count >= 3 && tokens.is(2, buffer, 'cluster') ? { kind: 'clusterNotices' } : null;
+          const asksCluster = asksNotice && tokens.count >= 3 && tokens.is(2, buffer, 'cluster');
           this.reply = META_NOOP;
           return this.complete(
             asksNotice ? Command.notice : Command.noop,
             consumed,
-            readSubscriptionId(this, 'I', buffer),
+            asksCluster ? { kind: 'clusterNotices' } : readSubscriptionId(this, 'I', buffer),
           );
         }
         break;
