@@ -3,11 +3,11 @@ import { isAnyArrayBuffer } from 'node:util/types';
 import type { Driver } from 'unstorage';
 import { RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, TEXT_RULE } from '../client/arguments.ts';
-import { type Client, type ClientOptions, connect } from '../client/main.ts';
+import { type Client, type ConnectOptions, connect } from '../client/main.ts';
 import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
 /** Pass either `client`, or `url` or `nodes` with any other options of `connect`. */
-export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions> {
+export interface UnstorageOptions extends KeyspaceOptions, Partial<ConnectOptions> {
   /** An existing client. The driver does not close it. */
   readonly client?: Client;
   /** A connection URL, as for `connect`. */
@@ -79,7 +79,7 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   };
 }
 
-function openClient({ url, ...options }: Partial<ClientOptions> & Pick<UnstorageOptions, 'url'>): Client {
+function openClient({ url, ...options }: Partial<ConnectOptions> & Pick<UnstorageOptions, 'url'>): Client {
   return url === undefined ? connect({ nodes: [], ...options }) : connect(url, options);
 }
 

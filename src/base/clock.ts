@@ -10,8 +10,11 @@ export interface Clock {
   wallMs(): number;
   /** Milliseconds since an arbitrary origin. Never decreases. */
   monotonicMs(): number;
-  /** Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. */
-  after(delayMs: number, callback: () => void): () => void;
+  /**
+   * Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. With `unref`, the timer
+   * does not keep the process alive.
+   */
+  after(delayMs: number, callback: () => void, options?: { readonly unref: boolean }): () => void;
   /** Calls `callback` at the end of this event loop iteration, after pending I/O, like `setImmediate`. */
   endOfIteration(callback: () => void): void;
 }
@@ -37,6 +40,11 @@ export function repeat(clock: Clock, intervalMs: number, work: () => Promise<voi
     cancel();
     return running;
   };
+}
+
+/** Calls `callback` in a microtask, even under Jest's fake timers, which stop `nextTick` and `queueMicrotask`. */
+export function defer(callback: () => void): void {
+  void Promise.resolve().then(callback);
 }
 
 /** Returns a function that schedules `run` as a microtask. Repeated calls before it runs have no further effect. */
@@ -68,14 +76,16 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 export const systemClock: Clock = {
   wallMs: () => Date.now(),
   monotonicMs: () => performance.now(),
-  after(delayMs, callback) {
+  after(delayMs, callback, options) {
     if (delayMs > TIMER_MS_MAX) {
-      let cancel = this.after(TIMER_MS_MAX, () => {
-        cancel = this.after(delayMs - TIMER_MS_MAX, callback);
-      });
+      const waitForRest = () => {
+        cancel = this.after(delayMs - TIMER_MS_MAX, callback, options);
+      };
+      let cancel = this.after(TIMER_MS_MAX, waitForRest, options);
       return () => cancel();
     }
     const timer = setTimeout(callback, delayMs);
+    if (options?.unref) timer.unref();
     return () => clearTimeout(timer);
   },
   endOfIteration(callback) {

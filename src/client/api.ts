@@ -7,7 +7,7 @@ import type { ConnectionOptions } from 'node:tls';
 import type { ErrorCode, RaftkvError } from '../base/errors.ts';
 
 export interface ClientOptions {
-  /** The client addresses of the nodes, such as `10.0.0.1:11211`. The client fails over only among these. */
+  /** The client addresses of the nodes, such as `10.0.0.1:11211`. */
   readonly nodes: readonly string[];
   /** For nodes with an `authFile`. */
   readonly user?: string;
@@ -27,6 +27,16 @@ export interface ClientOptions {
 
 /** The options that can accompany a connection URL. `user` and `password` override those in the URL. */
 export type UrlOptions = Omit<ClientOptions, 'nodes'>;
+
+/** Everything that `connect` accepts. `ClientOptions` stays narrower, because applications read its members. */
+export interface ConnectOptions extends Omit<ClientOptions, 'password' | 'tls'> {
+  /** A function is called for each login, so that the password can change while the application runs. */
+  readonly password?: string | (() => string | Promise<string>);
+  /** `ca`, plus `cert` and `key` if the nodes require them. A function is called for each new connection. */
+  readonly tls?: ConnectionOptions | (() => ConnectionOptions | Promise<ConnectionOptions>);
+  /** Whether the client may fail over to members that are not in `nodes`. Defaults to true. */
+  readonly discovery?: boolean;
+}
 
 export interface WriteOptions {
   /** The item expires after this many seconds. By default, it never expires. */
@@ -169,6 +179,8 @@ export interface ClientEvents {
   readonly connect: { readonly node: string };
   /** The client has connected to another node after the previous one failed. */
   readonly failover: { readonly from: string; readonly to: string; readonly reason: string };
+  /** The cluster was restored, recovered or recreated under its name. Acknowledged writes and locks may be gone. */
+  readonly restore: { readonly node: string; readonly previousClusterId: string; readonly clusterId: string };
   /** A connection has failed. The client keeps retrying, and the event needs no listener. */
   readonly error: RaftkvError;
 }
@@ -302,6 +314,13 @@ export interface RaftkvClient extends Client {
   followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>>;
   /** Adds an event listener. */
   on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  /** Adds a listener for the next such event only. */
+  once<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  /** The same as `off`. The helpers of `node:events` call it. */
+  removeListener<Event extends keyof ClientEvents>(
+    event: Event,
+    listener: (details: ClientEvents[Event]) => void,
+  ): void;
   /** Removes an event listener. */
   off<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
   /**

@@ -3,7 +3,7 @@
  * applications can destructure it, or wrap it as in `{ ...client, get }`.
  */
 import type { Clock } from '../base/clock.ts';
-import type { ClientOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
+import type { ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
 import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
@@ -32,12 +32,12 @@ export function createClient(...args: Parameters<typeof assembleClient>): Raftkv
  * @throws RaftkvError CONFIG_INVALID
  */
 export function assembleClient(
-  options: ClientOptions,
+  options: ConnectOptions,
   clock: Clock,
   random: () => number,
   network: Pick<ClientSettings, 'dial' | 'probeDelayMs'> = {},
 ): { readonly client: RaftkvClient; readonly base64Items: Base64Items } {
-  const { observer, on, off } = createEvents();
+  const { observer, ...eventMethods } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
   const pool = createNodePool(settings);
@@ -51,8 +51,7 @@ export function assembleClient(
   const client: RaftkvClient = {
     keyPrefix,
     closeSignal: lifecycle.closing,
-    on,
-    off,
+    ...eventMethods,
     ...itemMethods(run, commands),
     ...transactionMethods(run, new Transactions(commands, settings, lifecycle.closed)),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),

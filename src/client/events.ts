@@ -5,25 +5,33 @@ import type { ClientEvents, RaftkvClient } from './api.ts';
 import { checkFunction } from './arguments.ts';
 import type { ClientObserver } from './nodes/connection.ts';
 
-const EVENT_NAMES: readonly (keyof ClientEvents)[] = ['connect', 'failover', 'error'];
+const EVENT_NAMES: readonly (keyof ClientEvents)[] = ['connect', 'failover', 'restore', 'error'];
 
-export function createEvents(): Pick<RaftkvClient, 'on' | 'off'> & { readonly observer: ClientObserver } {
+type EventMethods = Pick<RaftkvClient, 'on' | 'once' | 'off' | 'removeListener'>;
+
+export function createEvents(): EventMethods & { readonly observer: ClientObserver } {
+  // All parts of an application share one client, so many listeners are no sign of a leak.
+  const emitter = new EventEmitter().setMaxListeners(0);
   // These errors are informational. Without a listener, an EventEmitter would throw them and crash the process.
-  const emitter = new EventEmitter().on('error', () => {});
+  emitter.on('error', () => {});
+  const delegate =
+    (method: keyof EventMethods): RaftkvClient['on'] =>
+    (event, listener) => {
+      checkListener(event, listener);
+      emitter[method](event, listener);
+    };
   return {
     observer: {
       onConnect: (node) => emitter.emit('connect', { node }),
       onFailover: (from, to, reason) => emitter.emit('failover', { from, to, reason }),
+      onRestore: (node, previousClusterId, clusterId) =>
+        emitter.emit('restore', { node, previousClusterId, clusterId }),
       onError: (error) => emitter.emit('error', error),
     },
-    on(event, listener) {
-      checkListener(event, listener);
-      emitter.on(event, listener);
-    },
-    off(event, listener) {
-      checkListener(event, listener);
-      emitter.off(event, listener);
-    },
+    on: delegate('on'),
+    once: delegate('once'),
+    off: delegate('off'),
+    removeListener: delegate('removeListener'),
   };
 }
 

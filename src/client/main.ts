@@ -9,7 +9,7 @@
  */
 import { systemClock, systemRandom } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
-import type { ClientOptions, RaftkvClient, UrlOptions } from './api.ts';
+import type { ConnectOptions, RaftkvClient } from './api.ts';
 import { createClient } from './client.ts';
 import { parseUrl } from './options.ts';
 
@@ -22,9 +22,10 @@ export { type ErrorCode, RaftkvError };
  * `raftkv://user:password@host1:11211,host2:11211`, or `raftkvs://…` for TLS.
  * @throws RaftkvError CONFIG_INVALID
  */
-export function connect(url: string, options?: UrlOptions): RaftkvClient;
+export function connect(url: string | URL, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient;
 /** Returns a client, which connects on its first call. @throws RaftkvError CONFIG_INVALID */
-export function connect(options: ClientOptions): RaftkvClient;
-export function connect(target: string | ClientOptions, options?: UrlOptions): RaftkvClient {
-  return createClient(typeof target === 'string' ? parseUrl(target, options) : target, systemClock, systemRandom);
+export function connect(options: ConnectOptions): RaftkvClient;
+export function connect(target: string | URL | ConnectOptions, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient {
+  const isUrl = typeof target === 'string' || target instanceof URL;
+  return createClient(isUrl ? parseUrl(String(target), options) : target, systemClock, systemRandom);
 }

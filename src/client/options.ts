@@ -1,10 +1,11 @@
 /** Validates the arguments of `connect`, and converts a connection URL into options. No error quotes a credential. */
 import { type ConnectionOptions, createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
-import type { ClientOptions, UrlOptions } from './api.ts';
+import type { ConnectOptions } from './api.ts';
 import {
   asRequired,
   asSecret,
+  BOOLEAN_RULE,
   checkOptions,
   KEY_BYTES_MAX,
   MILLISECONDS_RULE,
@@ -20,6 +21,9 @@ const DEFAULT_TIMEOUT_MS = 15_000;
 /** Longer than an election, during which a healthy node holds requests. */
 const DEFAULT_NODE_TIMEOUT_MS = 3_000;
 
+type OptionRule = typeof TEXT_RULE;
+type UrlOptions = Omit<ConnectOptions, 'nodes'>;
+
 const URL_OPTION_RULES: OptionRules<UrlOptions> = {
   keyPrefix: {
     expectation: `text of less than ${KEY_BYTES_MAX} bytes without spaces or line breaks`,
@@ -27,12 +31,13 @@ const URL_OPTION_RULES: OptionRules<UrlOptions> = {
       typeof value === 'string' && !/[ \r\n\p{Surrogate}]/u.test(value) && Buffer.byteLength(value) < KEY_BYTES_MAX,
   },
   user: TEXT_RULE,
-  password: asSecret(TEXT_RULE),
-  tls: asSecret(OBJECT_RULE),
+  password: asSecret(orFunction(TEXT_RULE)),
+  tls: asSecret(orFunction(OBJECT_RULE)),
+  discovery: BOOLEAN_RULE,
   timeoutMs: MILLISECONDS_RULE,
   nodeTimeoutMs: MILLISECONDS_RULE,
 };
-const CLIENT_OPTION_RULES: OptionRules<ClientOptions> = {
+const CLIENT_OPTION_RULES: OptionRules<ConnectOptions> = {
   nodes: asSecret(asRequired({ expectation: "a list of addresses, as in ['10.0.0.1:11211']", accepts: Array.isArray })),
   ...URL_OPTION_RULES,
 };
@@ -42,24 +47,53 @@ const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.
 
 /** @throws RaftkvError CONFIG_INVALID */
 export function resolveOptions(
-  options: ClientOptions,
-): Pick<ClientSettings, 'nodes' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
+  options: ConnectOptions,
+): Pick<ClientSettings, 'nodes' | 'discovery' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
   checkOptions(options, CLIENT_OPTION_RULES, 'CONFIG_INVALID');
-  const { user, password = '', tls = null } = options;
-  if (tls !== null) checkTls(tls);
+  const { tls = null, discovery = true } = options;
+  if (tls !== null && typeof tls !== 'function') checkTls(tls);
   if (options.nodes.length === 0)
     throw new RaftkvError('CONFIG_INVALID', 'the client has no nodes', "List them, as in nodes: ['10.0.0.1:11211'].");
   return {
     nodes: options.nodes.map(parseAddress),
-    tls,
-    login: user === undefined ? null : `${user} ${password}`,
+    discovery,
+    tls: typeof tls === 'function' ? () => load(tls, OBJECT_RULE) : tls,
+    login: resolveLogin(options),
     timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
     nodeTimeoutMs: options.nodeTimeoutMs ?? DEFAULT_NODE_TIMEOUT_MS,
   };
 }
 
+function resolveLogin({ user, password = '' }: ConnectOptions): ClientSettings['login'] {
+  if (user !== undefined)
+    return typeof password === 'string'
+      ? `${user} ${password}`
+      : async () => `${user} ${await load(password, TEXT_RULE)}`;
+  // Released versions accept this, so it cannot be an error.
+  if (password !== '') {
+    const message =
+      'raftkv: the password is ignored, because there is no user. Pass user as well, or the client never logs in.';
+    process.emitWarning(message, { code: 'RAFTKV_PASSWORD_WITHOUT_USER' });
+  }
+  return null;
+}
+
+function orFunction({ expectation, accepts }: OptionRule): OptionRule {
+  return {
+    expectation: `${expectation} or a function`,
+    accepts: (value) => typeof value === 'function' || accepts(value),
+  };
+}
+
+/** Checks the result: a `tls` function that returns null must not turn encryption off. */
+async function load<Value>(provide: () => Value | Promise<Value>, rule: OptionRule): Promise<Value> {
+  const value = await provide();
+  if (!rule.accepts(value)) throw new RaftkvError('CONFIG_INVALID', `it must return ${rule.expectation}`);
+  return value;
+}
+
 /** Parses `raftkv[s]://[user[:password]@]host[:port][,host[:port]]…`. @throws RaftkvError CONFIG_INVALID */
-export function parseUrl(url: string, options: UrlOptions = {}): ClientOptions {
+export function parseUrl(url: string, options: UrlOptions = {}): ConnectOptions {
   checkOptions(options, URL_OPTION_RULES, 'CONFIG_INVALID');
   const { secure, user, password, hosts } = URL_PATTERN.exec(url.trim())?.groups ?? {};
   if (hosts === undefined) throw invalidUrl('it must start with raftkv:// or raftkvs:// and end with the hosts');

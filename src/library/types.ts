@@ -3,7 +3,7 @@
  * have to load the server's type declarations.
  */
 import type { Logger } from '../base/logger.ts';
-import type { ClientOptions, RaftkvClient } from '../client/api.ts';
+import type { ConnectOptions, RaftkvClient } from '../client/api.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
 
 export interface NodeOptions {
@@ -59,7 +59,7 @@ export interface LocalCluster {
   /** The path of its cluster.json, for `raftkv` commands. */
   readonly configFile: string;
   /** Returns a client that is closed together with the cluster. */
-  connect(options?: Omit<ClientOptions, 'nodes'>): RaftkvClient;
+  connect(options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient;
   /** Resolves with the leader's id once there is a leader. A paused node does not count. */
   leader(): Promise<number>;
   /** Kills a node with SIGKILL and resolves when it has exited. Its data is kept. */

@@ -1,81 +1,147 @@
 /**
- * Detects a node list that spans different clusters. Two applications with such a list could each use a different
- * cluster, and hold the same lock. Whenever the client sees a new cluster id, it requests the ids of all other nodes.
+ * Keeps a client with one cluster. Otherwise two applications could each use a different one, and hold the same lock.
+ *
+ * - Before the client adopts a cluster id, it requests the ids of all other nodes, and fails if they differ.
+ * - From then on, it rejects every node with another cluster name.
+ * - Another id under the same name may be a restore. It is adopted only from a configured address, and only once every
+ *   other node has had the node timeout to respond with the known id.
  */
 import { RaftkvError } from '../../base/errors.ts';
 import { type ClientSettings, Connection } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
+import type { ClusterIdentity } from './greeting.ts';
 
 /** How long the check may delay the first call. A node that is down may never respond. */
-const CHECK_TIMEOUT_MS = 100;
+const FIRST_CHECK_TIMEOUT_MS = 100;
+
+interface CheckEvents {
+  /** The configured nodes span several clusters. May be called when the client is already using one of them. */
+  onMismatch(error: RaftkvError): void;
+  onRestore(node: Endpoint, previousId: string, id: string): void;
+}
+
+/** A connection that waits for a verdict. */
+interface Candidate {
+  readonly node: Endpoint;
+  readonly cluster: ClusterIdentity;
+  accept(): void;
+  /** `isForeign` is false for a node that may still join the client's cluster. */
+  reject(reason: string, isForeign: boolean): void;
+}
 
 export class ClusterCheck {
   readonly #endpoints: Endpoints;
   readonly #settings: ClientSettings;
-  readonly #onMismatch: (error: RaftkvError) => void;
+  readonly #events: CheckEvents;
+  /** The connections that request the ids of the other nodes. */
   readonly #connections = new Set<Connection<never>>();
-  /** Changes when the cluster is restored or recovered. */
-  #clusterId = '';
-  /** All connections of a client wait for the same check. */
-  #verifiedCallbacks: (() => void)[] = [];
-  /** Null unless connections have to wait. */
-  #cancelWait: (() => void) | null = null;
+  #known: ClusterIdentity = { name: '', id: '' };
+  /** False until the ids have been compared, and again after a mismatch, so that calls keep failing while it lasts. */
+  #isListChecked = false;
+  /** All connections of a client wait for the same comparison. Empty if there is none to wait for. */
+  #waiting: Candidate[] = [];
+  #cancelTimeout = () => {};
 
-  /** `onMismatch` may be called after the wait is over, when the client is already using a node. */
-  constructor(endpoints: Endpoints, settings: ClientSettings, onMismatch: (error: RaftkvError) => void) {
+  constructor(endpoints: Endpoints, settings: ClientSettings, events: CheckEvents) {
     this.#endpoints = endpoints;
     this.#settings = settings;
-    this.#onMismatch = onMismatch;
+    this.#events = events;
   }
 
-  /** Calls back when the client may use `node`: immediately if its cluster id has already been checked. */
-  verify(node: Endpoint, clusterId: string, onVerified: () => void): void {
-    if (clusterId !== '' && clusterId !== this.#clusterId) {
-      this.stop();
-      this.#clusterId = clusterId;
-      for (const other of this.#endpoints.all) if (other !== node) this.#compareClusterIds(node, other);
-      if (this.#connections.size > 0)
-        this.#cancelWait = this.#settings.clock.after(CHECK_TIMEOUT_MS, () => this.#runVerifiedCallbacks());
+  /** Empty until the client has adopted a cluster. */
+  get clusterId(): string {
+    return this.#known.id;
+  }
+
+  /** Decides at once, unless the other nodes have to be asked. */
+  verify(candidate: Candidate): void {
+    const known = this.#known;
+    const { name, id } = candidate.cluster;
+    if (name !== '' && known.name !== '' && name !== known.name) {
+      candidate.reject(`the node belongs to cluster ${name}, not ${known.name}`, true);
+    } else if (id === known.id && (id === '' || this.#isListChecked)) {
+      if (id !== '' && name !== '') this.#known = { name, id };
+      candidate.accept();
+    } else if (id === '' && name !== '') {
+      candidate.reject('the node has not joined the cluster yet', false);
+    } else if (this.#isAnotherId(id) && !candidate.node.isConfigured) {
+      candidate.reject(`the node has the cluster id ${id}, not ${known.id}`, true);
+    } else if (this.#waiting.push(candidate) === 1) {
+      this.#compareWithOthers(candidate);
     }
-    this.#verifiedCallbacks.push(onVerified);
-    if (this.#cancelWait === null) this.#runVerifiedCallbacks();
   }
 
   stop(): void {
     this.#endWait();
+    this.#closeConnections();
+  }
+
+  #isAnotherId(id: string): boolean {
+    return this.#known.id !== '' && id !== this.#known.id;
+  }
+
+  #endWait(): Candidate[] {
+    this.#cancelTimeout();
+    return this.#waiting.splice(0);
+  }
+
+  #closeConnections(): void {
     for (const connection of this.#connections) connection.destroy();
     this.#connections.clear();
   }
 
-  #endWait(): void {
-    this.#cancelWait?.();
-    this.#cancelWait = null;
+  #compareWithOthers(candidate: Candidate): void {
+    this.#closeConnections();
+    for (const other of this.#endpoints.all) if (other !== candidate.node) this.#requestId(other, candidate);
+    if (this.#connections.size === 0) this.#adopt(candidate);
+    else if (!this.#isAnotherId(candidate.cluster.id))
+      this.#cancelTimeout = this.#settings.clock.after(FIRST_CHECK_TIMEOUT_MS, () => this.#adopt(candidate));
   }
 
-  #runVerifiedCallbacks(): void {
-    this.#endWait();
-    for (const onVerified of this.#verifiedCallbacks.splice(0)) onVerified();
-  }
-
-  #compareClusterIds(node: Endpoint, other: Endpoint): void {
+  #requestId(other: Endpoint, candidate: Candidate): void {
     const connection: Connection<never> = new Connection<never>(other, this.#settings, {
-      onReady: (otherId) => {
+      onReady: ({ id }) => {
         connection.destroy();
-        if (otherId === '' || otherId === this.#clusterId) return;
-        const error = new RaftkvError(
-          'CONFIG_INVALID',
-          `the nodes of the client belong to different clusters: ${node.label} to ${this.#clusterId}, ${other.label} to ${otherId}`,
-          'List the nodes of one cluster.',
-        );
-        this.#clusterId = '';
-        this.#verifiedCallbacks = [];
-        this.stop();
-        this.#onMismatch(error);
+        if (id === '' || id === candidate.cluster.id) return;
+        if (id === this.#known.id) this.#rejectRestore(candidate.cluster.id, other);
+        else if (other.standing === 'configured') this.#failWithMismatch(candidate, other, id);
       },
       onClosed: () => {
-        if (this.#connections.delete(connection) && this.#connections.size === 0) this.#runVerifiedCallbacks();
+        if (this.#connections.delete(connection) && this.#connections.size === 0) this.#adopt(candidate);
       },
     });
     this.#connections.add(connection);
+  }
+
+  #adopt({ node, cluster: { name, id } }: Candidate): void {
+    const previous = this.#known;
+    const isRestore = this.#isAnotherId(id);
+    const waiting = this.#endWait();
+    this.#known = { name: name || previous.name, id };
+    this.#isListChecked = true;
+    if (isRestore) this.#events.onRestore(node, previous.id, id);
+    for (const each of waiting) this.verify(each);
+  }
+
+  #rejectRestore(id: string, witness: Endpoint): void {
+    const reason = `the node has the cluster id ${id}, while ${witness.label} still has ${this.#known.id}`;
+    this.#closeConnections();
+    for (const each of this.#endWait()) {
+      if (each.cluster.id === id) each.reject(reason, true);
+      else this.verify(each);
+    }
+  }
+
+  #failWithMismatch({ node, cluster }: Candidate, other: Endpoint, otherId: string): void {
+    const reason = `the nodes of the client belong to different clusters: ${node.label} to ${cluster.id}, ${other.label} to ${otherId}`;
+    const waiting = this.#endWait();
+    this.#closeConnections();
+    // Two foreign nodes that disagree are no reason to stop using the known cluster.
+    const isForeign = this.#isAnotherId(cluster.id);
+    if (!isForeign) {
+      this.#isListChecked = false;
+      this.#events.onMismatch(new RaftkvError('CONFIG_INVALID', reason, 'List the nodes of one cluster.'));
+    }
+    for (const each of waiting) each.reject(reason, isForeign);
   }
 }

@@ -2,18 +2,26 @@
  * One connection to one node: the greeting and login, request pipelining, and timeouts. It knows nothing about other
  * nodes, and never reconnects.
  */
-import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
+import { connect as connectTcp, isIP, type LookupFunction, Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import type { Clock } from '../../base/clock.ts';
+import { type Clock, defer } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import { NODE_HAS_STOPPED, UNAUTHENTICATED } from '../../memcached/reply-texts.ts';
+import {
+  type ClusterIdentity,
+  type ClusterNotice,
+  GREETING,
+  GREETING_REPLY,
+  isClusterNotice,
+  LOGIN_GREETING,
+  NAME_REQUEST,
+  type NodeAddress,
+  parseClusterNotice,
+} from './greeting.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 import { IdleTimer } from './timers.ts';
 
-export interface NodeAddress {
-  readonly host: string;
-  readonly port: number;
-}
+export type { NodeAddress };
 
 /** Receives a client's connection events. Nodes are given as `host:port`. */
 export interface ClientObserver {
@@ -23,14 +31,21 @@ export interface ClientObserver {
   onFailover(from: string, to: string, reason: string): void;
   /** A node is unreachable, refuses the login, or belongs to another cluster. The client keeps retrying. */
   onError(error: RaftkvError): void;
+  /** The client has adopted a new cluster id. */
+  onRestore?(node: string, previousClusterId: string, clusterId: string): void;
 }
 
 /** How a client reaches the nodes of its cluster. */
 export interface ClientSettings {
   readonly nodes: readonly NodeAddress[];
-  readonly tls: ConnectionOptions | null;
+  /** Whether to learn the addresses of other members. */
+  readonly discovery?: boolean;
+  /** If set, a connection to a node with another cluster id fails. */
+  readonly requiredClusterId?: string;
+  /** A function is called for each connection, as is that of `login`. */
+  readonly tls: ConnectionOptions | (() => Promise<ConnectionOptions>) | null;
   /** `user password`, or null for none. It is sent only to nodes that require a login. */
-  readonly login: string | null;
+  readonly login: string | (() => Promise<string>) | null;
   /** The longest time to wait for a response before failing over. */
   readonly nodeTimeoutMs: number;
   /** The timeout of a call, including all retries. */
@@ -63,8 +78,12 @@ export interface CloseInfo {
 }
 
 export interface ConnectionEvents<Request> {
-  /** The node has answered the greeting. `clusterId` is empty for an older node, or one that has not joined yet. */
-  onReady(clusterId: string): void;
+  /** Whether the name of a cluster with this id is worth a round trip, if the node has not sent it. */
+  needsClusterName?(clusterId: string): boolean;
+  /** The node has answered the greeting. */
+  onReady(cluster: ClusterIdentity): void;
+  /** `clusterNotice` has changed since `onReady`. */
+  onClusterNotice?(notice: ClusterNotice): void;
   /** Receives each line of a response, and returns whether more follow. `onReply` receives only the last line. */
   hasMoreLines?(request: Request, reply: Reply): boolean;
   onReply?(request: Request, reply: Reply): void;
@@ -82,11 +101,6 @@ export const PROBE_DELAY_MS = 250;
 const KEEPALIVE_DELAY_MS = 10_000;
 /** Answered requests are removed from the queue in batches, because each removal moves all the others. */
 const COMPLETED_REQUESTS_KEPT_MAX = 1024;
-/** Requests the node's cluster id and a notice when it shuts down. Older nodes treat it as a no-op. */
-const GREETING = 'mn notice\r\n';
-/** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
-const LOGIN_GREETING = 'mn notice login\r\n';
-const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
 
 /**
  * Requests must wait until the node has answered the greeting. A node at its connection limit accepts a connection and
@@ -94,15 +108,16 @@ const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
  */
 export class Connection<Request> {
   readonly #destination: Destination;
-  readonly #login: string | null;
+  readonly #settings: ClientSettings;
   readonly #events: ConnectionEvents<Request>;
-  readonly #clock: Clock;
-  readonly #socket: Socket;
+  #socket: Socket;
   readonly #readReplies = createReplyReader();
   readonly #greetingTimer: IdleTimer;
   readonly #responseTimer: IdleTimer;
   readonly #slowResponseTimer: IdleTimer;
-  #state: 'greeting' | 'logging-in' | 'ready' | 'draining' = 'greeting';
+  #state: 'greeting' | 'logging-in' | 'identifying' | 'ready' | 'draining' = 'greeting';
+  #cluster: ClusterIdentity = { name: '', id: '' };
+  #clusterNotice: ClusterNotice | null = null;
   /** The pending requests, oldest first, start at `#firstPendingIndex`. */
   #requests: Request[] = [];
   #firstPendingIndex = 0;
@@ -118,26 +133,30 @@ export class Connection<Request> {
     events: ConnectionEvents<Request>,
     responseTimeoutMs = settings.nodeTimeoutMs,
   ) {
-    const { clock, nodeTimeoutMs, probeDelayMs = PROBE_DELAY_MS } = settings;
+    const { clock, tls, nodeTimeoutMs, probeDelayMs = PROBE_DELAY_MS } = settings;
     this.#destination = destination;
-    this.#login = settings.login;
+    this.#settings = settings;
     this.#events = events;
-    this.#clock = clock;
     this.#greetingTimer = new IdleTimer(clock, nodeTimeoutMs, () => this.fail(`no answer within ${nodeTimeoutMs} ms`));
     this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
       events.onTimeout?.(`${destination.label} does not answer`),
     );
     this.#slowResponseTimer = new IdleTimer(clock, probeDelayMs, () => this.#setSlow(true));
-    const socket = openSocket(destination, settings);
-    this.#socket = socket;
-    socket.setNoDelay(true);
-    socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
-    socket.on('data', (chunk) => this.#handleData(chunk));
-    socket.on('error', (error) => this.fail(error.message));
-    socket.on('close', () => this.#handleClose());
-    // The socket buffers this until it has connected.
-    socket.write(this.#login === null ? GREETING : LOGIN_GREETING);
+    if (typeof tls === 'function') {
+      // An unconnected socket lets the connection time out or be closed while the options are loading.
+      this.#socket = new Socket().on('close', () => this.#handleClose());
+      void this.#withLoaded('tls', tls, (options) => {
+        this.#socket = this.#open(options);
+      });
+    } else {
+      this.#socket = this.#open(tls);
+    }
     this.#resetTimers();
+  }
+
+  /** The latest one; null if the node is too old to send any. */
+  get clusterNotice(): ClusterNotice | null {
+    return this.#clusterNotice;
   }
 
   /** Becomes false as soon as either side has closed the connection, which is before `onClosed`. */
@@ -153,7 +172,7 @@ export class Connection<Request> {
     // One system call for all requests of a tick doubles the throughput of small requests.
     if (socket.writableCorked === 0) {
       socket.cork();
-      process.nextTick(() => socket.uncork());
+      defer(() => socket.uncork());
     }
     socket.write(bytes);
     if (this.#isStreamIdle) this.#slowResponseTimer.restart();
@@ -176,7 +195,7 @@ export class Connection<Request> {
     this.#state = 'draining';
     this.#slowResponseTimer.stop();
     this.#setSlow(false);
-    this.#cancelDrainTimeout = this.#clock.after(timeoutMs, () => this.destroy());
+    this.#cancelDrainTimeout = this.#settings.clock.after(timeoutMs, () => this.destroy());
   }
 
   destroy(): void {
@@ -186,6 +205,34 @@ export class Connection<Request> {
   /** Closes the connection because the node has failed. */
   fail(reason: string): void {
     this.#close('failed', reason);
+  }
+
+  /** Lets the process exit while the connection is open. */
+  unref(): void {
+    this.#socket.unref();
+  }
+
+  #open(tls: ConnectionOptions | null): Socket {
+    const { dial, login } = this.#settings;
+    const socket = dial?.(this.#destination.address) ?? openSocket(this.#destination, tls);
+    socket.setNoDelay(true);
+    socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
+    socket.on('data', (chunk) => this.#handleData(chunk));
+    socket.on('error', (error) => this.fail(error.message));
+    socket.on('close', () => this.#handleClose());
+    // The socket buffers this until it has connected.
+    socket.write(login === null ? GREETING : LOGIN_GREETING);
+    return socket;
+  }
+
+  /** An error fails only this connection: the files may be half replaced, and complete by the next attempt. */
+  async #withLoaded<Value>(option: string, load: () => Promise<Value>, use: (value: Value) => void): Promise<void> {
+    try {
+      const value = await load();
+      if (this.isOpen) use(value);
+    } catch (error) {
+      this.fail(`the ${option} function failed: ${error instanceof Error ? error.message : String(error)}`);
+    }
   }
 
   #close(cause: CloseInfo['cause'], reason: string): CloseInfo {
@@ -228,7 +275,9 @@ export class Connection<Request> {
     this.#setSlow(false);
     for (const reply of this.#parse(chunk)) {
       if (this.#socket.destroyed) return;
-      if (this.#isReady()) this.#handleReply(reply);
+      if (isClusterNotice(reply.line)) this.#handleClusterNotice(parseClusterNotice(reply.line));
+      else if (this.#isReady()) this.#handleReply(reply);
+      else if (this.#state === 'identifying') this.#handleStatistic(reply.line);
       else this.#handleGreetingReply(reply.line);
     }
     if (this.#state === 'draining' && !this.#isAwaitingResponse()) this.destroy();
@@ -245,11 +294,12 @@ export class Connection<Request> {
   }
 
   #handleGreetingReply(line: string): void {
-    const login = this.#login;
+    const { login, requiredClusterId } = this.#settings;
     // The password is sent only on request: a login is a `set`, so any other node would store it as an item.
     if (line === UNAUTHENTICATED && login !== null && this.#state === 'greeting') {
       this.#state = 'logging-in';
-      this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
+      if (typeof login === 'string') this.#logIn(login);
+      else void this.#withLoaded('password', login, (loaded) => this.#logIn(loaded));
       return;
     }
     if (line === 'STORED' && this.#state === 'logging-in') return;
@@ -258,9 +308,39 @@ export class Connection<Request> {
       this.#close(line.startsWith('CLIENT_ERROR') ? 'login-refused' : 'rejected', `the node answered "${line}"`);
       return;
     }
+    const [, id = ''] = match;
+    this.#cluster = { name: this.#clusterNotice?.name ?? '', id };
+    if (requiredClusterId && id !== requiredClusterId) {
+      this.fail('the node belongs to another cluster');
+    } else if (this.#clusterNotice === null && this.#events.needsClusterName?.(id)) {
+      this.#state = 'identifying';
+      this.#socket.write(NAME_REQUEST);
+    } else {
+      this.#becomeReady();
+    }
+  }
+
+  #logIn(login: string): void {
+    this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
+  }
+
+  /** Every version of raftkv has these statistics. memcached, which may have taken over the address, does not. */
+  #handleStatistic(line: string): void {
+    const [word, statistic, name = ''] = line.split(' ');
+    if (word === 'END') this.#becomeReady();
+    else if (word !== 'STAT') this.fail(`the node answered "${line}" to \`${NAME_REQUEST.trim()}\``);
+    else if (statistic === 'cluster') this.#cluster = { ...this.#cluster, name };
+  }
+
+  #becomeReady(): void {
     this.#state = 'ready';
     this.#greetingTimer.stop();
-    this.#events.onReady(match[1] ?? '');
+    this.#events.onReady(this.#cluster);
+  }
+
+  #handleClusterNotice(notice: ClusterNotice): void {
+    this.#clusterNotice = notice;
+    if (this.#isReady()) this.#events.onClusterNotice?.(notice);
   }
 
   #handleReply(reply: Reply): void {
@@ -288,8 +368,7 @@ export class Connection<Request> {
   }
 }
 
-function openSocket({ address, lookup }: Destination, { tls, dial }: ClientSettings): Socket {
-  if (dial !== undefined) return dial(address);
+function openSocket({ address, lookup }: Destination, tls: ConnectionOptions | null): Socket {
   if (tls === null) return connectTcp({ ...address, lookup });
   // Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it.
   const servername = tls.servername ?? (isIP(address.host) === 0 ? address.host.replace(/\.$/, '') : undefined);

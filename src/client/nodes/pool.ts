@@ -6,15 +6,19 @@
  *
  * - `connection.ts`: one socket to one node. `line-reader.ts` and `reply-reader.ts` parse its responses.
  * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts` and this file: which nodes exist, and which are usable.
+ *   `standby.ts` keeps that knowledge current while the client is idle.
  * - `selector.ts`: which node a sender or a subscription uses, and when it retries.
  * - `failover.ts` (calls), `subscription-stream.ts` and `watch-stream.ts`: what is resent after a failure.
  */
-import type { RaftkvError } from '../../base/errors.ts';
+import { defer } from '../../base/clock.ts';
+import { RaftkvError } from '../../base/errors.ts';
 import { ClusterCheck } from './cluster-check.ts';
 import { type ClientObserver, type ClientSettings, Connection, type ConnectionEvents } from './connection.ts';
 import { type Endpoint, Endpoints } from './endpoints.ts';
+import type { ClusterIdentity } from './greeting.ts';
 import { HealthCheck } from './health-check.ts';
 import { connectionError, unreachableError } from './outcomes.ts';
+import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
 
 export interface PoolListener {
@@ -43,6 +47,8 @@ interface NodeState {
   healthCheck: HealthCheck | null;
 }
 
+const FOREIGN_NODE_REMEDY = "The client does not use this node. Update the application's list of nodes.";
+
 export function createNodePool(settings: ClientSettings): NodePool {
   return new NodePool(settings);
 }
@@ -52,6 +58,9 @@ export class NodePool {
   readonly settings: ClientSettings;
   readonly endpoints: Endpoints;
   readonly #clusterCheck: ClusterCheck;
+  readonly #standby: Standby;
+  /** The connections that have passed the cluster check, except the standby's. */
+  readonly #readyConnections = new Set<Pick<Connection<never>, 'fail'>>();
   readonly #states = new WeakMap<Endpoint, NodeState>();
   readonly #nodesInBackoff = new Set<NodeState>();
   readonly #listeners = new Set<PoolListener>();
@@ -61,9 +70,17 @@ export class NodePool {
   constructor(settings: ClientSettings) {
     this.settings = settings;
     this.endpoints = new Endpoints(settings);
-    this.#clusterCheck = new ClusterCheck(this.endpoints, settings, (error) => {
-      this.#notifyObserver((observer) => observer.onError(error));
-      for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
+    this.#standby = new Standby(this.endpoints, settings, (node, events) => this.#openVerified(node, events));
+    this.#clusterCheck = new ClusterCheck(this.endpoints, settings, {
+      onMismatch: (error) => {
+        this.#notifyObserver((observer) => observer.onError(error));
+        for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
+      },
+      onRestore: (node, previousId, id) => {
+        // A frozen node of the previous cluster could otherwise resume, and serve some of the client's calls.
+        for (const connection of this.#readyConnections) connection.fail('the cluster was restored');
+        this.#notifyObserver((observer) => observer.onRestore?.(node.label, previousId, id));
+      },
     });
   }
 
@@ -74,6 +91,7 @@ export class NodePool {
       this.#listeners.delete(listener);
       if (this.#listeners.size > 0) return;
       this.#clusterCheck.stop();
+      this.#standby.stop();
       for (const state of this.#nodesInBackoff) this.#setStatus(state, 'retryable');
     };
   }
@@ -92,15 +110,17 @@ export class NodePool {
     let isReady = false;
     const tracked: ConnectionEvents<Request> = {
       ...events,
-      onReady: (clusterId) => {
+      onReady: (cluster) => {
         isReady = true;
+        this.#readyConnections.add(connection);
+        this.#standby.stop();
         this.#handleConnected(node);
-        this.#clusterCheck.verify(node, clusterId, () => {
-          if (connection.isOpen) events.onReady(clusterId);
-        });
+        if (connection.isOpen) events.onReady(cluster);
       },
       onSlowChange: (isSlow) => this.#handleSlowChange(node, connection, isSlow),
       onClosed: (info) => {
+        this.#readyConnections.delete(connection);
+        if (this.#needsStandby()) this.#standby.start();
         // Attempts that were made at the same time count as one failure.
         const isDecisive = !isReady && state.status === (isTrial ? 'trial' : 'up');
         if (isDecisive && info.cause !== 'closed-by-client') this.#handleConnectFailed(node, connectionError(info));
@@ -108,7 +128,7 @@ export class NodePool {
         events.onClosed(info);
       },
     };
-    const connection: Connection<Request> = new Connection(node, this.settings, tracked, responseTimeoutMs);
+    const connection: Connection<Request> = this.#openVerified(node, tracked, responseTimeoutMs);
     return connection;
   }
 
@@ -119,6 +139,57 @@ export class NodePool {
     state.isConnected = false;
     this.#failoverStart = { node, reason };
     if (isFailure) this.#notifyObserver((observer) => observer.onError(unreachableError(reason)));
+  }
+
+  /** Opens a connection that becomes ready only if the node belongs to the client's cluster. */
+  #openVerified<Request>(
+    node: Endpoint,
+    events: ConnectionEvents<Request>,
+    responseTimeoutMs?: number,
+  ): Connection<Request> {
+    const verified: ConnectionEvents<Request> = {
+      ...events,
+      needsClusterName: (id) => id !== this.#clusterCheck.clusterId,
+      onReady: (cluster) => this.#verify(node, connection, cluster, () => events.onReady(cluster)),
+      // A node that had not joined a cluster at the time of the greeting reports its id here.
+      onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),
+      // Whatever now runs at the address of a removed member has its own passwords, so its refusal must not fail calls.
+      onClosed: (info) =>
+        events.onClosed(
+          info.cause === 'login-refused' && node.standing === 'removed' ? { ...info, cause: 'rejected' } : info,
+        ),
+    };
+    const connection: Connection<Request> = new Connection(node, this.settings, verified, responseTimeoutMs);
+    return connection;
+  }
+
+  #verify<Request>(
+    node: Endpoint,
+    connection: Connection<Request>,
+    cluster: ClusterIdentity,
+    onAccepted: () => void,
+  ): void {
+    this.#clusterCheck.verify({
+      node,
+      cluster,
+      accept: () => {
+        const notice = connection.clusterNotice;
+        const hasNewNodes = notice?.id === this.#clusterCheck.clusterId && this.endpoints.learn(notice);
+        if (connection.isOpen) onAccepted();
+        if (hasNewNodes) for (const listener of this.#listeners) listener.onNodeAvailable?.();
+      },
+      reject: (reason, isForeign) => {
+        connection.fail(reason);
+        if (!isForeign) return;
+        const error = new RaftkvError('CONFIG_INVALID', `${node.label}: ${reason}`, FOREIGN_NODE_REMEDY);
+        this.#notifyObserver((observer) => observer.onError(error));
+      },
+    });
+  }
+
+  #needsStandby(): boolean {
+    const isInUse = this.#listeners.size > 0 && this.#clusterCheck.clusterId !== '';
+    return isInUse && this.#readyConnections.size === 0 && this.endpoints.canLearn;
   }
 
   #handleConnected(node: Endpoint): void {
@@ -148,7 +219,8 @@ export class NodePool {
       state.healthCheck?.stop();
       state.healthCheck = null;
     } else if (state.healthCheck === null && this.endpoints.all.length > 1) {
-      state.healthCheck = new HealthCheck(node, this.endpoints, this.settings, (alternative) =>
+      const settings = { ...this.settings, requiredClusterId: this.#clusterCheck.clusterId };
+      state.healthCheck = new HealthCheck(node, this.endpoints, settings, (alternative) =>
         this.#handleNodeFailed(node, alternative),
       );
     }
@@ -204,6 +276,6 @@ export class NodePool {
   /** Defers the call, so that an observer that throws or closes the client cannot interrupt a state change. */
   #notifyObserver(call: (observer: ClientObserver) => void): void {
     const { observer } = this.settings;
-    if (observer !== undefined) queueMicrotask(() => call(observer));
+    if (observer !== undefined) defer(() => call(observer));
   }
 }

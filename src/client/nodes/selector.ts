@@ -1,13 +1,14 @@
 /**
  * Chooses the node for one sender or subscription: it stays with a node until that fails, then moves on round-robin.
+ * Each round tries the configured addresses before the learned ones.
  *
  * There are two kinds of backoff. The pool's applies to a node that accepts no connections, and is shared. The one
  * here applies when all nodes in a row have failed this particular user, for example by rejecting a command that they
  * are too old to support, and must not delay the client's other calls.
  */
-import { RaftkvError } from '../../base/errors.ts';
+import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection, ConnectionEvents } from './connection.ts';
-import type { Endpoint } from './endpoints.ts';
+import { byStanding, type Endpoint } from './endpoints.ts';
 import type { NodePool } from './pool.ts';
 import { backoffMs } from './timers.ts';
 
@@ -28,8 +29,10 @@ export class NodeSelector {
   readonly #events: SelectorEvents;
   readonly #removeListener: () => void;
   #currentNode: Endpoint;
-  /** Failures since the last success or backoff. */
-  #consecutiveFailures = 0;
+  /** The node that a health check has found to respond. It is tried next, whatever its standing. */
+  #healthyNode: Endpoint | null = null;
+  /** One element per failure since the last success or backoff. */
+  #failedNodes: Endpoint[] = [];
   /** Backoffs since the last success. */
   #consecutiveBackoffs = 0;
   #cancelBackoff: (() => void) | null = null;
@@ -38,11 +41,7 @@ export class NodeSelector {
   constructor(pool: NodePool, events: SelectorEvents) {
     this.#pool = pool;
     this.#events = events;
-    const { all } = pool.endpoints;
-    // Clients that start together should not all choose the same node.
-    const first = all[Math.floor(pool.settings.random() * all.length)];
-    if (first === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'the client has no nodes');
-    this.#currentNode = first;
+    this.#currentNode = pool.endpoints.pick();
     this.#removeListener = pool.addListener({
       onNodeAvailable: () => {
         if (!this.#isWaitingForPool) return;
@@ -55,7 +54,7 @@ export class NodeSelector {
         events.onConnectFailed(error);
       },
       onNodeFailed: (node, alternative, reason) => {
-        if (node === this.#currentNode) this.#currentNode = alternative;
+        if (node === this.#currentNode) this.#healthyNode = alternative;
         events.onNodeFailed(node, reason);
       },
       onClusterMismatch: events.onClusterMismatch,
@@ -65,9 +64,14 @@ export class NodeSelector {
   /** Returns the node to connect to now, or null if the caller has to wait for `onRetry`. */
   select(): Endpoint | null {
     const pool = this.#pool;
-    if (this.#consecutiveFailures >= pool.endpoints.all.length) this.#startBackoff();
+    if (this.#failedNodes.length >= pool.endpoints.all.length) this.#startBackoff();
     if (this.#cancelBackoff !== null) return null;
-    const node = pool.endpoints.roundRobinFrom(this.#currentNode).find((each) => pool.isAvailable(each)) ?? null;
+    const available = byStanding(pool.endpoints.roundRobinFrom(this.#currentNode)).filter((each) =>
+      pool.isAvailable(each),
+    );
+    const untried = available.find((each) => !this.#failedNodes.includes(each));
+    const node = available.find((each) => each === this.#healthyNode) ?? untried ?? available[0] ?? null;
+    this.#healthyNode = null;
     this.#isWaitingForPool = node === null;
     this.#currentNode = node ?? this.#currentNode;
     return node;
@@ -78,14 +82,14 @@ export class NodeSelector {
   }
 
   recordSuccess(): void {
-    this.#consecutiveFailures = 0;
+    if (this.#failedNodes.length > 0) this.#failedNodes = [];
     this.#consecutiveBackoffs = 0;
   }
 
   /** Moves on from `node`. Only a failure counts toward the backoff; closing an idle connection is not one. */
   moveOnFrom(node: Endpoint, reason: string, isFailure: boolean): void {
     this.lastFailure = reason;
-    if (isFailure) this.#consecutiveFailures++;
+    if (isFailure) this.#failedNodes.push(node);
     if (node === this.#currentNode) this.#currentNode = this.#pool.endpoints.nextAfter(node);
     this.#pool.reportNodeLost(node, reason, isFailure);
   }
@@ -97,7 +101,7 @@ export class NodeSelector {
 
   #startBackoff(): void {
     const { clock, random } = this.#pool.settings;
-    this.#consecutiveFailures = 0;
+    this.#failedNodes = [];
     this.#cancelBackoff ??= clock.after(backoffMs(this.#consecutiveBackoffs++, random), () => {
       this.#cancelBackoff = null;
       this.#events.onRetry();

@@ -51,7 +51,7 @@ describe('a client whose nodes belong to different clusters', () => {
 });
 
 describe('a mirror whose nodes belong to different clusters', () => {
-  it('is rejected at the start, and if already running, resumes once there is one cluster again', async () => {
+  it('is rejected at the start, and if already running, stays with its cluster', async () => {
     const [one, other] = [await newNode(ONE), await newNode(OTHER)];
     const nodes = [one.address, other.address];
     const client = createClient({ nodes }, systemClock, () => 0);
@@ -61,15 +61,16 @@ describe('a mirror whose nodes belong to different clusters', () => {
     other.replica.clusterId = ONE;
     const copy = await client.follow('a');
     other.replica.clusterId = OTHER;
+    const reported = new Promise((resolve) =>
+      client.on('error', (error) => error.code === refused.code && resolve(error.message)),
+    );
     one.server.leave(true);
     one.server.leave(false);
-    // The mirror finds the other cluster on the next node, and from then on all calls are rejected.
-    const call = () => client.get('a').catch((error: unknown) => error);
-    let answer = await call();
-    while (answer === null) answer = await call();
-    expect(answer).toMatchObject(refused);
-    other.replica.clusterId = ONE;
+    expect(await reported).toContain(`${other.address}: the node has the cluster id 22222222`);
+    await client.set('a', 'x');
     await copy.current();
+    expect([...copy.items.keys()]).toEqual(['a']);
+    expect(other.replica.status().items).toBe(0);
   });
 });
 

@@ -72,6 +72,7 @@ class ScriptedSocket extends EventEmitter {
   }
 
   setNoDelay(): void {}
+  unref(): void {}
 
   write(bytes: Buffer | string): void {
     this.#node.received.push(bytes.toString());

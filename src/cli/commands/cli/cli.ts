@@ -47,7 +47,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
-  const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS };
+  const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS, discovery: false };
   const { client, base64Items } = assembleClient(settings, systemClock, systemRandom, {
     dial: createVerifyingDial(nodes),
   });

@@ -1,0 +1,49 @@
+/** What a node says about its cluster when a client connects. */
+import { isHost } from '../../base/addresses.ts';
+
+/**
+ * Requests the node's cluster id, a notice when it shuts down, and cluster notices. Older nodes ignore the words that
+ * they do not know.
+ */
+export const GREETING = 'mn notice cluster\r\n';
+/** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
+export const LOGIN_GREETING = 'mn notice cluster login\r\n';
+export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
+/** Version 0.3.0 sends no cluster notices, but reports the name in these statistics. */
+export const NAME_REQUEST = 'stats raftkv\r\n';
+
+export interface NodeAddress {
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface ClusterIdentity {
+  /** Empty if the node is older than 0.3.0, or was not asked. */
+  readonly name: string;
+  /** Empty if the node has not joined a cluster yet, or runs 0.1.0. A restore or recovery changes it. */
+  readonly id: string;
+}
+
+export interface ClusterNotice extends ClusterIdentity {
+  /** Orders the notices of one cluster id. */
+  readonly index: number;
+  readonly members: readonly NodeAddress[];
+}
+
+export function isClusterNotice(line: string): boolean {
+  return line.startsWith('CLUSTER ');
+}
+
+/** Skips unknown fields, and members that have no usable address. */
+export function parseClusterNotice(line: string): ClusterNotice {
+  const words = line.split(' ');
+  const field = (name: string) => words.find((word) => word.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
+  const members = field('members').split(',').flatMap(parseMember);
+  return { name: field('name'), id: field('id'), index: Number(field('index')) || 0, members };
+}
+
+function parseMember(text: string): NodeAddress[] {
+  const [, host = '', digits] = /^\[?(.+?)\]?:(\d+)$/.exec(text) ?? [];
+  const port = Number(digits);
+  return isHost(host) && port > 0 && port < 65_536 ? [{ host, port }] : [];
+}
