@@ -4,6 +4,8 @@ export type ListingLine =
   | { readonly kind: 'deleted'; readonly key: string }
   | { readonly kind: 'end'; readonly word: string }
   | { readonly kind: 'restart' | 'current' }
+  /** Only on a connection that subscriptions share. */
+  | { readonly kind: 'header' | 'heartbeat' | 'paused' | 'ok'; readonly word: string }
   /** The node runs an older version, or is currently unavailable. */
   | { readonly kind: 'refusal'; readonly text: string };
 
@@ -47,6 +49,14 @@ function parseLine(line: string, name: string, [word = '']: readonly string[]): 
       return { kind: 'restart' };
     case 'MN':
       return { kind: 'current' };
+    case 'ID':
+      return { kind: 'header', word };
+    case 'HB':
+      return { kind: 'heartbeat', word };
+    case 'PS':
+      return { kind: 'paused', word };
+    case 'OK':
+      return { kind: 'ok', word };
     case 'ERROR':
     case 'SERVER_ERROR':
       return { kind: 'refusal', text: line };

@@ -31,6 +31,11 @@ export class MirrorChecks {
     this.#world = world;
   }
 
+  /** The keys that have ever existed. */
+  get keys(): string[] {
+    return [...this.#versions.keys()];
+  }
+
   applied(machine: StateMachine, index: number): void {
     if (this.isDisabled || index < this.#timesMs.length) return;
     this.#timesMs[index] = machine.timeMs;
@@ -55,13 +60,17 @@ export class MirrorChecks {
     if (!isSame || last.expiresAtMs !== version.expiresAtMs) versions.push(version);
   }
 
-  /** Checks that `mirror` has exactly the items whose keys start with `prefix`, as of entry `index`. */
-  check(subscriber: string, mirror: ReadonlyMap<string, MirroredItem>, prefix: string, index: number): void {
+  /** Checks that `mirror` has exactly the items whose keys are selected, as of entry `index`. */
+  check(
+    subscriber: string,
+    mirror: ReadonlyMap<string, MirroredItem>,
+    isSelected: (key: string) => boolean,
+    index: number,
+  ): void {
     this.compared++;
     const timeMs = this.#timesMs.slice(0, index + 1).findLast((time) => time !== undefined) ?? 0;
     for (const key of new Set([...mirror.keys(), ...this.#versions.keys()])) {
-      if (!key.startsWith(prefix)) continue;
-      const version = this.#versions.get(key)?.findLast((each) => each.index <= index);
+      const version = isSelected(key) ? this.#versions.get(key)?.findLast((each) => each.index <= index) : undefined;
       const item = mirror.get(key);
       const exists = version?.exists === true;
       // An expired item is removed from the mirror when it is removed from the store.

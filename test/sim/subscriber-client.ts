@@ -6,14 +6,35 @@ import type { SimNode } from './node.ts';
 import type { NodeSocket } from './socket.ts';
 import type { World } from './world.ts';
 
-/** Placeholder for `#syncIndex` while the client is about to ask how current its mirror is. */
-const SYNC_SCHEDULED = -1;
 /** How long a subscriber waits without receiving anything before it fails over to another node. */
 const IDLE_TIMEOUT_MS = 10_000;
 
+const SHARED_SUBSCRIPTIONS = 4;
+
+class Mirror {
+  readonly items = new Map<string, MirroredItem>();
+  readonly key: string;
+  readonly isExact: boolean;
+  position = '';
+  /** Whether the node has accepted the request on the current connection. */
+  isAccepted = false;
+  /** The lines received since the last `EN`. */
+  pendingLines: ListingLine[] = [];
+  /** The next `EN` must include this index, because it was committed when the client sent its request. */
+  requiredIndex = 0;
+
+  constructor(key: string, isExact: boolean) {
+    this.key = key;
+    this.isExact = isExact;
+  }
+
+  readonly selects = (key: string) => (this.isExact ? key === this.key : key.startsWith(this.key));
+}
+
 /**
- * A subscriber that mirrors items, and switches nodes at random or after a failure. Its mirror is compared with the
- * store at each `EN` line.
+ * A subscriber that mirrors items, and switches nodes at random or after a failure. It has either one subscription, or
+ * several that share the connection and come and go. A mirror is compared with the store at each `EN` line, and at each
+ * heartbeat that has a position.
  */
 export class SubscriberClient {
   readonly #id: number;
@@ -21,18 +42,17 @@ export class SubscriberClient {
   readonly #random: Random;
   readonly #nodes: readonly SimNode[];
   readonly #checks: ClusterChecks;
-  readonly #mirror = new Map<string, MirroredItem>();
+  readonly #isSharing: boolean;
+  /** By subscription id. */
+  readonly #mirrors = new Map<number, Mirror>();
+  #nextId = 0;
+  /** The subscription whose update is arriving. */
+  #updatedId = 0;
   #nodeAt: number;
-  #prefix = '';
-  #position = '';
   #socket: NodeSocket | null = null;
   #reader = new ListingLineReader();
-  /** The lines received since the last `EN`. */
-  #pendingLines: ListingLine[] = [];
-  /** The next `EN` must include this index, because it was committed when the client sent its request. */
-  #requiredIndex = 0;
-  /** Like `#requiredIndex`, but for the first `EN` after the next `MN`. */
-  #syncIndex = 0;
+  /** What to do at each `OK` or `MN` that is still due. */
+  #replyHandlers: (() => void)[] = [];
   /** The number of the current timer. Earlier timers are ignored. */
   #timerId = 0;
   #isStopped = false;
@@ -44,6 +64,9 @@ export class SubscriberClient {
     this.#nodes = nodes;
     this.#checks = checks;
     this.#nodeAt = id % nodes.length;
+    this.#isSharing = random.chance(0.6);
+    while (this.#nextId < (this.#isSharing ? SHARED_SUBSCRIPTIONS : 1))
+      this.#mirrors.set(this.#nextId++, this.#newMirror());
   }
 
   begin(): void {
@@ -57,11 +80,7 @@ export class SubscriberClient {
 
   #subscribe(): void {
     if (this.#isStopped) return;
-    if (this.#random.chance(0.2)) {
-      this.#position = '';
-      this.#mirror.clear();
-      this.#prefix = this.#random.pick(['', '', 's', 't', 'n0']);
-    }
+    for (const id of this.#mirrors.keys()) if (this.#random.chance(0.2)) this.#mirrors.set(id, this.#newMirror());
     const node = this.#nodes[this.#nodeAt];
     const socket = node?.connect({
       onBytes: (bytes) => {
@@ -73,13 +92,34 @@ export class SubscriberClient {
     });
     this.#socket = socket ?? null;
     this.#reader = new ListingLineReader();
-    this.#pendingLines = [];
-    this.#syncIndex = 0;
-    this.#requiredIndex = this.#checks.lastCommitted;
-    const line = `follow ${this.#prefix || '*'} v${this.#position === '' ? '' : ` P${this.#position}`}`;
-    this.#world.trace(() => `f${this.#id}→${node?.id}: ${line}`);
-    this.#socket?.send(Buffer.from(`${line}\r\n`, 'latin1'));
+    this.#replyHandlers = [];
+    for (const [id, mirror] of this.#mirrors) this.#follow(id, mirror);
     this.#resetIdleTimer();
+  }
+
+  #newMirror(): Mirror {
+    const { keys } = this.#checks.mirrors;
+    if (keys.length > 0 && this.#random.chance(0.5)) return new Mirror(this.#random.pick(keys), true);
+    return new Mirror(this.#random.pick(['', '', 's', 't', 'n0']), false);
+  }
+
+  #follow(id: number, mirror: Mirror): void {
+    const { key, isExact, position } = mirror;
+    mirror.isAccepted = false;
+    mirror.pendingLines = [];
+    mirror.requiredIndex = this.#checks.lastCommitted;
+    const line = `follow ${key || '*'} v${isExact ? ' o' : ''}${position && ` P${position}`}`;
+    const accept = () => {
+      mirror.isAccepted = true;
+    };
+    if (this.#isSharing) this.#send(`${line} I${id}`, accept);
+    else this.#send(line, null);
+  }
+
+  #send(line: string, onReply: (() => void) | null = () => {}): void {
+    if (onReply !== null) this.#replyHandlers.push(onReply);
+    this.#world.trace(() => `f${this.#id}→${this.#nodes[this.#nodeAt]?.id}: ${line}`);
+    this.#socket?.send(Buffer.from(`${line}\r\n`, 'latin1'));
   }
 
   #resetIdleTimer(): void {
@@ -115,44 +155,68 @@ export class SubscriberClient {
 
   #handleLine(line: ListingLine): void {
     if (line.kind === 'refusal') this.#failOver();
-    else if (line.kind === 'current') {
-      this.#requiredIndex = Math.max(this.#requiredIndex, this.#syncIndex);
-      this.#syncIndex = 0;
-    } else if (line.kind === 'end') this.#applyPendingLines(line.word);
-    else this.#pendingLines.push(line);
+    else if (line.kind === 'current' || line.kind === 'ok') this.#replyHandlers.shift()?.();
+    else if (line.kind === 'header') this.#updatedId = Number(line.word);
+    else if (line.kind === 'paused') this.#send('mn');
+    else if (line.kind === 'heartbeat') {
+      for (const mirror of this.#mirrors.values())
+        if (mirror.isAccepted && line.word !== '') this.#check(mirror, line.word);
+    } else this.#handleUpdateLine(line);
   }
 
-  #applyPendingLines(position: string): void {
-    for (const line of this.#pendingLines) {
-      if (line.kind === 'item') this.#mirror.set(line.key, line);
-      else if (line.kind === 'deleted') this.#mirror.delete(line.key);
-      else this.#mirror.clear();
+  #handleUpdateLine(line: ListingLine): void {
+    const id = this.#updatedId;
+    const mirror = this.#mirrors.get(id);
+    if (mirror === undefined) throw new Error(`received an update after the end of subscription ${id}`);
+    if (line.kind !== 'end') {
+      mirror.pendingLines.push(line);
+      return;
     }
-    this.#pendingLines = [];
-    this.#position = position;
+    for (const pending of mirror.pendingLines.splice(0)) {
+      if (pending.kind === 'item') mirror.items.set(pending.key, pending);
+      else if (pending.kind === 'deleted') mirror.items.delete(pending.key);
+      else mirror.items.clear();
+    }
+    this.#check(mirror, line.word);
+    // A shared connection has to last until a heartbeat now and then.
+    if (this.#random.chance(this.#isSharing ? 0.01 : 0.1)) this.#failOver();
+    else if (this.#random.chance(0.2)) this.#requestSync(id, mirror);
+    else if (mirror.isAccepted && this.#random.chance(0.1)) this.#replace(id, mirror);
+  }
+
+  #check(mirror: Mirror, position: string): void {
+    mirror.position = position;
     const index = Number(position.split('-')[1]);
-    const subscriber = `subscriber ${this.#id}`;
-    this.#world.trace(() => `f${this.#id}: ${this.#mirror.size} items as of ${position}`);
-    if (index < this.#requiredIndex)
+    const subscriber = `subscriber ${this.#id} of "${mirror.key}"`;
+    this.#world.trace(() => `f${this.#id}: ${mirror.items.size} items of "${mirror.key}" as of ${position}`);
+    if (index < mirror.requiredIndex)
       this.#world.fail(
         'no stale mirrors',
-        `${subscriber} received index ${index}, but ${this.#requiredIndex} was committed before its request`,
+        `${subscriber} received index ${index}, but ${mirror.requiredIndex} was committed before its request`,
       );
-    this.#requiredIndex = 0;
-    this.#checks.mirrors.check(subscriber, this.#mirror, this.#prefix, index);
-    if (this.#random.chance(0.1)) this.#failOver();
-    else if (this.#syncIndex === 0 && this.#random.chance(0.2)) this.#requestSync();
+    mirror.requiredIndex = 0;
+    this.#checks.mirrors.check(subscriber, mirror.items, mirror.selects, index);
   }
 
-  #requestSync(): void {
+  #replace(id: number, mirror: Mirror): void {
+    mirror.isAccepted = false;
+    this.#send(`unfollow ${id}`, () => {
+      const next = this.#newMirror();
+      const nextId = this.#random.chance(0.5) ? id : this.#nextId++;
+      this.#mirrors.delete(id);
+      this.#mirrors.set(nextId, next);
+      this.#follow(nextId, next);
+    });
+  }
+
+  #requestSync(id: number, mirror: Mirror): void {
     const socket = this.#socket;
-    // Only one request may be pending, because the reply does not identify its request.
-    this.#syncIndex = SYNC_SCHEDULED;
     this.#world.after(this.#random.skewed(0, 500), () => {
       if (this.#socket !== socket) return;
-      this.#syncIndex = this.#checks.lastCommitted;
-      this.#world.trace(() => `f${this.#id}: mn after ${this.#syncIndex}`);
-      socket?.send(Buffer.from('mn\r\n'));
+      const { lastCommitted } = this.#checks;
+      this.#send(this.#isSharing ? `mn I${id}` : 'mn', () => {
+        mirror.requiredIndex = lastCommitted;
+      });
     });
   }
 }

@@ -2,6 +2,7 @@ import type { Mutant } from './mutant.ts';
 
 /** Planted bugs that make a subscriber's mirror (`kv/items/mirror-cursor.ts`) differ from the store. */
 const test = 'test/kv/items/mirror-cursor.test.ts';
+const SHARED_TEST = 'test/server/streams/shared-subscriptions.test.ts';
 
 export const mirrorMutants: readonly Mutant[] = [
   {
@@ -64,5 +65,39 @@ export const mirrorMutants: readonly Mutant[] = [
     find: '|| this.#pendingKeys.size > 0',
     replace: '',
     test,
+  },
+  {
+    name: 'shared-change-dropped',
+    fault: 'forgets a change while another subscription of the connection has one to send',
+    file: 'server/streams/shared-subscriptions.ts',
+    within: 'onChanged',
+    find: '!this.#isFinishing',
+    replace: '!this.#isFinishing && !this.owesOutput',
+  },
+  {
+    name: 'update-after-unfollow',
+    fault: 'keeps sending the changes of a canceled subscription',
+    file: 'server/streams/shared-subscriptions.ts',
+    within: 'remove',
+    find: 'subscriber.end();',
+    replace: '',
+  },
+  {
+    name: 'heartbeat-ahead-of-mirror',
+    fault: 'reports a position in a heartbeat although a mirror has not reached it',
+    file: 'server/streams/shared-subscriptions.ts',
+    within: '#sendNotice',
+    find: 'this.owesOutput ? null : position',
+    replace: 'position',
+    test: SHARED_TEST,
+  },
+  {
+    name: 'shared-follow-outlives-grant',
+    fault: 'starts a subscription whose grant was revoked while its request was waiting',
+    file: 'server/clients/handlers.ts',
+    within: 'finishFollow',
+    find: 'client.denialOf(listing) ??',
+    replace: '',
+    test: SHARED_TEST,
   },
 ];

@@ -1,0 +1,104 @@
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { serveStore } from '../../support/client-port.ts';
+import { converse } from '../../support/text-client.ts';
+import { clientOf } from '../fake-node.ts';
+import { createNetwork, ScriptedNode } from './fake-network.ts';
+
+/** A node that may be too old to share a connection. */
+class VersionedNode extends ScriptedNode {
+  isOld = false;
+
+  override replyTo(request: string): string | null {
+    if (!this.isOld || !/^(un)?follow/.test(request)) return super.replyTo(request);
+    return request.startsWith('follow') ? 'EN h-1' : 'ERROR';
+  }
+
+  push(...lines: string[]): void {
+    for (const socket of this.sockets) socket.emit('data', Buffer.from(`${lines.join('\r\n')}\r\n`));
+  }
+}
+
+async function createSubscriptions() {
+  const node = new VersionedNode();
+  const network = createNetwork([node]);
+  const stop = new AbortController();
+  onTestFinished(() => stop.abort());
+  const { signal } = stop;
+  const { streams } = network;
+  const all = Promise.all([
+    streams.follow('a', { signal }),
+    streams.follow('b', { signal }),
+    streams.followShared('c', signal),
+  ]);
+  await network.timeOf(all);
+  const subscriptions = await all;
+  return { ...network, node, stop, statuses: () => subscriptions.map(({ status }) => status) };
+}
+
+describe('the subscriptions of a client', () => {
+  it('share one connection up to the limit of the node, and end independently', async () => {
+    const { port, server } = await serveStore({ connectionSubscriptionsMax: 50 });
+    const client = clientOf([{ address: `127.0.0.1:${port}` }]);
+    const stop = new AbortController();
+    const aborted = await client.follow('k', { signal: stop.signal });
+    const others = await Promise.all(Array.from({ length: 49 }, (_, i) => client.follow(`k${i}`, { exact: true })));
+    expect(server.connections).toBe(1);
+    others.push(await client.follow('k49', { exact: true }));
+    expect(server.connections).toBe(2);
+    stop.abort();
+    await Promise.all(others.map((_, i) => client.set(`k${i}`, '')));
+    await Promise.all(others.map((each) => each.current()));
+    expect(others.map(({ items }) => [...items.keys()])).toEqual(others.map((_, i) => [`k${i}`]));
+    expect([aborted.status, aborted.items.size, server.subscribers.clients]).toEqual(['ended', 0, 50]);
+    await client.close();
+    expect(new Set(others.map(({ status }) => status))).toEqual(new Set(['ended']));
+  });
+
+  it('load large copies side by side, while more requests arrive than the node queues', async () => {
+    const { port } = await serveStore({ queuedBytesMax: 4096 });
+    const client = clientOf([{ address: `127.0.0.1:${port}` }]);
+    for (let i = 0; i < 4; i++) await converse(port, `set k${i} 0 0 600000\r\n${'x'.repeat(600_000)}\r\n`);
+    const prefixes = ['k', 'k', ...Array<string>(40).fill('none')];
+    const subscriptions = await Promise.all(prefixes.map((prefix) => client.follow(prefix)));
+    expect(subscriptions.map(({ items }) => items.size)).toEqual(prefixes.map((prefix) => (prefix === 'k' ? 4 : 0)));
+  });
+
+  it('resume from the last heartbeat, unless they have a later position or none yet', async () => {
+    const { node, streams, stop, run } = await createSubscriptions();
+    streams.follow('d', { signal: stop.signal }).catch(() => {});
+    node.push('HB h-5', 'ID 2', 'EN h-6', 'HB');
+    node.disconnect();
+    await run(500);
+    expect(node.requests.slice(-4).map((line) => / P(\S+)/.exec(line)?.[1])).toEqual(['h-5', 'h-6', 'h-5', undefined]);
+  });
+
+  it('get connections of their own after a rollback, unless they are optional, and share again after an upgrade', async () => {
+    const { node, streams, stop, run, statuses } = await createSubscriptions();
+    for (const [isOld, connections] of [
+      [true, 3],
+      [false, 1],
+    ] as const) {
+      node.isOld = isOld;
+      node.disconnect();
+      await run(2000);
+      if (isOld) await expect(streams.followShared('d', stop.signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
+      expect([node.sockets.size, ...statuses()]).toEqual([connections, 'connected', 'connected', 'ended']);
+    }
+  });
+
+  it('report a denial as an event, unless they are optional', async () => {
+    const { node, events, statuses } = await createSubscriptions();
+    node.push('DN 1 permission denied: a', 'DN 3 permission denied: c');
+    expect(statuses()).toEqual(['denied', 'connected', 'denied']);
+    expect(events).toEqual(['connect node:0', 'error ACCESS_REFUSED']);
+  });
+
+  it('keep their connection for a moment after the last one has ended', async () => {
+    const { node, stop, run, events } = await createSubscriptions();
+    stop.abort();
+    await run(4000);
+    expect(node.sockets.size).toBe(1);
+    await run(2000);
+    expect([node.sockets.size, events]).toEqual([0, ['connect node:0']]);
+  });
+});
