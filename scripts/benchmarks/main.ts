@@ -11,6 +11,7 @@ import { costs } from './costs.ts';
 import { idleClients } from './idle-clients.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { largeStore, snapshots } from './storage.ts';
+import { subscriptions } from './subscriptions.ts';
 import { undo } from './undo.ts';
 import { exportAndImport, usage } from './usage.ts';
 
@@ -39,6 +40,7 @@ const BENCHMARKS: readonly Benchmark[] = [
     run: clientFailover,
   },
   { name: 'idle-clients', summary: 'what idle ephemeral keys and subscriptions cost', run: idleClients },
+  { name: 'subscriptions', summary: 'the cost of many subscriptions, and latency beside a copy', run: subscriptions },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
   { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },

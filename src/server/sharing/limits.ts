@@ -46,7 +46,7 @@ export const DEFAULT_CLIENT_LIMITS = {
   /** Rejected requests before the login. The connection is then closed, which slows down password guessing. */
   loginAttemptsMax: 10,
   /** Subscriptions, beyond which none with an id is accepted. Idle ones then take less than half of `heldBytesMax`. */
-  subscriptionsMax: 49_152,
+  subscriptionsMax: 40_000,
   /** Subscriptions on one connection, so that a client that leaks them leaves capacity for the others. */
   connectionSubscriptionsMax: 16_384,
   /** Connections that run `watch`, as in memcached. Every change costs work for each of them. */

@@ -7,7 +7,7 @@ import type { SharedConnection, Subscriber } from './subscriber.ts';
 import type { Subscribers } from './subscribers.ts';
 
 /** The approximate memory of an idle subscription with a key of typical length. */
-export const SUBSCRIPTION_BYTES = 1280;
+export const SUBSCRIPTION_BYTES = 1536;
 /**
  * Copies pause after this much until the client has read it. TCP's backpressure alone would let them fill megabytes of
  * socket buffers, and the changes of the other subscriptions would wait behind those.
