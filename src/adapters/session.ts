@@ -11,6 +11,7 @@ import session, { type SessionData } from 'express-session';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, type OptionRules, SECONDS_RULE } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
+import { notDoneError } from '../client/nodes/outcomes.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
@@ -36,6 +37,8 @@ type Callback<Result = unknown> = (error: unknown, result?: Result) => void;
 
 /** Each method takes a callback, and also returns a promise of the same result. */
 export interface SessionStore extends session.Store {
+  /** For `@fastify/session`, whose applications declare their fields on another type than `SessionData`. */
+  get<Data = SessionData>(id: string, callback: Callback<Data | null>): Promise<SessionData | null>;
   get(id: string, callback?: Callback<SessionData | null>): Promise<SessionData | null>;
   set(id: string, data: SessionData, callback?: Callback): Promise<void>;
   /**
@@ -136,6 +139,7 @@ function openSessions(client: Client, options: SessionStoreOptions) {
   const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   /** The cookie that each request's session object had when it was loaded or last saved. */
   const knownCookies = new WeakMap<object, CookieSettings>();
+  const inOrder = createSaveQueue();
 
   const track = <Data extends SessionData>(data: Data): Data => {
     knownCookies.set(data, cookieSettingsOf(data));
@@ -182,7 +186,8 @@ function openSessions(client: Client, options: SessionStoreOptions) {
         if ((generationOf(await parse(item)) ?? id) !== generation) throw sessionGoneError();
         return value;
       };
-      if (!(await items.update(id, replace, disableTTL ? {} : ttlOptions(ms)))) throw sessionGoneError();
+      const isSaved = await inOrder(id, () => items.update(id, replace, disableTTL ? {} : ttlOptions(ms)));
+      if (!isSaved) throw sessionGoneError();
     },
     async touch(id: string, data: SessionData) {
       const item = disableTouch || disableTTL ? null : await items.get(id);
@@ -222,6 +227,27 @@ function openSessions(client: Client, options: SessionStoreOptions) {
       for await (const _ of entries()) count++;
       return count;
     },
+  };
+}
+
+/**
+ * Runs the conditional saves of each session one at a time. Fastify saves on every request, so the requests of one page
+ * would otherwise conflict, and a retry could overwrite a later save.
+ */
+function createSaveQueue() {
+  const lastSaves = new Map<string, Promise<boolean>>();
+  return (id: string, save: () => Promise<boolean>): Promise<boolean> => {
+    const afterFailure = (error: unknown) => {
+      // During an outage, the queued saves would otherwise time out one after another.
+      if (error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'OUTCOME_UNKNOWN'))
+        throw notDoneError('an earlier save of the same session could not be completed');
+      return save();
+    };
+    const result = lastSaves.get(id)?.then(save, afterFailure) ?? save();
+    lastSaves.set(id, result);
+    return result.finally(() => {
+      if (lastSaves.get(id) === result) lastSaves.delete(id);
+    });
   };
 }
 

@@ -6,7 +6,7 @@ import session, { type SessionData } from 'express-session';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type SessionStoreOptions, sessionStore } from '../../src/adapters/session.ts';
 import { systemClock } from '../../src/base/clock.ts';
-import { connect } from '../../src/client/main.ts';
+import { connect, RaftkvError } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 
@@ -323,4 +323,18 @@ it('saves with compareAndSet only while the session has the expected generation'
   await store.compareAndSet('id', 'a', dataOf(0));
   await expect(store.compareAndSet('id', 'a', generation('a'))).rejects.toMatchObject({ code: 'ENOENT' });
   expect(await store.ids()).toEqual([]);
+});
+
+it('applies concurrent compareAndSet calls in order, and fails them together in an outage', async () => {
+  const client = await newLibraryClient();
+  const parse = vi.fn(JSON.parse);
+  const store = sessionStore(client, { serializer: { parse, stringify: JSON.stringify } });
+  const saveAll = () => [1, 2, 3].map((count) => store.compareAndSet('id', 'id', dataOf(null, { count })));
+  await store.set('id', dataOf(null));
+  vi.spyOn(client, 'transact').mockRejectedValueOnce(new RaftkvError('OUTCOME_UNKNOWN', 'no quorum'));
+  const codes = await Promise.all(saveAll().map((save) => save.catch(({ code }) => code)));
+  expect(codes).toEqual(['OUTCOME_UNKNOWN', 'NOT_DONE', 'NOT_DONE']);
+  await Promise.all(saveAll());
+  expect(parse).toHaveBeenCalledTimes(3);
+  expect(await store.get('id')).toMatchObject({ count: 3 });
 });
