@@ -235,5 +235,7 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
     const listed = isListed(removedId) ? ' Remove it from cluster.json.' : '';
     steps.push(`The process of node ${removedId} exits automatically; its data directory can be deleted.${listed}`);
   }
+  if (removedId !== 0 || change.op === 'update')
+    steps.push("Update your applications' node lists: a client that starts knows only the addresses in its list.");
   return steps.map((step) => `${step}\n`).join('');
 }

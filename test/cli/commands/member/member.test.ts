@@ -410,6 +410,7 @@ describe('raftkv member replace', () => {
         'node 9 has caught up; promoting it and removing node 3',
         'Node 9 is a voter and replaced node 3. Cluster demo has the voters 1, 2, 9 and survives 1 failure.',
         'The process of node 3 exits automatically; its data directory can be deleted.',
+        "Update your applications' node lists: a client that starts knows only the addresses in its list.",
         '',
       ].join('\n'),
     );
