@@ -117,6 +117,8 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
   },
   on: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
   off: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
+  once: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
+  removeListener: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
   // It never fails.
   close: { right: [{}], wrong: [[]] },
   [Symbol.asyncDispose]: { right: [], wrong: [] },
