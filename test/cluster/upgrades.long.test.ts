@@ -176,9 +176,9 @@ it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
     await upgrade('this');
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
     await untilLevel(highestSupportedLevel());
-    // A release that adds no level can always be rolled back.
+    // A release that adds no level can always be rolled back. Either way, both libraries must fail over at this level.
     const canRollBack = highestSupportedLevel() === level;
-    if (canRollBack) await upgrade(release);
+    await upgrade(canRollBack ? release : 'this');
     await expectEveryWriteOnce(writers);
     await allWell();
     if (canRollBack) return;

@@ -6,7 +6,7 @@ import type { Reply } from './reply-reader.ts';
 import type { SequencedCall } from './session-window.ts';
 
 /** A `read` can always be resent. A write must take effect `once`, so only a session makes it safe to resend. */
-export type RequestEffect = 'read' | 'repeatable' | 'once';
+export type RequestEffect = 'read' | 'once';
 
 /** The framing of a multi-line request or response. */
 export interface ResponseShape {

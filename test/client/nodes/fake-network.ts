@@ -162,7 +162,7 @@ export function createNetwork(nodes: readonly ScriptedNode[], overrides: Partial
     timeOf,
     get: () => sender.send(['a'], Buffer.from('get a\r\n'), 'read'),
     incr: () => sender.send(['n'], Buffer.from('incr n 1\r\n'), 'once'),
-    touch: () => sender.send(['t'], Buffer.from('touch t 0\r\n'), 'repeatable'),
+    touch: () => sender.send(['t'], Buffer.from('touch t 0\r\n'), 'once'),
   };
 }
 
