@@ -22,6 +22,14 @@ const PROBES_BEFORE_FAILOVER = 4;
 /** The pause between probes is this fraction of the probe delay: 50 ms by default. */
 const PROBE_INTERVAL_RATIO = 1 / 5;
 
+/**
+ * A client starts at most one round per this many probe delays: 3 s by default. A round opens a connection to every
+ * node, and an overloaded cluster is slow for all of its clients at once, so frequent rounds would keep it overloaded.
+ */
+const ROUND_INTERVAL_RATIO = 12;
+/** When each client may start its next round. This outlives a health check, which ends with the next response. */
+const nextRoundAtMs = new WeakMap<Endpoints, number>();
+
 /** Runs until `suspect` has failed, or until `stop`. */
 export class HealthCheck {
   readonly #suspectNode: Endpoint;
@@ -52,6 +60,13 @@ export class HealthCheck {
 
   /** The suspect gets a head start, so that a healthy but busy node causes no load on the others. */
   #startRound(): void {
+    const nowMs = this.#settings.clock.monotonicMs();
+    const waitMs = (nextRoundAtMs.get(this.#endpoints) ?? nowMs) - nowMs;
+    if (waitMs > 0) {
+      this.#scheduleInRound(waitMs, () => this.#startRound());
+      return;
+    }
+    nextRoundAtMs.set(this.#endpoints, nowMs + this.#probeDelayMs * ROUND_INTERVAL_RATIO);
     const retryLater = () => {
       this.stop();
       this.#scheduleInRound(this.#probeDelayMs, () => this.#startRound());

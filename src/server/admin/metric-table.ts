@@ -107,7 +107,7 @@ const GAUGES: MetricTable<number> = {
     'Maximum number of client connections. Further connections are refused.',
   ),
   raftkv_followers: {
-    help: 'Number of clients subscribed to item changes (not Raft followers).',
+    help: 'Number of subscriptions to item changes (not Raft followers).',
     read: ({ clients }) => clients?.subscribers.clients,
   },
   raftkv_followers_lag_bytes: {

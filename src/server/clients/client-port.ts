@@ -5,6 +5,7 @@ import type { CountedConnection } from '../diagnostics/busiest-clients.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
+import { AcceptBursts } from './accept-bursts.ts';
 import { Connection } from './connection.ts';
 import { type ClientPortOptions, type ConnectionHost, createPortServices } from './connection-host.ts';
 import { ConnectionSet } from './connection-set.ts';
@@ -32,8 +33,9 @@ export async function openClientPort(options: ClientPortOptions) {
   const { clock, logger, tls, signal, http } = options;
   const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
   const address = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
+  const noteAccepted = (): void => host.acceptBursts.noteAccepted();
   const listeners = [
-    await openListener({ ...shared, ...address }, (socket) =>
+    await openListener({ ...shared, ...address }, noteAccepted, (socket) =>
       acceptConnection(socket, host, host.protocols.clientPort, clients),
     ),
   ];
@@ -92,7 +94,7 @@ export async function openClientPort(options: ClientPortOptions) {
   if (!http) return clientPort;
   try {
     const httpAddress = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
-    const open = openListener({ ...shared, ...httpAddress }, (socket) =>
+    const open = openListener({ ...shared, ...httpAddress }, noteAccepted, (socket) =>
       acceptConnection(socket, host, host.protocols.httpPort, clients),
     );
     listeners.push(await open);
@@ -111,6 +113,7 @@ export function createConnectionHost(
 ): ConnectionHost<Connection> {
   return {
     ...createPortServices(options, limits, clients),
+    acceptBursts: new AcceptBursts(options.clock),
     serveSoon: createScheduler(),
     onEstablished: (connection) => clients.markEstablished(connection),
     onClosed: (connection) => clients.remove(connection),

@@ -19,6 +19,7 @@ import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
 import type { SharedFormat } from '../streams/shared-subscriptions.ts';
 import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
+import type { AcceptBursts } from './accept-bursts.ts';
 import type { ListenerOptions } from './listener.ts';
 
 export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 'setting' | 'backlog'> {
@@ -127,6 +128,7 @@ export function createPortServices(
 
 /** What a connection needs from its port. */
 export interface ConnectionHost<Connection> extends PortServices {
+  readonly acceptBursts: AcceptBursts;
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
   /** Called when the client has logged in or, if it does not have to, has sent its first byte. */

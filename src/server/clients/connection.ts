@@ -289,6 +289,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   #proceedOrWait(position: number): boolean {
     if (!this.#pipeline.hasCapacity()) return false;
     if (position === 1 && this.#host.largeWrites.isAdmitted(this)) return this.#writer.ensureCapacity();
+    if (!this.#host.acceptBursts.proceedOrWait(this.serveSoon)) return false;
     const isCheap = !this.#reader.isInLargeRequest && position % this.protocol.requestsPerTimeCheck !== 0;
     return (isCheap || this.continueOrYield()) && this.#writer.ensureCapacity();
   }

@@ -31,10 +31,15 @@ const SERVER_OPTIONS = { allowHalfOpen: true };
  * Opens a port, with or without TLS.
  * @throws RaftkvError PORT_UNAVAILABLE
  */
-export async function openListener(options: ListenerOptions, accept: (socket: Socket) => void) {
+export async function openListener(
+  options: ListenerOptions,
+  onTcpConnection: () => void,
+  accept: (socket: Socket) => void,
+) {
   const rateLimitedLog = createRateLimitedLog(options.clock, options.logger);
   const guard = { clock: options.clock, rateLimitedLog, portName: `the ${options.portName}` };
   const { server, event, security } = await createListener(options.tls ?? null, guard);
+  server.on('connection', onTcpConnection);
   server.on(event, (socket: Socket) => {
     socket.setKeepAlive(true, KEEPALIVE_IDLE_MS);
     accept(socket);

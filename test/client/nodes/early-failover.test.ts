@@ -90,6 +90,19 @@ describe('a client whose node is healthy', () => {
     expect([events, nodes[1].dials, nodes[0].sockets.size]).toEqual([['connect node:0'], 0, 2]);
   });
 
+  it('probes an overloaded node only once in 3 seconds, however many calls are slow', async () => {
+    const { nodes, incr, run, timeOf } = await createConnectedNetwork();
+    const { dials } = nodes[0];
+    for (let i = 0; i < 8; i++) {
+      nodes[0].slowRequests = /incr/;
+      const count = incr();
+      await run(600);
+      nodes[0].slowRequests = null;
+      await timeOf(count);
+    }
+    expect(nodes[0].dials - dials).toBe(2);
+  });
+
   it.each([100, 400, 1_000])('stays on a network with a round trip of %i ms', async (roundTripMs) => {
     const { nodes, events, incr, run, timeOf } = await createConnectedNetwork({ roundTripMs });
     nodes[0].slowRequests = /incr/;
