@@ -11,6 +11,7 @@ import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
 import { TurnQueue } from '../client/turn-queue.ts';
+import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
 import { WRITE_REFUSED_DISK_FULL } from '../memcached/reply-texts.ts';
 import type { Context } from './context.ts';
 import { type Lock, type LockLease, type LockOptions, type LockRequest, lockOf, takeLease } from './lock.ts';
@@ -39,8 +40,8 @@ export async function waitForLock(
   options: WaitOptions & LockRequest,
 ): Promise<Lock> {
   options.signal?.throwIfAborted();
-  // Other rules are left to the client, because a wrapper may rewrite keys.
-  if (typeof key !== 'string') checkKey(key, '');
+  // A wrapper may escape keys itself.
+  if (typeof key !== 'string' || internalsOf(context.client)) checkKey(key, clientPrefixOf(context.client));
   const { contenders } = context;
   const contender = contenders.get(key) ?? new Contender(context, key, () => contenders.delete(key));
   contenders.set(key, contender);

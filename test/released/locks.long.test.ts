@@ -16,24 +16,23 @@ const BUILD_TIMEOUT_MS = 600_000;
 
 const PAIRS = releases.flatMap((release) => [release, 'this version'].map((nodes) => [release, nodes] as const));
 
+let builds: string;
+beforeAll(async () => {
+  builds = mkdtempSync(join(tmpdir(), 'raftkv-locks-'));
+  for (const release of releases) await buildCommit(release, join(builds, release));
+}, releases.length * BUILD_TIMEOUT_MS);
+afterAll(() => rmSync(builds, { recursive: true, force: true }));
+
 describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, nodes) => {
-  let folder: string;
   let cluster: Cluster;
   let released: typeof current;
   showLogOfFailure(() => cluster);
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftkv-locks-'));
-    await buildCommit(release, folder);
-    released = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
-    cluster = await startCluster({
-      nodes: 1,
-      ...(nodes === release && { program: () => join(folder, 'bin/raftkv.js') }),
-    });
-  }, BUILD_TIMEOUT_MS);
-  afterAll(async () => {
-    await cluster?.stop();
-    rmSync(folder, { recursive: true, force: true });
+    released = await import(pathToFileURL(join(builds, release, 'dist/library.js')).href);
+    const program = () => (nodes === release ? join(builds, release, 'bin/raftkv.js') : undefined);
+    cluster = await startCluster({ nodes: 1, program });
   });
+  afterAll(() => cluster?.stop());
 
   function clientOf(library: typeof current) {
     const client = library.connect({ nodes: cluster.addresses });
