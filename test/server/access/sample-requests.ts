@@ -74,8 +74,10 @@ export const TEXT_REQUESTS: Readonly<Record<keyof typeof Command, (target: Targe
   metaArithmetic: ({ key }) => [...meta('ma', key, 'v'), ...meta('ma', key, 'N100 J5')],
   metaDebug: ({ key }) => [`me ${key}`, `me ${base64(key)} b`],
   list: ({ prefix, key }) => listings('list', prefix, key).concat(`list shop: v A${OWN}`, 'list shop: v Aa'),
-  follow: ({ prefix, key }) => listings('follow', prefix, key).concat(`follow ${prefix} v P01234567-1`),
+  follow: ({ prefix, key }) =>
+    listings('follow', prefix, key).concat(`follow ${prefix} v P01234567-1`, `follow ${prefix} v I1`),
   current: () => ['follow shop: v\r\nmn'],
+  unfollow: () => ['unfollow 1'],
   listKeys: () => ['lru_crawler metadump all'],
   listMetaGets: () => ['lru_crawler mgdump hash'],
   listSizes: () => ['stats cachedump 1 0'],
