@@ -75,10 +75,11 @@ describe.each(['', 'ä:'])('a listed key under the keyPrefix %j', (keyPrefix) =>
   });
 });
 
-it('rejects a key with spaces in a transaction, even if the item exists', async () => {
+it('rejects a key with spaces in a transaction or lock, even if the item exists', async () => {
   const { store, port } = await newStore();
   await storeRawKeys(port, ['a b']);
   await expect(store.transact(({ get }) => get('a b'))).rejects.toMatchObject(INVALID);
+  await expect(lock(store, 'a b', { ttlSeconds: 1 })).rejects.toMatchObject(INVALID);
 });
 
 it('deletes everything under a keyPrefix only with allowEmptyPrefix', async () => {
