@@ -12,7 +12,7 @@ export const SUBSCRIPTION_BYTES = 1536;
  * Copies pause after this much until the client has read it. TCP's backpressure alone would let them fill megabytes of
  * socket buffers, and the changes of the other subscriptions would wait behind those.
  */
-export const COPY_WINDOW_BYTES = 256 * 1024;
+const COPY_WINDOW_BYTES = 256 * 1024;
 /** One log entry can change the items of thousands of subscriptions. This many updates take under a millisecond. */
 const UPDATES_PER_TIME_CHECK = 64;
 
