@@ -25,7 +25,7 @@ interface Candidate {
   readonly node: Endpoint;
   readonly cluster: ClusterIdentity;
   accept(): void;
-  /** `isForeign` is false for a node that may still join the client's cluster. */
+  /** `isForeign` is false for a node that may yet turn out to belong to the client's cluster. */
   reject(reason: string, isForeign: boolean): void;
 }
 
@@ -62,8 +62,8 @@ export class ClusterCheck {
     } else if (id === known.id && (id === '' || this.#isListChecked)) {
       if (id !== '' && name !== '') this.#known = { name, id };
       candidate.accept();
-    } else if (id === '' && name !== '') {
-      candidate.reject('the node has not joined the cluster yet', false);
+    } else if (id === '') {
+      candidate.reject('the node reports no cluster id, and may not have joined yet', false);
     } else if (this.#isAnotherId(id) && !candidate.node.isConfigured) {
       candidate.reject(`the node has the cluster id ${id}, not ${known.id}`, true);
     } else if (this.#waiting.push(candidate) === 1) {
@@ -103,11 +103,16 @@ export class ClusterCheck {
       onReady: ({ id }) => {
         connection.destroy();
         if (id === '' || id === candidate.cluster.id) return;
-        if (id === this.#known.id) this.#rejectRestore(candidate.cluster.id, other);
+        if (id === this.#known.id) this.#rejectRestore(candidate, `${other.label} still has ${id}`, true);
         else if (other.standing === 'configured') this.#failWithMismatch(candidate, other, id);
       },
-      onClosed: () => {
-        if (this.#connections.delete(connection) && this.#connections.size === 0) this.#adopt(candidate);
+      onClosed: ({ cause }) => {
+        if (!this.#connections.delete(connection)) return;
+        // A member that refuses the connection is running, and may well have the known id.
+        const isRefusing = (cause === 'rejected' || cause === 'login-refused') && other.standing !== 'removed';
+        if (isRefusing && this.#isAnotherId(candidate.cluster.id))
+          this.#rejectRestore(candidate, `${other.label} refuses to report its own`, false);
+        else if (this.#connections.size === 0) this.#adopt(candidate);
       },
     });
     this.#connections.add(connection);
@@ -123,11 +128,11 @@ export class ClusterCheck {
     for (const each of waiting) this.verify(each);
   }
 
-  #rejectRestore(id: string, witness: Endpoint): void {
-    const reason = `the node has the cluster id ${id}, while ${witness.label} still has ${this.#known.id}`;
+  #rejectRestore({ cluster: { id } }: Candidate, objection: string, isForeign: boolean): void {
+    const reason = `the node has the cluster id ${id}, while ${objection}`;
     this.#closeConnections();
     for (const each of this.#endWait()) {
-      if (each.cluster.id === id) each.reject(reason, true);
+      if (each.cluster.id === id) each.reject(reason, isForeign);
       else this.verify(each);
     }
   }

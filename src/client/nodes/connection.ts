@@ -324,7 +324,6 @@ export class Connection<Request> {
     this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
   }
 
-  /** Every version of raftkv has these statistics. memcached, which may have taken over the address, does not. */
   #handleStatistic(line: string): void {
     const [word, statistic, name = ''] = line.split(' ');
     if (word === 'END') this.#becomeReady();

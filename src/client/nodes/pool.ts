@@ -149,7 +149,7 @@ export class NodePool {
   ): Connection<Request> {
     const verified: ConnectionEvents<Request> = {
       ...events,
-      needsClusterName: (id) => id !== this.#clusterCheck.clusterId,
+      needsClusterName: (id) => id !== '' && id !== this.#clusterCheck.clusterId,
       onReady: (cluster) => this.#verify(node, connection, cluster, () => events.onReady(cluster)),
       // A node that had not joined a cluster at the time of the greeting reports its id here.
       onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),

@@ -6,8 +6,14 @@ import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
-import { type AdvertisedMembers, ClusterNotices } from '../protocols/cluster-notices.ts';
-import { createProtocols, type HttpAccess, SHARED_FORMAT, WATCH_FORMAT } from '../protocols/protocols.ts';
+import {
+  type AdvertisedMembers,
+  ClusterNotices,
+  createProtocols,
+  type HttpAccess,
+  SHARED_FORMAT,
+  WATCH_FORMAT,
+} from '../protocols/protocols.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionInfo, Protocol } from '../requests/protocol.ts';

@@ -8,6 +8,7 @@ import { createAccessGuard, type HttpAccess } from './http-access.ts';
 import { type StatsSources, statsReply } from './memcached-stats.ts';
 import { createTextProtocol } from './text.ts';
 
+export { type AdvertisedMembers, ClusterNotices } from './cluster-notices.ts';
 export { SHARED_FORMAT, WATCH_FORMAT } from './text-streams.ts';
 export type { HttpAccess };
 

@@ -119,6 +119,7 @@ describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) =
   it.each<[string, Partial<Member>]>([
     ['a cluster with another name', { name: 'other', id: 'bbbb' }],
     ['a node that has joined no cluster', { id: '' }],
+    ['an old node that reports neither name nor id', { name: '', id: '' }],
     ['memcached', { version: 'memcached' }],
   ])('sends no call to %s, and returns to its own cluster', async (_, stranger) => {
     const { nodes, call, events } = await connectTo([1, 2], { version, members: [1, 2] });
@@ -128,7 +129,7 @@ describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) =
     nodes[1].state = 'up';
     await call();
     expect(nodes[2].calls).toEqual([]);
-    expect(events.includes('error CONFIG_INVALID')).toBe('name' in stranger);
+    expect(events.includes('error CONFIG_INVALID')).toBe(stranger.name === 'other');
   });
 
   it('follows a restore only once no node of the known id responds, however slowly, and reports it', async () => {
@@ -146,6 +147,15 @@ describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) =
 });
 
 describe('a reused address', () => {
+  it.each(['full', 'denying'] as const)('is not taken for a restore while a member is %s', async (state) => {
+    const { nodes, call, restores } = await connectTo([1, 2], { members: [1, 2] });
+    nodes[2].id = 'bbbb';
+    nodes[1].state = state;
+    nodes[1].disconnect();
+    await expect(call()).rejects.toThrow();
+    expect([nodes[2].calls, restores]).toEqual([[], []]);
+  });
+
   it('is not taken for a restore if it was only learned', async () => {
     const { nodes, call } = await connectTo([1], { members: [1, 2] });
     nodes[2].id = 'bbbb';
