@@ -176,8 +176,9 @@ class SubscriptionState {
     const isTransient = error.code === 'PEER_UNREACHABLE';
     // A node that is down must not hide that the others refuse the login.
     if (!isTransient || this.status !== 'denied') this.lastError = error;
-    // An established subscription keeps retrying, and resumes when the configuration has been fixed.
-    if (!isTransient && this.#initialLoad !== null) this.#terminate(error);
+    // An established subscription keeps retrying, and resumes when the configuration has been fixed. An optional one
+    // ends instead, because its caller must poll while no changes arrive.
+    if (this.#initialLoad === null ? this.#options.isOptional : !isTransient) this.#terminate(error);
     else if (error.code === 'ACCESS_REFUSED') this.#rejectSyncs(error);
   }
 

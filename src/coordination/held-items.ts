@@ -26,7 +26,7 @@ interface HeldItem {
   readonly key: string;
   readonly value: Buffer;
   /** Called repeatedly while the item is missing or has another value. */
-  readonly onChanged: () => void;
+  readonly onChanged: (isMissing: boolean) => void;
   readonly onClosed: () => void;
 }
 
@@ -58,7 +58,7 @@ export class HeldItems {
       onItem: (item) => {
         const isIntact = item?.value.equals(held.value) ?? false;
         this.#setPolled(held, !isIntact);
-        if (!isIntact && item !== undefined) held.onChanged();
+        if (!isIntact && item !== undefined) held.onChanged(item === null);
       },
     });
     return () => {
@@ -80,7 +80,8 @@ export class HeldItems {
     try {
       const values = await this.#client.getMany(items.map(({ key }) => key));
       for (const held of items)
-        if (this.#items.has(held) && values.get(held.key) !== held.value.toString()) held.onChanged();
+        if (this.#items.has(held) && values.get(held.key) !== held.value.toString())
+          held.onChanged(!values.has(held.key));
     } catch (error) {
       // A wrapper may have no `closeSignal`.
       if (error instanceof ClientClosed) this.#reportClosed();

@@ -66,10 +66,11 @@ class HoldLease {
     const { clock, closeSignal, heldItems } = this.#context;
     if (closeSignal.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
+    const onChanged = (isMissing: boolean) => (isMissing ? renew() : this.#markOverwritten());
     const onClosed = () => this.#markLost('the client was closed');
     this.#cleanups = [
       repeat(clock, renewalIntervalMs(this.#ttlSeconds), renew),
-      heldItems.watch({ key: this.#key, value: this.#value, onChanged: renew, onClosed }),
+      heldItems.watch({ key: this.#key, value: this.#value, onChanged, onClosed }),
     ];
   }
 
@@ -106,7 +107,7 @@ class HoldLease {
       const item = await client.getItem(this.#key);
       if (this.#cleanups === null) return;
       if (item === null) return this.#write('add');
-      if (!item.value.equals(this.#value)) return this.#markLost('it was overwritten with a different value');
+      if (!item.value.equals(this.#value)) return this.#markOverwritten();
       // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
       // allows one second for rounding.
       if (item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return;
@@ -118,6 +119,12 @@ class HoldLease {
     if (error instanceof ClientClosed) this.#markLost('the client was closed');
     else if (this.#cleanups !== null)
       this.#cancelRetry = this.#context.clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
+  }
+
+  #markOverwritten(): void {
+    // The other item may have the same cas unique, for example in a re-created cluster.
+    this.#lastWrittenCas = null;
+    this.#markLost('it was overwritten with a different value');
   }
 
   #markLost(reason: string): void {

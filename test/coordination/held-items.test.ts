@@ -1,4 +1,6 @@
 import { once } from 'node:events';
+import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
@@ -91,6 +93,41 @@ describe('the locks of a client', () => {
     expect(getMany).not.toHaveBeenCalled();
     // Writes, subscriptions, and the connection that sends this query.
     expect(await send('stats\r\n', 'END\r\n')).toContain('STAT total_connections 3\r\n');
+  });
+
+  it('notice a change while their subscriptions cannot reconnect', async () => {
+    const { port } = await serveStore();
+    const sockets: Socket[] = [];
+    const proxy = createServer((socket) => {
+      sockets.push(socket);
+      pipeline(socket, createConnection(port, '127.0.0.1'), socket, () => {});
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const store = connect({ nodes: [`127.0.0.1:${(proxy.address() as AddressInfo).port}`] });
+    onTestFinished(() => store.close());
+    const time = createManualClock();
+    const lock = await takeLock(store, 'job', TTL, time.clock);
+    // This opens the connection for reads, so that the subscriptions get the last one.
+    await store.get('job');
+    time.advance(100);
+    const last = await store.follow('last', { exact: true });
+    await last.current();
+    proxy.close();
+    sockets.at(-1)?.destroy();
+    while (last.status === 'connected') await turn();
+    await store.delete('job');
+    time.advance(POLL_MS);
+    expect(await aborted(lock?.signal)).toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it("leave alone another holder's item that has the same cas unique", async () => {
+    const { store, time, send } = await newHolder();
+    const held = await holdItem(store, 'job', 'ours', TTL, time.clock);
+    await send(`ms job 6 E${(await store.getItem('job'))?.unique}\r\ntheirs\r\n`);
+    time.advance(POLL_MS);
+    await aborted(held.signal);
+    await held.release();
+    expect(await store.get('job')).toBe('theirs');
   });
 
   it('notice a change although another held key may no longer be read', async () => {

@@ -69,7 +69,8 @@ describe('the subscriptions of a client', () => {
     node.push('HB h-5', 'ID 2', 'EN h-6', 'HB');
     node.disconnect();
     await run(500);
-    expect(node.requests.slice(-4).map((line) => / P(\S+)/.exec(line)?.[1])).toEqual(['h-5', 'h-6', 'h-5', undefined]);
+    // The optional subscription has ended.
+    expect(node.requests.slice(-3).map((line) => / P(\S+)/.exec(line)?.[1])).toEqual(['h-5', 'h-6', undefined]);
   });
 
   it('get connections of their own after a rollback, unless they are optional, and share again after an upgrade', async () => {
