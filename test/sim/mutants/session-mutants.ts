@@ -93,6 +93,7 @@ export const sessionMutants: readonly Mutant[] = [
     within: '#abandonSession',
     find: 'if (call.isInDoubt) this.#calls.fail(call, reason);',
     replace: "{ call.endAttempt('lost'); this.#calls.fail(call, reason); }",
+    test: 'test/client/sessions.test.ts',
   },
   {
     name: 'eviction-ignores-owners',
