@@ -493,7 +493,7 @@ describe('raftkv upgrade finish', () => {
     await cluster(() => redirect(2, portOf(1)), leader);
     await upgradeFinishCommand(options());
     expect(asked).toEqual(['/upgrade']);
-    expect(output).toBe('Cluster demo was upgraded from level 4 to level 7. Its nodes can no longer be downgraded.\n');
+    expect(output).toBe('Cluster demo was upgraded from level 4 to level 6. Its nodes can no longer be downgraded.\n');
     output = '';
     await upgradeFinishCommand(options({ json: true }));
     expect(JSON.parse(output)).toEqual(finished(4, 6).body);
@@ -503,7 +503,7 @@ describe('raftkv upgrade finish', () => {
     await cluster(() => finished(6, 6));
     await upgradeFinishCommand(options());
     expect(output).toBe(
-      'There is nothing to finish: cluster demo is at level 7, the highest that its nodes support.\n',
+      'There is nothing to finish: cluster demo is at level 6, the highest that its nodes support.\n',
     );
   });
 
