@@ -1,8 +1,6 @@
 import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 
-export { printable } from './printable.ts';
-
 /** The logger interface, and rate limiting for repeated warnings. */
 
 /** The subset of the pino logger interface that raftkv uses. Tests implement it too. */

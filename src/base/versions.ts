@@ -1,5 +1,5 @@
 import { RaftkvError } from './errors.ts';
-import { printable } from './logger.ts';
+import { printable } from './printable.ts';
 
 /**
  * Version numbers and compatibility checks. Peer protocol versions and cluster levels (feature versions) share one

@@ -1,7 +1,7 @@
 import * as z from 'zod/mini';
 import { didYouMean, RaftkvError } from '../base/errors.ts';
 import { describeFileError } from '../base/file-errors.ts';
-import { printable } from '../base/logger.ts';
+import { printable } from '../base/printable.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { locateValues, parseJson } from './json.ts';
 import { formatPath, listProblems, type Problem, validateAgainstSchema } from './problems.ts';

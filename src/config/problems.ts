@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import * as z from 'zod/mini';
 import { didYouMean, previewValue } from '../base/errors.ts';
-import { printable } from '../base/logger.ts';
 import { canonicalHost } from '../base/node-names.ts';
+import { printable } from '../base/printable.ts';
 import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
 
 /** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */

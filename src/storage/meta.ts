@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../base/errors.ts';
-import { printable } from '../base/logger.ts';
 import { describeVersion } from '../base/package.ts';
+import { printable } from '../base/printable.ts';
 import { type FormatVersions, findVersionError } from '../base/versions.ts';
 import { type ClusterId, type Configuration, type LifecycleStatus, NO_CLUSTER } from '../raft/state/types.ts';
 import { type Disk, isDiskFull, moveFiles, readFile, replaceFile } from './disk/disk.ts';

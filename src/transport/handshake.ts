@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
-import { printable } from '../base/logger.ts';
 import { NODE_ID_MAX } from '../base/node-names.ts';
+import { printable } from '../base/printable.ts';
 import { readUint64, writeUint64 } from '../base/uint64.ts';
 import { supportedVersions } from '../base/versions.ts';
 

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { createRateLimitedLog, printable, silentLogger } from '../../src/base/logger.ts';
+import { createRateLimitedLog, silentLogger } from '../../src/base/logger.ts';
+import { printable } from '../../src/base/printable.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
 it('a repeated warning is logged immediately, then at most once per interval with a suppressed count', () => {

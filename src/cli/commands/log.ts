@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import {
   BATCH_HEADER_BYTES,
   CLOCK_BATCH_PROPOSER_ID,

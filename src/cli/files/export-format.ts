@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue } from '../../base/errors.ts';
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { parseTime } from '../../replay/times.ts';
 

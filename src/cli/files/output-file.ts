@@ -12,7 +12,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 

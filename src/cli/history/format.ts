@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { countText } from '../../base/format.ts';
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import type { ItemState } from '../../replay/change-tracer.ts';
 import { formatTime } from '../../replay/times.ts';
 import { bytesField } from '../terminal/output.ts';

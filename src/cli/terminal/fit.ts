@@ -1,4 +1,4 @@
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import { formatTable, wrapLines } from './output.ts';
 
 /** Fits tables and sentences to the width of a terminal, without omitting anything or splitting words. */

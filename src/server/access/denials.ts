@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { printable, type RateLimitedLog } from '../../base/logger.ts';
+import type { RateLimitedLog } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import type { User } from './credentials.ts';
 
 /** Describes, counts and logs the requests that exceed their user's grants, for all ports of a node. */

@@ -1,4 +1,4 @@
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import type { FormatVersions } from '../../base/versions.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { basename, join } from 'node:path';
 import { isError, RaftkvError } from '../../base/errors.ts';
-import { printable } from '../../base/logger.ts';
+import { printable } from '../../base/printable.ts';
 import { findVersionError } from '../../base/versions.ts';
 import { type Disk, type DiskFile, isDiskFull, writeFully } from '../disk/disk.ts';
 import {

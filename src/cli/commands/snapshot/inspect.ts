@@ -1,4 +1,4 @@
-import { printable } from '../../../base/logger.ts';
+import { printable } from '../../../base/printable.ts';
 import { readBackup, staleNote } from '../../history/backup-file.ts';
 import { jsonText, print } from '../../terminal/output.ts';
 

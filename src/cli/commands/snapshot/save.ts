@@ -2,7 +2,7 @@ import { createReadStream, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
-import { printable } from '../../../base/logger.ts';
+import { printable } from '../../../base/printable.ts';
 import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
 import type { NodeConfig } from '../../../config/schema.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';

@@ -1,7 +1,7 @@
 import { hostAndPort } from '../../../base/addresses.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { shellQuote } from '../../../base/errors.ts';
-import { printable } from '../../../base/logger.ts';
+import { printable } from '../../../base/printable.ts';
 import type { Config, NodeConfig } from '../../../config/schema.ts';
 import { formatTable } from '../../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';

@@ -1,5 +1,5 @@
 import { bytesText, countText, millisecondsText, rateText, UNKNOWN_PLACEHOLDER } from '../../../base/format.ts';
-import { printable } from '../../../base/logger.ts';
+import { printable } from '../../../base/printable.ts';
 import { buildHeadline } from '../../../page/model/headline.ts';
 import { findLeader, totalWrites } from '../../../page/model/history.ts';
 import { roleText } from '../../../page/model/node-cells.ts';

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { shellQuote } from '../../../base/errors.ts';
-import { printable } from '../../../base/logger.ts';
+import { printable } from '../../../base/printable.ts';
 import { formatTime } from '../../../replay/times.ts';
 import type { Plan } from '../../../undo/plan.ts';
 import type { ArchiveOptions } from '../../history/locate.ts';
