@@ -13,30 +13,31 @@ const LONG = ['test/**/*.long.test.ts'];
 /** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
 const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
 
-/** Tests that run raftkv as a process, and check that it starts, survives a crash and stays backward compatible. */
+/** Tests that run raftkv as a process, and check that it starts, survives a crash and restarts. */
 const PROCESSES = [
   'test/bundle.test.ts',
   'test/cli/main.test.ts',
-  'test/cli/commands/node.test.ts',
   'test/cluster/crashes.test.ts',
   'test/cluster/quick-start.test.ts',
-  'test/cluster/spawn.test.ts',
   'test/library/cluster.test.ts',
-  'test/released/cluster.test.ts',
 ];
 
 /**
  * The remaining end-to-end tests: features, documentation examples, data from releases, and third-party tools. Together
- * they take nearly as long as the unit tests, so they run with the long tests.
+ * they take longer than the unit tests, so they run with the long tests.
  */
 const END_TO_END = [
   'test/cluster/**/*.test.ts',
   'test/clients/**/*.test.ts',
   'test/docs/**/*.test.ts',
+  'test/cli/commands/{archive,undo}/commands.test.ts',
+  'test/cli/commands/{node,offline}.test.ts',
+  'test/cli/commands/member/member.test.ts',
   'test/cli/commands/spawn/spawner.test.ts',
   'test/deploy.test.ts',
   'test/fixtures/data.test.ts',
   'test/fuzz/differential.test.ts',
+  'test/released/cluster.test.ts',
 ];
 
 /**
