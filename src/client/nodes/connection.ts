@@ -17,6 +17,7 @@ import {
   NAME_REQUEST,
   type NodeAddress,
   parseClusterNotice,
+  SHORT_GREETING,
 } from './greeting.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 import { IdleTimer } from './timers.ts';
@@ -115,7 +116,7 @@ export class Connection<Request> {
   readonly #greetingTimer: IdleTimer;
   readonly #responseTimer: IdleTimer;
   readonly #slowResponseTimer: IdleTimer;
-  #state: 'greeting' | 'logging-in' | 'identifying' | 'ready' | 'draining' = 'greeting';
+  #state: 'greeting' | 'logging-in' | 'short-greeting' | 'identifying' | 'ready' | 'draining' = 'greeting';
   #cluster: ClusterIdentity = { name: '', id: '' };
   #clusterNotice: ClusterNotice | null = null;
   /** The pending requests, oldest first, start at `#firstPendingIndex`. */
@@ -310,7 +311,10 @@ export class Connection<Request> {
     }
     const [, id = ''] = match;
     this.#cluster = { name: this.#clusterNotice?.name ?? '', id };
-    if (requiredClusterId && id !== requiredClusterId) {
+    if (id === '' && this.#clusterNotice === null && this.#state !== 'short-greeting') {
+      this.#state = 'short-greeting';
+      this.#socket.write(SHORT_GREETING);
+    } else if (requiredClusterId && id !== requiredClusterId) {
       this.fail('the node belongs to another cluster');
     } else if (this.#clusterNotice === null && this.#events.needsClusterName?.(id)) {
       this.#state = 'identifying';

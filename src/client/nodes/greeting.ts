@@ -2,12 +2,14 @@
 import { isHost } from '../../base/addresses.ts';
 
 /**
- * Requests the node's cluster id, a notice when it shuts down, and cluster notices. Older nodes ignore the words that
- * they do not know.
+ * Requests the node's cluster id, a notice when it shuts down, and cluster notices. Version 0.3.0 ignores the words
+ * that it does not know.
  */
 export const GREETING = 'mn notice cluster\r\n';
 /** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
 export const LOGIN_GREETING = 'mn notice cluster login\r\n';
+/** Version 0.2.0 takes any longer greeting for a plain `mn`, and then sends neither its id nor a shutdown notice. */
+export const SHORT_GREETING = 'mn notice\r\n';
 export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
 /** Version 0.3.0 sends no cluster notices, but reports the name in these statistics. */
 export const NAME_REQUEST = 'stats raftkv\r\n';
