@@ -6,7 +6,7 @@
  */
 
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
-import type { RaftkvTransaction, TransactionOptions, UpdateOptions } from './api.ts';
+import type { TransactionOptions, UpdateOptions } from './api.ts';
 import {
   checkFunction,
   checkOptions,
@@ -47,7 +47,7 @@ export class Transactions {
   }
 
   transact<Result>(
-    work: (transaction: RaftkvTransaction) => Promise<Result>,
+    work: (transaction: TransactionAttempt['transaction']) => Promise<Result>,
     options: TransactionOptions = {},
   ): Promise<Result> {
     checkFunction('work', work);
