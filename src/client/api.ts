@@ -1,6 +1,6 @@
 /**
  * The public types of the client library. Applications implement `Client`, `Transaction` and `Copy` in wrappers and
- * test doubles, which a new member would break. New members belong in `RaftkvClient`, `RaftkvTransaction` and
+ * test doubles, which a new member would break. New members belong in `RaftkvClient`, `TransactionContext` and
  * `Subscription`, which only this library implements.
  */
 import type { ConnectionOptions } from 'node:tls';
@@ -163,6 +163,15 @@ export interface RaftkvTransaction extends Transaction {
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
 }
 
+/** What `transact` passes to its function. Later versions may add members. */
+export interface TransactionContext extends RaftkvTransaction {
+  /**
+   * Like `incr`, but returns nothing and does not read the counter, so concurrent additions do not conflict. An
+   * increase after a net decrease of the same counter does read it, because the counter may have stopped at 0.
+   */
+  sum(key: string, by: number | bigint, options?: IncrOptions): void;
+}
+
 export interface TransactionOptions {
   /** Aborts the transaction, unless its commit has already been sent. */
   readonly signal?: AbortSignal;
@@ -300,7 +309,7 @@ export interface RaftkvClient extends Client {
     options?: UpdateOptions,
   ): Promise<Result>;
   transact<Result>(
-    work: (transaction: RaftkvTransaction) => Promise<Result>,
+    work: (transaction: TransactionContext) => Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result>;
   /** Like `list`, but returns the values parsed as JSON. */

@@ -1,7 +1,7 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { IncrOptions, Item, RaftkvTransaction, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
+import type { IncrOptions, Item, SetOptions, TransactionContext, UpdateOptions, WriteOptions } from './api.ts';
 import {
   checkDelta,
   checkOptions,
@@ -14,6 +14,7 @@ import {
 } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
 import { buildWrite, parseJson, storeCommand, type Write } from './items.ts';
+import { addToCounter, commitWithSums, type Sum } from './sums.ts';
 
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
@@ -25,12 +26,14 @@ export class TransactionAttempt {
   readonly #readResults = new Map<string, Item | null>();
   /** Null deletes the item. */
   readonly #bufferedWrites = new Map<string, Write | null>();
+  /** The additions to counters that this run has neither read nor written. */
+  readonly #sums = new Map<string, Sum>();
   /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
   readonly #lastOperationByKey = new Map<string, Promise<unknown>>();
   #hasEnded = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
-  readonly transaction: RaftkvTransaction = {
+  readonly transaction: TransactionContext = {
     getItem: (key) => this.#getItem(key),
     get: async (key) => (await this.#getItem(key))?.value.toString() ?? null,
     getJson: async (key) => parseJson(key, (await this.#getItem(key))?.value),
@@ -38,6 +41,7 @@ export class TransactionAttempt {
     setJson: (key, value, options = {}) => this.#set(key, toJson(value), options),
     add: (key, value, options = {}) => this.#add(key, value, options),
     incr: (key, by = 1, options = {}) => this.#incr(key, by, options),
+    sum: (key, by, options = {}) => this.#sum(key, by, options),
     delete: (key) => this.write(key, () => null),
   };
 
@@ -49,6 +53,7 @@ export class TransactionAttempt {
   /** Buffers the write that `createWrite` returns, after the earlier operations on the key. */
   write(key: string, createWrite: () => Write | null): void {
     this.#checkWritable(key);
+    this.#sums.delete(key);
     if (this.#lastOperationByKey.has(key))
       void this.#enqueue(key, async () => this.#bufferedWrites.set(key, createWrite()));
     else this.#bufferedWrites.set(key, createWrite());
@@ -66,7 +71,8 @@ export class TransactionAttempt {
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
   commit(): Promise<boolean> {
-    return this.#commit(this.#bufferedWrites);
+    if (this.#sums.size === 0) return this.#commit(this.#bufferedWrites);
+    return commitWithSums(this.#commands, this.#encodeCommands(this.#bufferedWrites), this.#sums, this.#clock);
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
@@ -101,6 +107,7 @@ export class TransactionAttempt {
   }
 
   async #getItem(key: string): Promise<Item | null> {
+    this.#convertSumToIncr(key);
     if (this.#lastOperationByKey.has(key)) await this.#lastOperationByKey.get(key);
     return this.#getCurrent(key);
   }
@@ -138,6 +145,8 @@ export class TransactionAttempt {
     checkSetOptions(options);
     // Copied, because the application may reuse its buffer before the commit.
     const write = buildWrite(Buffer.from(toBytes(value)), options);
+    // The TTL to keep depends on whether the sum creates the counter.
+    if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertSumToIncr(key);
     this.write(key, () => {
       const earlier = this.#bufferedWrites.get(key);
       // After an earlier write of the same key, the TTL to keep is the result of that write, not the stored one.
@@ -160,20 +169,44 @@ export class TransactionAttempt {
   #incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint> {
     checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
+    return this.#enqueueIncr(key, checkDelta(by), options);
+  }
+
+  #sum(key: string, by: number | bigint, options: IncrOptions): void {
+    checkOptions(options, INCR_OPTION_RULES);
+    this.#checkWritable(key);
     const delta = checkDelta(by);
+    const earlier = this.#sums.get(key) ?? { delta: 0n, ttlSeconds: options.ttlSeconds ?? 0 };
+    const isReadOrWritten = this.#readPromises.has(key) || this.#bufferedWrites.has(key);
+    // No single command subtracts 5 and then adds 3: that turns 1 into 3, but 10 into 8.
+    const needsValue = earlier.delta < 0n && delta > 0n;
+    if (isReadOrWritten || needsValue) void this.#enqueueIncr(key, delta, options);
+    else this.#sums.set(key, { ...earlier, delta: earlier.delta + delta });
+  }
+
+  /** Lets the next operation on the key see the result of its sum, at the cost of reading the counter. */
+  #convertSumToIncr(key: string): void {
+    const sum = this.#sums.get(key);
+    // A read after the end must not remove a sum from the commit.
+    if (sum === undefined || this.#hasEnded) return;
+    this.#sums.delete(key);
+    void this.#enqueueIncr(key, sum.delta, { ttlSeconds: sum.ttlSeconds });
+  }
+
+  #enqueueIncr(key: string, delta: bigint, options: IncrOptions): Promise<bigint> {
     return this.#enqueue(key, async () => {
-      const item = await this.#getCurrent(key);
-      const sum = parseCounter(key, item) + delta;
-      // As on the server, a counter stops at 0 and wraps around at 2^64.
-      const total = sum < 0n ? 0n : BigInt.asUintN(64, sum);
+      const buffered = this.#bufferedWrites.get(key);
+      const item = buffered === undefined ? await this.#getStored(key) : null;
+      const total = addToCounter(parseCounter(key, (buffered ?? item)?.value), delta);
       const value = Buffer.from(`${total}`);
-      const write = this.#bufferedWrites.get(key) ?? buildReplacementWrite(item, value, item === null ? options : {});
+      const write = buffered ?? buildReplacementWrite(item, value, item === null ? options : {});
       this.#bufferedWrites.set(key, { ...write, value });
       return total;
     });
   }
 
   #enqueue<Result>(key: string, operation: () => Promise<Result>): Promise<Result> {
+    this.#convertSumToIncr(key);
     const result = this.#lastOperationByKey.get(key)?.then(operation) ?? operation();
     this.#lastOperationByKey.set(key, result);
     // `awaitPendingOperations` reports the error if the application does not await the result.
@@ -203,8 +236,8 @@ export function buildReplacementWrite(item: Item | null, value: Uint8Array, opti
   return { value, flags, ttlSeconds: secondsLeft, keepTtl: 'preferred' };
 }
 
-function parseCounter(key: string, item: Item | null): bigint {
-  const [, digits] = /^\s*\+?(\d{1,64})\s*$/.exec(item?.value.toString() ?? '0') ?? [];
+function parseCounter(key: string, value: Uint8Array | undefined): bigint {
+  const [, digits] = /^\s*\+?(\d{1,64})\s*$/.exec(value === undefined ? '0' : Buffer.from(value).toString()) ?? [];
   if (digits !== undefined && BigInt(digits) <= UINT64_MAX) return BigInt(digits);
   throw new RaftkvError('REQUEST_REFUSED', `incr ${previewValue(key)}: the value is not an unsigned 64-bit number`);
 }

@@ -43,6 +43,11 @@ export interface Command {
   readonly parts: readonly (string | Uint8Array)[];
 }
 
+/** The cas unique of the written items, or the index of the first command whose condition failed. */
+type CommitOutcome =
+  | { readonly isCommitted: true; readonly unique: string }
+  | { readonly isCommitted: false; readonly failedIndex: number };
+
 /** Keeps the command line of a `get` below 128 KiB. */
 const KEYS_PER_GET_MAX = 500;
 /** Ends the response to a transaction. Outside a session, one line per command precedes it. */
@@ -197,16 +202,16 @@ export class Commands {
     const commands: Command[] = [{ key, parts }];
     if (unlessExists !== undefined)
       commands.push({ key: unlessExists, parts: [`check ${this.toPrefixedKey(unlessExists)} 0`] });
-    return this.#commit(commands);
+    return this.tryCommit(commands).then((outcome) => (outcome.isCommitted ? outcome.unique : null));
   }
 
   /** Sends the commands as one transaction. Returns false if the condition of one of them failed. */
   async commit(commands: readonly Command[]): Promise<boolean> {
-    return (await this.#commit(commands)) !== null;
+    return (await this.tryCommit(commands)).isCommitted;
   }
 
-  /** Returns the cas unique of the written items, or null if a condition failed. */
-  async #commit(commands: readonly Command[]): Promise<string | null> {
+  /** Like `commit`, with the details of the outcome. */
+  async tryCommit(commands: readonly Command[]): Promise<CommitOutcome> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
     const body = joinWithCrlf(['begin', ...commands.flatMap(({ parts }) => parts)]);
@@ -215,10 +220,11 @@ export class Commands {
       lastLine: COMMIT_LAST_LINE_PATTERN,
       numberAt: body.length,
     });
-    if (line.startsWith('COMMITTED')) return line.slice('COMMITTED '.length);
+    if (line.startsWith('COMMITTED')) return { isCommitted: true, unique: line.slice('COMMITTED '.length) };
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
-    if (CONDITION_FAILED.includes(reason)) return null;
-    throw commitRejectedError(commands[Number(position) - 1], reason);
+    const failedIndex = Number(position) - 1;
+    if (CONDITION_FAILED.includes(reason)) return { isCommitted: false, failedIndex };
+    throw commitRejectedError(commands[failedIndex], reason);
   }
 
   #send(effect: RequestEffect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {

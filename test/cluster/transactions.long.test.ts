@@ -1,10 +1,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { connect, type RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { check, type Model, type Operation } from '../support/linearizability/checker.ts';
 import { Random } from '../support/random.ts';
 
-/** Clients transfer amounts between accounts through nodes that are killed, frozen and partitioned. */
+/** Clients run transactions and updates through nodes that are killed, frozen and partitioned. */
 
 const SECONDS = Number(process.env['RAFTKV_SECONDS'] ?? 20);
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
@@ -43,10 +44,10 @@ function move(store: RaftkvClient, { from, to, amount }: Transfer): Promise<bool
   });
 }
 
-/** Kills, freezes and partitions the nodes in turn. */
-async function disturb(endMs: number): Promise<void> {
-  for (let round = 0; performance.now() < endMs; round++) {
-    const { id } = random.pick(cluster.nodes);
+/** Kills, freezes and partitions the nodes in turn. Even on a slow machine, one is killed and one is frozen. */
+async function disturb(endMs: number, pickNode = async () => random.pick(cluster.nodes).id): Promise<void> {
+  for (let round = 0; round < 2 || performance.now() < endMs; round++) {
+    const id = await pickNode();
     if (round % 3 === 0) {
       await cluster.kill(id);
       await cluster.start(id);
@@ -100,4 +101,74 @@ it(`keeps the sum of ten accounts, and makes each transfer once (RAFTKV_SEED=${S
   expect(transfers).toBeGreaterThan(PROGRAMS);
   console.log(`${transfers} transfers, ${looks} looks (RAFTKV_SEED=${SEED})`);
   for (const client of clients) client.close();
+});
+
+/** Each returns the count that it saw before its own change, or null if it saw none. */
+const COUNTER_CALLS = {
+  read: async (store, key) => Number(await store.get(key)),
+  update: async (store, key) => Number(await store.update(key, (text) => `${Number(text) + 1}`)) - 1,
+  async sum(store, key) {
+    let runs = 0;
+    await store.transact(async (transaction) => {
+      runs++;
+      transaction.sum(key, 1);
+      transaction.sum('sums', 1);
+    });
+    expect(runs).toBe(1);
+    return null;
+  },
+} satisfies Record<string, (store: RaftkvClient, key: string) => Promise<number | null>>;
+type CounterCall = keyof typeof COUNTER_CALLS;
+
+const counterModel: Model<number, CounterCall, number | null> = {
+  init: () => 0,
+  key: (count) => count,
+  inputKey: (call) => call,
+  isReadOnly: (call) => call === 'read',
+  step(count, call, seen) {
+    if (typeof seen === 'number' && seen !== count) return undefined;
+    return call === 'read' ? count : count + 1;
+  },
+};
+
+/** The concurrent callers of each client. Several updates make a queue; few sums keep the checker's search small. */
+const CALLERS: readonly CounterCall[] = ['sum', 'sum', 'update', 'update', 'update', 'update', 'read'];
+/** The callers then move to a new key, so that they also race to create counters during faults. */
+const CALLS_PER_COUNTER = 100;
+
+it(`counts each sum and update once, in a linearizable order (RAFTKV_SEED=${SEED})`, async () => {
+  const { addresses } = cluster;
+  const clients = addresses.map((_, first) =>
+    connect({ nodes: [...addresses.slice(first), ...addresses.slice(0, first)], timeoutMs: 60_000 }),
+  );
+  onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+  const histories = new Map<string, Operation<CounterCall, number | null>[]>();
+  const counts = { sum: 0, update: 0, read: 0 };
+  let started = 0;
+  let isOver = false;
+
+  const keepCalling = async (store: RaftkvClient, client: number, input: CounterCall) => {
+    while (!isOver) {
+      const key = `counter${Math.floor(started++ / CALLS_PER_COUNTER)}`;
+      const history = histories.get(key) ?? [];
+      histories.set(key, history);
+      const call = performance.now();
+      const output = await COUNTER_CALLS[input](store, key);
+      history.push({ client, input, output, call, return: performance.now() });
+      counts[input]++;
+    }
+  };
+  const working = Promise.all(clients.flatMap((store, i) => CALLERS.map((input) => keepCalling(store, i, input))));
+  await Promise.race([disturb(performance.now() + (SECONDS * 1000) / 2, () => cluster.leader()), working]);
+  isOver = true;
+  await working;
+
+  const totals = await random.pick(clients).getMany(['sums', ...histories.keys()]);
+  expect(Number(totals.get('sums'))).toBe(counts.sum);
+  for (const [key, history] of histories) {
+    expect(Number(totals.get(key) ?? 0), key).toBe(history.filter(({ input }) => input !== 'read').length);
+    expect(check(counterModel, history, { timeLimitMs: 60_000 }).verdict, key).toBe('linearizable');
+  }
+  expect(histories.size).toBeGreaterThan(1);
+  console.log(`${JSON.stringify(counts)} on ${histories.size} counters (RAFTKV_SEED=${SEED})`);
 });
