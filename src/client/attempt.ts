@@ -64,6 +64,11 @@ export class TransactionAttempt {
     this.#hasEnded = true;
   }
 
+  /** The keys that were read, each with whether it is also written. */
+  get readSet(): ReadonlyMap<string, boolean> {
+    return new Map([...this.#readResults.keys()].map((key) => [key, this.#bufferedWrites.has(key)]));
+  }
+
   /** Waits for operations that the application did not await. Rejects if an `add` or `incr` failed. */
   async awaitPendingOperations(): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
