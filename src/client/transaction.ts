@@ -16,31 +16,25 @@ import {
   toJson,
   UPDATE_OPTION_RULES,
 } from './arguments.ts';
-import { buildReplacementWrite, TransactionAttempt } from './attempt.ts';
+import { TransactionAttempt } from './attempt.ts';
+import { backoffMs, conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
-import type { ClientSettings } from './nodes/connection.ts';
-import { notDoneError } from './nodes/outcomes.ts';
-import { TurnQueue } from './turn-queue.ts';
+import { type Change, UpdateQueue } from './update-queue.ts';
 
-type Settings = Pick<ClientSettings, 'clock' | 'random' | 'timeoutMs'>;
 type AttemptCallback<Result> = (attempt: TransactionAttempt) => Promise<Result>;
-
-const BACKOFF_MS_MIN = 2;
-/** Large enough for hundreds of clients to make progress on one item. */
-const BACKOFF_MS_MAX = 256;
 
 const TRANSACT_OPTION_RULES: OptionRules<TransactionOptions> = { signal: SIGNAL_RULE };
 
 export class Transactions {
   readonly #commands: Commands;
-  readonly #settings: Settings;
+  readonly #settings: RetrySettings;
   readonly #closedSignal: AbortSignal;
   /** Has an entry for each key with a pending `update`. */
-  readonly #updateQueues = new Map<string, TurnQueue>();
+  readonly #updateQueues = new Map<string, UpdateQueue>();
 
-  constructor(commands: Commands, settings: Settings, closed: AbortSignal) {
+  constructor(commands: Commands, settings: RetrySettings, closed: AbortSignal) {
     this.#commands = commands;
     this.#settings = settings;
     this.#closedSignal = closed;
@@ -62,11 +56,9 @@ export class Transactions {
   ): Promise<Text> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#runSerializedByKey(key, async (attempt) => {
-      const item = await attempt.transaction.getItem(key);
-      const text = change(item?.value.toString() ?? null);
-      attempt.write(key, () => (text === null ? null : buildReplacementWrite(item, toBytes(text), options)));
-      return text;
+    return this.#enqueueUpdate(key, options, (text) => {
+      const result = change(text);
+      return { result, value: result === null ? null : toBytes(result) };
     });
   }
 
@@ -77,47 +69,35 @@ export class Transactions {
   ): Promise<Result> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#runSerializedByKey(key, async (attempt) => {
-      const item = await attempt.transaction.getItem(key);
-      const value = change(parseJson(key, item?.value));
-      attempt.write(key, () => (value === null ? null : buildReplacementWrite(item, toBytes(toJson(value)), options)));
-      return value;
+    return this.#enqueueUpdate(key, options, (text) => {
+      const result = change(parseJson(key, text));
+      return { result, value: result === null ? null : toBytes(toJson(result)) };
     });
   }
 
-  /** Runs the updates of one key one at a time. Concurrent ones would all read the same version, and only one wins. */
-  async #runSerializedByKey<Result>(key: string, work: AttemptCallback<Result>): Promise<Result> {
-    const queue = this.#updateQueues.get(key) ?? new TurnQueue(() => this.#updateQueues.delete(key));
+  #enqueueUpdate<Result>(key: string, options: UpdateOptions, change: Change<Result>): Promise<Result> {
+    // The read accepts more keys than the write.
+    this.#commands.toPrefixedKey(key);
+    const queue =
+      this.#updateQueues.get(key) ??
+      new UpdateQueue(key, this.#commands, this.#settings, this.#closedSignal, () => this.#updateQueues.delete(key));
     this.#updateQueues.set(key, queue);
-    if (!queue.tryEnter()) await this.#waitForTurn(queue);
-    try {
-      return await this.#retryOnConflict(work, undefined);
-    } finally {
-      queue.leave();
-    }
-  }
-
-  /** Without a time limit, the queued updates would time out one after another during an outage. */
-  async #waitForTurn(queue: TurnQueue): Promise<void> {
-    const { clock, timeoutMs } = this.#settings;
-    const timeout = new AbortController();
-    const cancelTimeout = clock.after(timeoutMs, () =>
-      timeout.abort(notDoneError(`earlier updates of the same key did not finish within ${timeoutMs} ms`)),
-    );
-    await queue.enter(timeout.signal).finally(cancelTimeout);
+    return queue.add(change, options);
   }
 
   async #retryOnConflict<Result>(work: AttemptCallback<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, random, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
-    for (let backoffMs = BACKOFF_MS_MIN; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MS_MAX)) {
+    for (let conflicts = 1; ; conflicts++) {
       signal?.throwIfAborted();
       const outcome = await runAttempt(new TransactionAttempt(this.#commands, clock), work, signal);
       if (outcome !== 'conflict') return outcome.result;
       const nowMs = clock.monotonicMs();
       deadlineMs = Math.min(deadlineMs, nowMs + timeoutMs);
-      if (nowMs >= deadlineMs) throw notDoneError(`the transaction conflicted with other writes for ${timeoutMs} ms`);
-      await withAnySignal([signal, this.#closedSignal], (aborted) => pause(random() * backoffMs, aborted, clock));
+      if (nowMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
+      await withAnySignal([signal, this.#closedSignal], (aborted) =>
+        pause(backoffMs(conflicts, random), aborted, clock),
+      );
     }
   }
 }

@@ -1,0 +1,211 @@
+/**
+ * The pending `update` calls of one key. They run in batches that share one read and one conditional write, with the
+ * same outcomes as if they had run one by one.
+ */
+import { AsyncResource } from 'node:async_hooks';
+import { pause } from '../base/abort.ts';
+import { RaftkvError } from '../base/errors.ts';
+import type { Item, UpdateOptions } from './api.ts';
+import { buildReplacementWrite } from './attempt.ts';
+import { backoffMs, conflictTimeoutError, type RetrySettings } from './backoff.ts';
+import { markApplicationError } from './calls.ts';
+import type { Commands } from './commands.ts';
+import type { Write } from './items.ts';
+import { notDoneError } from './nodes/outcomes.ts';
+
+/** Returns the caller's result, and the value to store. Null stands for no item. */
+export type Change<Result> = (text: string | null) => { readonly result: Result; readonly value: Uint8Array | null };
+
+interface Call {
+  /** Runs the application's function. The result is a function that resolves the call. */
+  readonly change: Change<() => void>;
+  readonly options: UpdateOptions;
+  readonly reject: (error: unknown) => void;
+  cancelTimeout?: () => void;
+  hasTimedOut: boolean;
+  hasConflicted: boolean;
+  /** Set after a shared write was refused, to find out whose value was the cause. */
+  mustRunAlone: boolean;
+}
+
+/** What a call's function did. It holds only if the write of its batch succeeds. */
+interface Outcome {
+  readonly call: Call;
+  readonly hasThrown: boolean;
+  readonly settle: () => void;
+}
+
+/** Null deletes the item, and undefined leaves it as it is. */
+type PendingWrite = Write | null | undefined;
+
+/** The functions of a batch run without yielding to the event loop. */
+const BATCH_CALLS_MAX = 256;
+/** Fits the lowest `limits.itemBytesMax` with any key. The client does not know the actual limit. */
+const ALWAYS_VALID_BYTES = 512;
+/** A much longer TTL may end after the last time that the protocol can express. */
+const ALWAYS_VALID_TTL_SECONDS = 366 * 24 * 3600;
+
+export class UpdateQueue {
+  readonly #key: string;
+  readonly #commands: Commands;
+  readonly #settings: RetrySettings;
+  readonly #closedSignal: AbortSignal;
+  readonly #onIdle: () => void;
+  /** All unsettled calls, in order. */
+  readonly #calls = new Set<Call>();
+  /** The calls in flight, which cannot time out because their write may succeed. Empty only while the queue is idle. */
+  #batch: readonly Call[] = [];
+
+  constructor(key: string, commands: Commands, settings: RetrySettings, closed: AbortSignal, onIdle: () => void) {
+    this.#key = key;
+    this.#commands = commands;
+    this.#settings = settings;
+    this.#closedSignal = closed;
+    this.#onIdle = onIdle;
+  }
+
+  add<Result>(change: Change<Result>, options: UpdateOptions): Promise<Result> {
+    const callerContext = new AsyncResource('raftkv.update');
+    return new Promise((resolve, reject) => {
+      const call: Call = {
+        change(text) {
+          const { result, value } = callerContext.runInAsyncScope(change, undefined, text);
+          return { result: () => resolve(result), value };
+        },
+        options,
+        reject,
+        hasTimedOut: false,
+        hasConflicted: false,
+        mustRunAlone: false,
+      };
+      this.#calls.add(call);
+      if (this.#batch.length === 0) void this.#drain();
+      else this.#restartTimeout(call);
+    });
+  }
+
+  async #drain(): Promise<void> {
+    const { clock, random } = this.#settings;
+    let conflicts = 0;
+    // A batch is chosen before its read is sent. Otherwise a call could see a value from before it was made.
+    for (this.#batch = this.#nextBatch(); this.#batch.length > 0; this.#batch = this.#nextBatch()) {
+      try {
+        conflicts = (await this.#runBatch()) === 'conflict' ? conflicts + 1 : 0;
+      } catch (error) {
+        for (const call of this.#batch) this.#reject(call, error);
+        conflicts = 0;
+      }
+      for (const call of this.#batch) if (call.hasTimedOut) this.#rejectAsTimedOut(call);
+      if (conflicts > 0 && this.#calls.size > 0) await pause(backoffMs(conflicts, random), this.#closedSignal, clock);
+    }
+    this.#onIdle();
+  }
+
+  #nextBatch(): Call[] {
+    const batch: Call[] = [];
+    for (const call of this.#calls) {
+      batch.push(call);
+      if (call.mustRunAlone || batch.length === BATCH_CALLS_MAX) break;
+    }
+    return batch;
+  }
+
+  /** Calls that this does not settle stay at the front of the queue. Rejects if the read fails. */
+  async #runBatch(): Promise<'conflict' | 'done'> {
+    const item = await this.#commands.getItem(this.#key);
+    const { outcomes, write } = applyChanges(this.#batch, item);
+    try {
+      if (!(await this.#commit(item, write))) {
+        for (const { call } of outcomes) this.#onConflict(call);
+        return 'conflict';
+      }
+      for (const { call, settle } of outcomes) {
+        this.#remove(call);
+        settle();
+      }
+    } catch (error) {
+      this.#onWriteFailed(outcomes, error);
+    }
+    return 'done';
+  }
+
+  async #commit(item: Item | null, write: PendingWrite): Promise<boolean> {
+    if (write) return this.#commands.store(this.#key, write, item?.unique ?? null);
+    return write === undefined || item === null || this.#commands.delete(this.#key, item.unique);
+  }
+
+  #onConflict(call: Call): void {
+    if (!call.hasConflicted) this.#restartTimeout(call);
+    call.hasConflicted = true;
+  }
+
+  #onWriteFailed(outcomes: readonly Outcome[], error: unknown): void {
+    const isRefusal = error instanceof RaftkvError && ['REQUEST_REFUSED', 'ACCESS_REFUSED'].includes(error.code);
+    for (const { call, hasThrown } of outcomes) {
+      if (isRefusal && outcomes.length > 1) call.mustRunAlone = true;
+      // A function that threw runs again: it wrote nothing, and may have seen a value that was never stored.
+      else if (!hasThrown) this.#reject(call, error);
+    }
+  }
+
+  /** A call has `timeoutMs` to leave the queue, and `timeoutMs` again from its first conflict. */
+  #restartTimeout(call: Call): void {
+    call.cancelTimeout?.();
+    call.hasTimedOut = false;
+    call.cancelTimeout = this.#settings.clock.after(this.#settings.timeoutMs, () => {
+      call.hasTimedOut = true;
+      if (!this.#batch.includes(call)) this.#rejectAsTimedOut(call);
+    });
+  }
+
+  #rejectAsTimedOut(call: Call): void {
+    const { timeoutMs } = this.#settings;
+    if (call.hasConflicted) this.#reject(call, conflictTimeoutError(timeoutMs));
+    else this.#reject(call, notDoneError(`earlier updates of the same key did not finish within ${timeoutMs} ms`));
+  }
+
+  #reject(call: Call, error: unknown): void {
+    this.#remove(call);
+    call.reject(error);
+  }
+
+  #remove(call: Call): void {
+    call.cancelTimeout?.();
+    this.#calls.delete(call);
+  }
+}
+
+/** Runs each function on its predecessor's value, for as many of the calls as one write can stand for. */
+function applyChanges(calls: readonly Call[], item: Item | null): { outcomes: Outcome[]; write: PendingWrite } {
+  const outcomes: Outcome[] = [];
+  let write: PendingWrite;
+  for (const call of calls) {
+    try {
+      const current = write === undefined ? item : write;
+      const { result, value } = call.change(current && Buffer.from(current.value).toString());
+      const next = value && buildNextWrite(item, write, value, call.options);
+      if (write && !canSupersede(next, write)) break;
+      write = next;
+      outcomes.push({ call, hasThrown: false, settle: result });
+    } catch (error) {
+      markApplicationError(error);
+      outcomes.push({ call, hasThrown: true, settle: () => call.reject(error) });
+    }
+  }
+  return { outcomes, write };
+}
+
+function buildNextWrite(item: Item | null, earlier: PendingWrite, value: Uint8Array, options: UpdateOptions): Write {
+  if (!earlier) return buildReplacementWrite(earlier === null ? null : item, value, options);
+  const { flags = earlier.flags, ttlSeconds } = options;
+  return ttlSeconds === undefined ? { ...earlier, value, flags } : { value, flags, ttlSeconds, keepTtl: 'no' };
+}
+
+/** Whether a node that accepts `next` would have accepted `earlier`, which is then acknowledged without being sent. */
+function canSupersede(next: Write | null, earlier: Write): boolean {
+  return (
+    next !== null &&
+    earlier.value.length <= Math.max(next.value.length, ALWAYS_VALID_BYTES) &&
+    earlier.ttlSeconds <= Math.max(next.ttlSeconds, ALWAYS_VALID_TTL_SECONDS)
+  );
+}

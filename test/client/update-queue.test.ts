@@ -1,0 +1,71 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { clientOf, fakeNode } from './fake-node.ts';
+import { newStore } from './support.ts';
+
+const increment = (text: string | null) => `${Number(text) + 1}`;
+const OVERSIZED = 'x'.repeat(2 ** 20 + 1);
+const CHANGES = {
+  append: (text: string | null) => `${text ?? ''}1`,
+  shrink: (text: string | null) => `${text?.length}`,
+  large: () => '2'.repeat(2000),
+  empty: () => '',
+  malformed: () => '\ud800',
+  oversized: () => OVERSIZED,
+  invalid: () => undefined as unknown as string,
+  delete: () => null,
+  throw: (text: string | null) => {
+    throw new Error(`saw ${text?.length}`);
+  },
+};
+
+describe('queued updates', () => {
+  it('have the same outcomes and leave the same item as sequential ones', async () => {
+    const { store } = await newStore();
+    const anyCall = fc.record({
+      method: fc.constantFrom('update', 'update', 'updateJson'),
+      name: fc.constantFrom(...(Object.keys(CHANGES) as (keyof typeof CHANGES)[])),
+      options: fc.record({ ttlSeconds: fc.constantFrom(0, 50, 70), flags: fc.nat(3) }, { requiredKeys: [] }),
+    });
+    const property = fc.asyncProperty(fc.array(anyCall, { minLength: 3, maxLength: 8 }), async (calls) => {
+      const run = async (isSequential: boolean) => {
+        await store.set('k', '1', { ttlSeconds: 100, flags: 9 });
+        const outcomes: Promise<unknown>[] = [];
+        for (const { method, name, options } of calls) {
+          const call = (store[method] as typeof store.update)('k', CHANGES[name], options);
+          outcomes.push(call.then((text) => [text?.length, text?.slice(0, 20)], String));
+          if (isSequential) await outcomes.at(-1);
+        }
+        return [await Promise.all(outcomes), { ...(await store.getItem('k')), unique: '' }];
+      };
+      expect(await run(false)).toEqual(await run(true));
+    });
+    await fc.assert(property, { numRuns: 100, endOnFailure: true });
+  });
+
+  it("share one write, and run in their caller's async context", async () => {
+    const { store, writes } = await newStore();
+    await store.set('k', '');
+    const before = writes();
+    const storage = new AsyncLocalStorage<string>();
+    const append = () => store.update('k', (text) => `${text}${storage.getStore()}`);
+    expect(await Promise.all([...'abcd'].map((id) => storage.run(id, append)))).toEqual(['a', 'ab', 'abc', 'abcd']);
+    expect(writes() - before).toBe(2);
+  });
+
+  it('count exactly when several clients compete', async () => {
+    const { newClient } = await newStore();
+    const clients = [newClient(), newClient(), newClient()];
+    const calls = clients.flatMap((client) => Array.from({ length: 300 }, () => client.update('n', increment)));
+    expect(new Set(await Promise.all(calls))).toEqual(new Set(calls.map((_, i) => `${i + 1}`)));
+  });
+
+  it('are not repeated if the outcome of their shared write is unknown', async () => {
+    const node = await fakeNode((socket, text) => (text.startsWith('mg') ? socket.write('EN\r\n') : socket.destroy()));
+    const client = clientOf([node]);
+    const outcomes = await Promise.allSettled([1, 2, 3].map(() => client.update('n', increment)));
+    expect(outcomes).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'OUTCOME_UNKNOWN' } })));
+    expect(node.requests.filter((request) => request.startsWith('add'))).toHaveLength(2);
+  });
+});
