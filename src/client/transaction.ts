@@ -2,7 +2,7 @@
  * Optimistic transactions: `transact` and `update` run the application's function, and retry it until it commits.
  *
  * Of two conflicting transactions one always commits, because only a successful write can invalidate the other's reads.
- * Retries use exponential backoff with jitter.
+ * The retries of one client take turns, and those of different clients are spread out by backoff.
  */
 
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
@@ -21,9 +21,15 @@ import { backoffMs, conflictTimeoutError, type RetrySettings } from './backoff.t
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
+import { KeyTurns, type Turn } from './key-turns.ts';
 import { type Change, UpdateQueue } from './update-queue.ts';
 
 type AttemptCallback<Result> = (attempt: TransactionAttempt) => Promise<Result>;
+
+/** A turn may last this long plus twice its transaction's previous run. Covers a slow commit. */
+const TURN_SLACK_MS = 500;
+/** Leaves the transactions that wait for a hung one most of their `timeoutMs`. */
+const TURN_SHARE_OF_TIMEOUT_MAX = 1 / 4;
 
 const TRANSACT_OPTION_RULES: OptionRules<TransactionOptions> = { signal: SIGNAL_RULE };
 
@@ -31,6 +37,7 @@ export class Transactions {
   readonly #commands: Commands;
   readonly #settings: RetrySettings;
   readonly #closedSignal: AbortSignal;
+  readonly #turns: KeyTurns;
   /** Has an entry for each key with a pending `update`. */
   readonly #updateQueues = new Map<string, UpdateQueue>();
 
@@ -38,6 +45,7 @@ export class Transactions {
     this.#commands = commands;
     this.#settings = settings;
     this.#closedSignal = closed;
+    this.#turns = new KeyTurns(settings.clock);
   }
 
   transact<Result>(
@@ -88,17 +96,41 @@ export class Transactions {
   async #retryOnConflict<Result>(work: AttemptCallback<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, random, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
-    for (let conflicts = 1; ; conflicts++) {
-      signal?.throwIfAborted();
-      const outcome = await runAttempt(new TransactionAttempt(this.#commands, clock), work, signal);
-      if (outcome !== 'conflict') return outcome.result;
-      const nowMs = clock.monotonicMs();
-      deadlineMs = Math.min(deadlineMs, nowMs + timeoutMs);
-      if (nowMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
-      await withAnySignal([signal, this.#closedSignal], (aborted) =>
-        pause(backoffMs(conflicts, random), aborted, clock),
-      );
+    let turn: Turn | undefined;
+    // Without this, a steady stream of new transactions could starve those that wait.
+    const mustYield = (attempt: TransactionAttempt) => turn === undefined && this.#turns.wouldOvertake(attempt.readSet);
+    try {
+      for (let runs = 1; ; runs++) {
+        signal?.throwIfAborted();
+        const startMs = clock.monotonicMs();
+        if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
+        const attempt = new TransactionAttempt(this.#commands, clock);
+        const outcome = await runAttempt(attempt, work, signal, mustYield);
+        if (outcome !== 'conflict') return outcome.result;
+        const endMs = clock.monotonicMs();
+        deadlineMs = Math.min(deadlineMs, endMs + timeoutMs);
+        // A backoff would stall the whole queue, and a new turn would put the oldest transaction last.
+        if (turn?.isBlockingOthers) continue;
+        turn?.end();
+        if (!mustYield(attempt)) await this.#pause(backoffMs(runs, random), signal);
+        const limitMs = Math.min(TURN_SLACK_MS + 2 * (endMs - startMs), TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
+        turn = this.#turns.take(attempt.readSet, limitMs);
+        await this.#waitForTurn(turn, deadlineMs, signal);
+      }
+    } finally {
+      turn?.end();
     }
+  }
+
+  async #waitForTurn(turn: Turn, deadlineMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const started = new AbortController();
+    void turn.started.then(() => started.abort('started'));
+    await this.#pause(Math.max(0, deadlineMs - this.#settings.clock.monotonicMs()), signal, started.signal);
+  }
+
+  /** Ends early if one of the signals is aborted, or the client is closed. */
+  #pause(ms: number, ...signals: (AbortSignal | undefined)[]): Promise<void> {
+    return withAnySignal([...signals, this.#closedSignal], (aborted) => pause(ms, aborted, this.#settings.clock));
   }
 }
 
@@ -106,6 +138,7 @@ async function runAttempt<Result>(
   attempt: TransactionAttempt,
   work: AttemptCallback<Result>,
   signal: AbortSignal | undefined,
+  mustYield: (attempt: TransactionAttempt) => boolean,
 ): Promise<{ readonly result: Result } | 'conflict'> {
   let result: Result;
   try {
@@ -121,5 +154,5 @@ async function runAttempt<Result>(
     if (signal?.aborted || (await attempt.validateReads().catch(() => true))) throw error;
     return 'conflict';
   }
-  return (await attempt.commit()) ? { result } : 'conflict';
+  return !mustYield(attempt) && (await attempt.commit()) ? { result } : 'conflict';
 }
