@@ -1,6 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { createClient } from '../../src/client/client.ts';
+import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode } from './fake-node.ts';
 import { newStore } from './support.ts';
 
@@ -67,5 +70,27 @@ describe('queued updates', () => {
     const outcomes = await Promise.allSettled([1, 2, 3].map(() => client.update('n', increment)));
     expect(outcomes).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'OUTCOME_UNKNOWN' } })));
     expect(node.requests.filter((request) => request.startsWith('add'))).toHaveLength(2);
+  });
+
+  it('each have their own timeout for conflicts', async () => {
+    const time = createManualClock();
+    const node = await fakeNode((socket, text) => socket.write(text.startsWith('mg') ? 'EN\r\n' : 'NOT_STORED\r\n'));
+    const clock: Clock = {
+      ...time.clock,
+      after: (ms, callback) => (ms === 0 ? systemClock : time.clock).after(ms, callback),
+    };
+    const client = createClient({ nodes: [node.address], timeoutMs: 1000, nodeTimeoutMs: Infinity }, clock, () => 0);
+    onTestFinished(() => client.close());
+    const timeOfFailure = (change: () => string) =>
+      client.update('n', change).catch(({ code }) => [code, clock.monotonicMs()]);
+    const slow = () => {
+      time.advance(100);
+      return 'x';
+    };
+    const [first, second] = await Promise.all([timeOfFailure(slow), timeOfFailure(slow)]);
+    expect([first, second]).toEqual([
+      ['NOT_DONE', 1100],
+      ['NOT_DONE', 1300],
+    ]);
   });
 });
