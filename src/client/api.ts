@@ -248,7 +248,7 @@ export interface Client {
   /**
    * Replaces the item's text with the result of `change`, and returns that result. Null stands for no item. `change` is
    * called again if another client writes the item concurrently. The item keeps its TTL and flags unless `options` sets
-   * them. A client runs its updates of one key in order, one at a time.
+   * them. A client applies its updates of one key in order, and combines those that are queued into one write.
    */
   update<Text extends string | null>(
     key: string,
