@@ -16,17 +16,24 @@ import { readTextFile } from './text-files.ts';
 /** The user whose grants apply to clients that have not logged in. */
 export const ANONYMOUS = 'anonymous';
 
+/** Each quota adds time series to the metrics, and an entry to the node's status. */
+const QUOTAS_MAX = 1000;
+
 const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
 const USER_RULE = 'must be an object with read, write, flush or admin';
 
+const isPrefix = (text: string) => Buffer.byteLength(text) <= KEY_BYTES_MAX;
+
+function limitSchema(unit: string, min: number) {
+  const error = `must be a whole number of ${unit}, at least ${min}`;
+  return z.int({ error }).check(z.minimum(min, { error }));
+}
+
 const prefixListSchema = () =>
   z._default(
-    z.array(
-      z
-        .string({ error: PREFIX_RULE })
-        .check(z.refine((prefix) => Buffer.byteLength(prefix) <= KEY_BYTES_MAX, { error: PREFIX_RULE })),
-      { error: 'must be a list of key prefixes, such as ["shop:"]' },
-    ),
+    z.array(z.string({ error: PREFIX_RULE }).check(z.refine(isPrefix, { error: PREFIX_RULE })), {
+      error: 'must be a list of key prefixes, such as ["shop:"]',
+    }),
     [],
   );
 
@@ -43,8 +50,20 @@ const userSchema = z.strictObject(
      * all data.
      */
     admin: z._default(z.enum(['none', 'monitor', 'full'], { error: 'must be one of none, monitor, full' }), 'none'),
+    /** The maximum number of client connections that the user may have on each node. */
+    connectionsMax: z.optional(limitSchema('connections', 1)),
   },
   { error: USER_RULE },
+);
+
+const quotaSchema = z.strictObject(
+  {
+    /** The maximum total size of the items under the prefix, counted as for `storeBytesMax`. */
+    bytesMax: limitSchema('bytes', 0),
+    /** If false, requests that would have been rejected are only logged and counted. */
+    enforce: z._default(z.boolean({ error: 'must be true or false' }), true),
+  },
+  { error: 'must be an object with bytesMax' },
 );
 
 export const permissionsSchema = z.strictObject(
@@ -53,16 +72,26 @@ export const permissionsSchema = z.strictObject(
      * What each user of `authFile` may do. If `anonymous` is listed, clients that have not logged in get its grants.
      */
     users: z.record(z.string(), userSchema, { error: 'must be an object with an entry for each user' }),
-    /** If false, everything is allowed, and the requests that would have been denied are logged and counted. */
+    /** Storage quotas by key prefix. They apply to all users. If prefixes nest, every matching quota applies. */
+    quotas: z._default(
+      z.record(z.string(), quotaSchema, { error: 'must be an object with an entry for each key prefix' }),
+      {},
+    ),
+    /** If false, requests that would have been rejected are only logged and counted. */
     enforce: z._default(z.boolean({ error: 'must be true or false' }), true),
   },
   { error: 'must be an object with users' },
 );
 
 type UserEntry = z.output<typeof userSchema>;
+type QuotaEntry = z.output<typeof quotaSchema>;
 
 interface PermissionsFile {
-  readonly permissions: { readonly enforce: boolean; readonly users: ReadonlyMap<string, UserEntry> };
+  readonly permissions: {
+    readonly enforce: boolean;
+    readonly users: ReadonlyMap<string, UserEntry>;
+    readonly quotas: ReadonlyMap<string, QuotaEntry>;
+  };
   readonly warnings: readonly string[];
 }
 
@@ -73,7 +102,7 @@ interface PermissionsFile {
 export function readPermissionsFile(
   path: string,
   credentials: readonly { readonly user: string }[],
-  { tls }: Pick<Config, 'tls'>,
+  { tls, limits }: Pick<Config, 'tls' | 'limits'>,
 ): PermissionsFile {
   const text = readText(path);
   const raw = parseJson(text, `the permissionsFile ${path}`);
@@ -89,15 +118,23 @@ export function readPermissionsFile(
   };
   throwIfAny([
     ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
-    ...validateAgainstSchema(permissionsSchema, raw, (at) =>
-      Object.keys((at.length === 0 ? permissionsSchema : userSchema).shape),
-    ).map(withoutUserValue),
+    ...validateAgainstSchema(permissionsSchema, raw, knownFieldsAt).map(withoutUserValue),
   ]);
   const parsed = permissionsSchema.parse(raw);
   const users = new Map(Object.entries(parsed.users));
   const logins = credentials.map(({ user }) => Buffer.from(user, 'latin1').toString());
-  throwIfAny(loginProblems(users, logins, tls?.admin === 'mutual'));
-  return { permissions: { enforce: parsed.enforce, users }, warnings: likelyMistakes(users, logins) };
+  const quotas = new Map(Object.entries(parsed.quotas));
+  throwIfAny([...loginProblems(users, logins, tls?.admin === 'mutual'), ...quotaProblems(quotas)]);
+  const warnings = [...likelyMistakes(users, logins), ...likelyQuotaMistakes(quotas, limits.storeBytesMax)];
+  return {
+    permissions: { enforce: parsed.enforce, users, quotas },
+    warnings: warnings.map((warning) => printable(`permissionsFile: ${warning}`)),
+  };
+}
+
+function knownFieldsAt([section]: Problem['path']): string[] {
+  if (section === undefined) return Object.keys(permissionsSchema.shape);
+  return Object.keys((section === 'quotas' ? quotaSchema : userSchema).shape);
 }
 
 /** A user's entry that is not an object may be a password, which must not reach the log. */
@@ -149,5 +186,25 @@ function likelyMistakes(users: ReadonlyMap<string, UserEntry>, logins: readonly 
     ...unlisted.map((name) => `user ${name} of authFile is not listed, and so has no permissions`),
     ...unknown.map((name) => `user ${name} is not in authFile, and so cannot log in${didYouMean(name, unlisted)}`),
     ...patterns.map(({ name, prefix }) => `the * in prefix "${prefix}" of user ${name} is not a wildcard; remove it`),
-  ].map((warning) => printable(`permissionsFile: ${warning}`));
+  ];
+}
+
+function quotaProblems(quotas: ReadonlyMap<string, QuotaEntry>): Problem[] {
+  if (quotas.size > QUOTAS_MAX) return [{ path: ['quotas'], message: `must have at most ${QUOTAS_MAX} entries` }];
+  const invalid = [...quotas.keys()].filter((prefix) => !isPrefix(prefix));
+  return invalid.map((prefix) => ({ path: ['quotas', prefix], message: PREFIX_RULE }));
+}
+
+function likelyQuotaMistakes(quotas: ReadonlyMap<string, QuotaEntry>, storeBytesMax: number): string[] {
+  const prefixes = [...quotas.keys()];
+  const patterns = prefixes.filter((prefix) => prefix.endsWith('*'));
+  const warnings = patterns.map((prefix) => `the * in quota "${prefix}" is not a wildcard; remove it`);
+  const isNested = (prefix: string) => prefixes.some((other) => other !== prefix && prefix.startsWith(other));
+  const total = [...quotas].reduce((sum, [prefix, { bytesMax }]) => sum + (isNested(prefix) ? 0 : bytesMax), 0);
+  if (total > storeBytesMax) {
+    warnings.push(
+      `the quotas add up to ${total} bytes, but limits.storeBytesMax is ${storeBytesMax}, so the store can fill up first`,
+    );
+  }
+  return warnings;
 }

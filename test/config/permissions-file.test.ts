@@ -37,6 +37,7 @@ describe('the permissions file', () => {
     ['"shop": { "read": ["a,{",\n\n7] }', 'line 5: users.shop.read[1]: must be a key prefix'],
     [`"shop": { "read": ["${'é'.repeat(126)}"] }`, 'line 3: users.shop.read[0]: must be a key prefix of at most 250'],
     ['"shop": {\n"admin": true }', 'line 4: users.shop.admin: must be one of none, monitor, full, not true'],
+    ['"shop": { "connectionsMax": 0 }', 'line 3: users.shop.connectionsMax: must be a whole number of connections'],
     ['"ops": { "admin": "full" }', 'has a problem\n  line 3: users.ops: appears more than once'],
   ])('reports the line of the mistake in %s', (entry, message) => {
     const reading = () => read(`{ "users": {\n${OPS},\n${entry}\n} }`);
@@ -55,7 +56,9 @@ describe('the permissions file', () => {
   });
 
   it('is rejected if it is missing', () => {
-    expect(() => readPermissionsFile(join(directory, 'missing'), [], {})).toThrow('cannot be read');
+    expect(() => readPermissionsFile(join(directory, 'missing'), [], validateConfigObject(CLUSTER).config)).toThrow(
+      'cannot be read',
+    );
   });
 
   it('must give the first user of authFile full admin access, unless operators have certificates', () => {
@@ -80,6 +83,36 @@ describe('the permissions file', () => {
       'permissionsFile: user shop of authFile is not listed, and so has no permissions',
       'permissionsFile: user shpo is not in authFile, and so cannot log in; did you mean shop?',
       'permissionsFile: the * in prefix "a*" of user shpo is not a wildcard; remove it',
+    ]);
+  });
+});
+
+describe('quotas in the permissions file', () => {
+  const readQuotas = (quotas: object) => read(`{ "users": { ${OPS} },\n"quotas": ${JSON.stringify(quotas)} }`);
+
+  it('are enforced by default', () => {
+    expect([...readQuotas({ 'a:': { bytesMax: 0 } }).permissions.quotas]).toEqual([
+      ['a:', { bytesMax: 0, enforce: true }],
+    ]);
+  });
+
+  it.each([
+    ['line 2: quotas.a: must be an object with bytesMax', { a: 5 }],
+    ['quotas.a.bytesMax: must be a whole number of bytes', { a: { bytesMax: '1 MB' } }],
+    ['at least 0, not -1', { a: { bytesMax: -1 } }],
+    ['did you mean bytesMax?', { a: { byteMax: 1 } }],
+    ['must be a key prefix of at most 250', { ['é'.repeat(126)]: { bytesMax: 1 } }],
+    ['at most 1000 entries', { ...Array(1001).fill({ bytesMax: 1 }) }],
+  ])('are validated: %s', (message, quotas) => {
+    expect(() => readQuotas(quotas)).toThrow(message);
+  });
+
+  it('cause a warning if they have a wildcard, or if those that are not nested exceed the store', () => {
+    const half = { bytesMax: 2 ** 29 };
+    expect(readQuotas({ a: half, ab: half, b: half }).warnings).toEqual([]);
+    expect(readQuotas({ a: half, b: half, 'c*': { bytesMax: 1 } }).warnings).toEqual([
+      expect.stringContaining('the * in quota "c*" is not a wildcard'),
+      expect.stringContaining('add up to 1073741825 bytes, but limits.storeBytesMax is 1073741824'),
     ]);
   });
 });

@@ -1,5 +1,5 @@
-import { createCredentials, type Permissions } from '../../src/server/access/credentials.ts';
-import { NO_PERMISSIONS, type UserPermissions } from '../../src/server/access/grants.ts';
+import { createCredentials } from '../../src/server/access/credentials.ts';
+import { NO_PERMISSIONS, type Permissions, type UserPermissions } from '../../src/server/access/grants.ts';
 
 /** Users for tests. Each user's password is the name followed by `-password`. */
 
@@ -12,9 +12,11 @@ export function loginsOf(users: UserTable) {
   return names.map((user) => ({ user, password: passwordOf(user) }));
 }
 
-export function permissionsOf(users: UserTable, enforce = true): Permissions {
+/** @param quotas the `bytesMax` of each prefix */
+export function permissionsOf(users: UserTable, enforce = true, quotas: Record<string, number> = {}): Permissions {
   const entries = Object.entries(users).map(([name, grants]) => [name, { ...NO_PERMISSIONS, ...grants }] as const);
-  return { enforce, users: new Map(entries) };
+  const limits = Object.entries(quotas).map(([prefix, bytesMax]) => [prefix, { bytesMax, enforce: true }] as const);
+  return { enforce, users: new Map(entries), quotas: new Map(limits) };
 }
 
 export function credentialsOf(users: UserTable, enforce = true) {

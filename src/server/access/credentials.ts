@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { createFingerprints } from './fingerprints.ts';
-import { Grants, NO_PERMISSIONS, type UserPermissions } from './grants.ts';
+import { Grants, NO_PERMISSIONS, type Permissions } from './grants.ts';
 
 /** The users of a node: who may log in, from `authFile`, and what each may do, from `permissionsFile`. */
 
@@ -8,12 +8,6 @@ import { Grants, NO_PERMISSIONS, type UserPermissions } from './grants.ts';
 export interface Credential {
   readonly user: string;
   readonly password: string;
-}
-
-/** The content of the permissions file. */
-export interface Permissions {
-  readonly enforce: boolean;
-  readonly users: ReadonlyMap<string, UserPermissions>;
 }
 
 /** The user whose grants apply to clients that have not logged in. */
@@ -47,6 +41,8 @@ export function createCredentials(
   const credentials = {
     /** Null if clients must log in. */
     anonymous: null as User | null,
+    /** Null without a permissions file. */
+    permissions: null as Permissions | null,
     fingerprints: createFingerprints([], null),
     /** Returns null if the user is unknown or the password is wrong. */
     authenticate: (user: string, password: string): User | null => byDigest.get(digestOf(user, password)) ?? null,
@@ -67,6 +63,7 @@ export function createCredentials(
       );
       names = new Set(entries.map(({ user }) => user));
       credentials.anonymous = permissions?.users.has(ANONYMOUS) ? update(credentials.anonymous, ANONYMOUS) : null;
+      credentials.permissions = permissions;
       credentials.fingerprints = createFingerprints(entries, permissions);
       if (permissions === null) return;
       const current = new Set([...byDigest.values(), credentials.anonymous]);

@@ -1,5 +1,5 @@
 import { createHash, scrypt } from 'node:crypto';
-import type { UserPermissions } from './grants.ts';
+import type { Permissions } from './grants.ts';
 
 /**
  * Digests of a node's users and permissions, which `raftkv status` compares between nodes. The order of lines, users
@@ -10,7 +10,7 @@ const FINGERPRINT_BYTES = 8;
 
 export function createFingerprints(
   entries: readonly { readonly user: string; readonly password: string }[],
-  permissions: { readonly enforce: boolean; readonly users: ReadonlyMap<string, UserPermissions> } | null,
+  permissions: Permissions | null,
 ) {
   const grants = [...(permissions?.users ?? [])].map(([name, { read, write, flush, admin }]) =>
     JSON.stringify([name, sortedSet(read), sortedSet(write), flush, admin]),
@@ -20,7 +20,9 @@ export function createFingerprints(
   return {
     users: toShortHex(hashTextSet(entries.map(({ user }) => user))),
     /** Null without a permissions file. */
-    permissions: permissions && toShortHex(hashTextSet([...grants, `enforce ${permissions.enforce}`])),
+    permissions:
+      permissions &&
+      toShortHex(hashTextSet([...grants, ...describeLimits(permissions), `enforce ${permissions.enforce}`])),
     /**
      * Any digest of passwords lets its reader test guesses offline, so this one is for full administrators only. It
      * covers all passwords at once, and scrypt makes each guess expensive.
@@ -34,6 +36,16 @@ export function createFingerprints(
       return passwords;
     },
   };
+}
+
+/** Empty for a file without limits, so that its fingerprint matches that of a node whose version has none. */
+function describeLimits({ users, quotas }: Permissions): string[] {
+  return [
+    ...[...users].flatMap(([name, { connectionsMax }]) =>
+      connectionsMax ? `connections ${connectionsMax} ${name}` : [],
+    ),
+    ...[...quotas].map(([prefix, { bytesMax, enforce }]) => `quota ${bytesMax} ${enforce} ${prefix}`),
+  ];
 }
 
 function sortedSet(texts: readonly string[]): string[] {

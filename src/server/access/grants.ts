@@ -6,6 +6,20 @@ export interface UserPermissions {
   readonly write: readonly string[];
   readonly flush: boolean;
   readonly admin: 'none' | 'monitor' | 'full';
+  readonly connectionsMax?: number | undefined;
+}
+
+/** A prefix's entry in the permissions file. */
+export interface QuotaLimit {
+  readonly bytesMax: number;
+  readonly enforce: boolean;
+}
+
+/** The content of the permissions file. */
+export interface Permissions {
+  readonly enforce: boolean;
+  readonly users: ReadonlyMap<string, UserPermissions>;
+  readonly quotas: ReadonlyMap<string, QuotaLimit>;
 }
 
 /** The entry of a user whom the permissions file does not list. */
