@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import type { Command, Option } from 'commander';
 import { describeCommands } from '../../src/cli/commands/cli/store-commands.ts';
 import { createProgram } from '../../src/cli/program.ts';
 import { code, escapeHtml, table } from './markdown.ts';
@@ -8,18 +8,27 @@ import { code, escapeHtml, table } from './markdown.ts';
 /** Disables Commander's line wrapping. */
 const UNLIMITED_WIDTH = 10_000;
 
+/** An option that this many commands share is described once, under "Common options". */
+const COMMON_OPTION_COMMANDS_MIN = 3;
+
 export function cliSections(): Record<string, string> {
-  const commands = descendantsOf(createProgram());
-  const link = (command: Command) => `[${code(fullName(command))}](#${fullName(command).replaceAll(' ', '-')})`;
+  const program = createProgram();
+  const commands = descendantsOf(program);
+  const common = commonOptions(commands);
+  const topLevel = commands.filter(({ parent }) => parent === program);
+  const groups = [...new Set(topLevel.map((command) => command.helpGroup()))];
+  const commandsIn = (group: string) => topLevel.filter((command) => command.helpGroup() === group);
+  const link = (command: Command) => `[${code(command.name())}](#${fullName(command).replaceAll(' ', '-')})`;
   const shellCommands = describeCommands()
     .split('\n')
     .map((line) => line.split(/ {2,}/));
   return {
-    overview: table(
-      ['Command', 'Purpose'],
-      commands.filter(({ commands }) => commands.length === 0).map((command) => [link(command), command.summary()]),
+    overview: groups.map((group) => `- ${group} ${commandsIn(group).map(link).join(', ')}`).join('\n'),
+    common: table(
+      ['Option', 'Description'],
+      [...common].map(([flags, text]) => [code(flags), text]),
     ),
-    commands: commands.map(describeCommand).join('\n\n'),
+    commands: commands.map((command) => describeCommand(command, common)).join('\n\n'),
     shell: table(
       ['Command', 'Purpose'],
       shellCommands.map(([usage = '', summary = '']) => [code(usage), summary]),
@@ -38,25 +47,52 @@ function fullName(command: Command): string {
   return command.parent === null ? command.name() : `${fullName(command.parent)} ${command.name()}`;
 }
 
-function describeCommand(command: Command): string {
+function optionsOf(command: Command): (Pick<Option, 'flags' | 'long'> & { readonly text: string })[] {
   const help = command.createHelp();
-  const options = help.visibleOptions(command).filter(({ long }) => long !== '--help');
-  const rows = [
-    ...help.visibleArguments(command).map((argument) => [code(argument.name()), help.argumentDescription(argument)]),
-    ...options.map((option) => [
-      code(help.optionTerm(option)),
-      `${help.optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
-    ]),
+  return help
+    .visibleOptions(command)
+    .filter(({ long }) => long !== '--help')
+    .map((option) => ({
+      ...option,
+      text: `${help.optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
+    }));
+}
+
+/** Maps the flags of each shared option to its most frequent description. A command with another one keeps its own. */
+function commonOptions(commands: readonly Command[]): Map<string, string> {
+  const options = commands.flatMap(optionsOf);
+  const count = (flags: string, text?: string) =>
+    options.filter((each) => each.flags === flags && each.text === text).length;
+  const common = new Map<string, string>();
+  for (const { flags, text } of options) {
+    if (count(flags, text) >= Math.max(COMMON_OPTION_COMMANDS_MIN, count(flags, common.get(flags))))
+      common.set(flags, text);
+  }
+  return common;
+}
+
+function describeCommand(command: Command, common: ReadonlyMap<string, string>): string {
+  const heading = `### ${fullName(command)}`;
+  const description = formatParagraph(command.description());
+  const notes = helpEpilogue(command)
+    .filter((part) => !part.startsWith('Examples:'))
+    .map(formatParagraph);
+  if (command.commands.length > 0) return [heading, description, ...notes].join('\n\n');
+
+  const help = command.createHelp();
+  const options = optionsOf(command);
+  const own = options.filter(({ flags, text }) => common.get(flags) !== text);
+  const shared = options.filter((option) => !own.includes(option)).map(({ long }) => `[${long}]`);
+  const usage = command.usage().replace('[options]', [...shared, ...(own.length > 0 ? ['[options]'] : [])].join(' '));
+  const items = [
+    ...help
+      .visibleArguments(command)
+      .map((argument) => `- ${code(argument.name())}: ${help.argumentDescription(argument)}`),
+    ...own.map(({ flags, text }) => `- ${code(flags)}: ${text}`),
   ];
-  return [
-    `### ${fullName(command)}`,
-    code(`${fullName(command)} ${command.usage()}`),
-    formatParagraph(command.description()),
-    ...(rows.length > 0 ? [table(['Argument or option', 'Description'], rows)] : []),
-    ...helpEpilogue(command).map((part) =>
-      part.startsWith('Examples:') ? formatExamples(part) : formatParagraph(part),
-    ),
-  ].join('\n\n');
+  return [heading, code(`${fullName(command)} ${usage.trim()}`), description, escapeHtml(items.join('\n')), ...notes]
+    .filter((part) => part !== '')
+    .join('\n\n');
 }
 
 /** Returns the paragraphs that `--help` prints after the options. */
@@ -66,13 +102,6 @@ function helpEpilogue(command: Command): string[] {
   command.outputHelp();
   const epilogue = text.slice(command.helpInformation().length).trim();
   return epilogue === '' ? [] : epilogue.split(/\n{2,}/);
-}
-
-/** Removes the prompts and turns the note after each example into a shell comment. */
-function formatExamples(text: string): string {
-  const [, ...lines] = text.split('\n');
-  const examples = lines.map((line) => line.replace(/^ *(\$ )?/, '').replace(/(?<=\S {2,})(?=\S)/, '# '));
-  return ['```sh', ...examples, '```'].join('\n');
 }
 
 /** Turns references to pages of the manual into links. */

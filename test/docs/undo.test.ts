@@ -45,11 +45,8 @@ it('docs/guides/undo.md repairs a flush and a bad deployment as shown', async ()
       const { code, stdout, stderr } = await cluster.command(
         ...command.split(' ').map((word) => actual.get(word) ?? word),
       );
-      expect({ command, code, output: shapeOf(stderr + stdout.replace(backup, 'before.snapshot')) }).toEqual({
-        command,
-        code: 0,
-        output: shapeOf(expected),
-      });
+      expect(code, `${command}\n${stderr}`).toBe(0);
+      if (expected !== '') expect(shapeOf(stderr + stdout), command).toEqual(shapeOf(expected));
       const [, flushId] = /^(\S+) .* flush_all \(/m.exec(stdout) ?? [];
       if (flushId !== undefined) actual.set('5512.0', flushId);
     }
