@@ -25,13 +25,15 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 it('every released name that cluster operators use still exists', async () => {
-  expect(lostSinceReleases('cluster', await namesOfCluster(cluster))).toEqual([]);
+  const lost = lostSinceReleases('cluster', await namesOfCluster(cluster));
+  expect(lost, lost.join('\n')).toEqual([]);
 });
 
 it('every released name of permissions, archives, undo, exports and diagnostics still exists', {
   tags: 'long',
 }, async () => {
-  expect(lostSinceReleases('tools', await namesOfTools())).toEqual([]);
+  const lost = lostSinceReleases('tools', await namesOfTools());
+  expect(lost, lost.join('\n')).toEqual([]);
 });
 
 it.each(releases)('an application that uses every export of %s still compiles', { tags: 'long' }, (release) => {

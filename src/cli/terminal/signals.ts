@@ -54,25 +54,53 @@ export function watchForNpmExit(environment: NodeJS.ProcessEnv, clock: Clock, on
   clock.after(PARENT_CHECK_INTERVAL_MS, check);
 }
 
-/** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
-export function beforeInterruption(callback: () => void): () => void {
-  return onFirstInterruption((signal) => {
-    callback();
-    process.kill(process.pid, signal);
-  });
+/**
+ * A signal that follows the first within this time is a copy of it. Ctrl-C signals the whole process group, and npm,
+ * npx and sudo also forward the signal to their child, which takes a while on a busy machine.
+ */
+export const FORWARDED_SIGNAL_MS_MAX = 1_000;
+
+const INTERRUPTIONS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+type SignalHandler = (signal: NodeJS.Signals) => void;
+
+/** Returns a function that calls `onFirst` once, and then `onRepeat` for each signal that is not a forwarded copy. */
+function firstThenRepeats<Cause>(onFirst: (cause: Cause) => void, onRepeat: (cause: Cause) => void) {
+  let firstAtMs: number | undefined;
+  return (cause: Cause): void => {
+    if (firstAtMs === undefined) {
+      firstAtMs = systemClock.monotonicMs();
+      onFirst(cause);
+    } else if (systemClock.monotonicMs() - firstAtMs > FORWARDED_SIGNAL_MS_MAX) onRepeat(cause);
+  };
 }
 
-/** Like `beforeInterruption`, but the first signal only runs `callback`, and does not terminate the process. */
-export function onFirstInterruption(callback: (signal: NodeJS.Signals) => void): () => void {
-  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-  const unwatch = () => {
-    for (const signal of signals) process.off(signal, interrupted);
+function onInterruption(handler: SignalHandler): () => void {
+  for (const signal of INTERRUPTIONS) process.on(signal, handler);
+  return () => {
+    for (const signal of INTERRUPTIONS) process.off(signal, handler);
   };
-  const interrupted = (signal: NodeJS.Signals) => {
+}
+
+/** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
+export function beforeInterruption(callback: () => void): () => void {
+  const unwatch = onInterruption((signal) => {
+    // While the handler is installed, a forwarded copy of the signal cannot cut the callback short.
+    callback();
     unwatch();
-    callback(signal);
-  };
-  for (const signal of signals) process.on(signal, interrupted);
+    process.kill(process.pid, signal);
+  });
+  return unwatch;
+}
+
+/** Like `beforeInterruption`, but the first signal only runs `callback`, and a repeated one terminates the process. */
+export function onFirstInterruption(callback: SignalHandler): () => void {
+  const unwatch = onInterruption(
+    firstThenRepeats(callback, (signal) => {
+      unwatch();
+      process.kill(process.pid, signal);
+    }),
+  );
   return unwatch;
 }
 
@@ -81,12 +109,14 @@ export function onFirstInterruption(callback: (signal: NodeJS.Signals) => void):
  * @param isStandalone false under a spawner, which handles the signals sent to the whole process group
  */
 export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
-  process.on('SIGTERM', () => stop('SIGTERM'));
+  // Only a signal repeats the request. npm may exit, or the terminal close, because of the first one.
+  const request = firstThenRepeats(stop, (reason) => reason.startsWith('SIG') && stop(reason));
+  process.on('SIGTERM', () => request('SIGTERM'));
   // Ctrl-C, Ctrl-\ and a terminal hangup signal the whole process group.
-  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && stop(signal));
+  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && request(signal));
   const isTerminalClosed = watchTerminal();
-  process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? stop('terminal closed') : reload()));
-  if (isStandalone) watchForNpmExit(process.env, systemClock, () => stop('npm exited'));
+  process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? request('terminal closed') : reload()));
+  if (isStandalone) watchForNpmExit(process.env, systemClock, () => request('npm exited'));
   // Ignore these signals, which other tools may send. By default, SIGUSR1 starts the inspector, letting any local user
   // run code in this process, and the other two terminate it without a graceful shutdown.
   for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});

@@ -87,6 +87,9 @@ async function sendLog(log: LogExport, request: IncomingMessage, response: Serve
 async function streamEntries(log: LogExport, fromIndex: number, response: ServerResponse, clock: Clock) {
   let nextIndex = fromIndex;
   let sentAtMs = Number.NEGATIVE_INFINITY;
+  let resume = (): void => {};
+  // A reader that has left must not keep its slot until the next poll: one command opens several streams in a row.
+  response.once('close', () => resume());
   while (!response.destroyed) {
     const { firstIndex, lastIndex } = log.bounds();
     if (nextIndex < firstIndex) return;
@@ -97,9 +100,11 @@ async function streamEntries(log: LogExport, fromIndex: number, response: Server
       if (!response.write(encodeLogFrame(run))) await waitForEvent(response, 'drain', clock, () => response.destroy());
     }
     // Even a stream that is catching up yields to the event loop after each frame.
-    await new Promise<void>((resume) =>
-      nextIndex > lastIndex ? clock.after(POLL_INTERVAL_MS, resume) : clock.endOfIteration(resume),
-    );
+    await new Promise<void>((resolve) => {
+      resume = resolve;
+      if (nextIndex > lastIndex && !response.destroyed) clock.after(POLL_INTERVAL_MS, resolve);
+      else clock.endOfIteration(resolve);
+    });
   }
 }
 

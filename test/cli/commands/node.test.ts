@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { setTimeout } from 'node:timers/promises';
+import { FORWARDED_SIGNAL_MS_MAX } from '../../../src/cli/terminal/signals.ts';
 import { bundleProgram } from '../../support/bundle.ts';
 import { HAS_TERMINAL } from '../../support/terminal.ts';
 import { createQueue, fakeConfig, type Queue } from '../fake-cluster.ts';
@@ -191,6 +193,7 @@ describe.concurrent('raftkv node', () => {
     await node.until('serving');
     node.child.kill('SIGINT');
     await node.until('stopping');
+    await setTimeout(FORWARDED_SIGNAL_MS_MAX + 10);
     node.child.kill('SIGINT');
     await node.until('SIGINT again: exiting immediately');
     expect((await node.ended).code).toBe(1);

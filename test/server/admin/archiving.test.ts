@@ -1,5 +1,6 @@
 import { get, type IncomingMessage } from 'node:http';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import type { LogExport } from '../../../src/replica/snapshots/log-export.ts';
 import { openAdminPort } from '../../../src/server/admin/admin-port.ts';
@@ -7,7 +8,7 @@ import { decodeLogFrames, encodeLogFrame } from '../../../src/server/admin/log-f
 import { adminPortOptions } from '../../support/admin-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 
-async function open(changes: Partial<LogExport> = {}) {
+async function open(changes: Partial<LogExport> = {}, clock = systemClock) {
   const bounds = { clusterId: 'a'.repeat(32), firstIndex: 5, lastIndex: 6 };
   const logExport: LogExport = {
     bounds: () => bounds,
@@ -19,6 +20,7 @@ async function open(changes: Partial<LogExport> = {}) {
   const replica = Object.assign(new FakeReplica(), { logExport });
   const admin = await openAdminPort({
     ...adminPortOptions(),
+    clock,
     logger: { ...silentLogger, warn },
     getReplica: () => replica,
   });
@@ -63,8 +65,8 @@ describe('/log', () => {
     expect((await request('/livez')).statusCode).toBe(200);
   });
 
-  it('limits its readers, and frees the slot of one that disconnects', async () => {
-    const { request } = await open();
+  it('limits its readers, and frees the slot of one that disconnects without waiting for a timer', async () => {
+    const { request } = await open({}, { ...systemClock, after: () => () => {} });
     const streams = await Promise.all(Array.from({ length: 8 }, () => request('/log?from=7')));
     expect((await request('/log?from=7')).statusCode).toBe(429);
     streams[0]?.destroy();

@@ -6,6 +6,7 @@ import type { ServerAccess } from '../../admin/text-connection.ts';
 import { selectNodes } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
+import { onFirstInterruption } from '../../terminal/signals.ts';
 import { createGenerator, formatAddress } from './generator.ts';
 import { describeProgress, describeResult, summarize } from './report.ts';
 import { runBenchmark } from './run.ts';
@@ -37,9 +38,6 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
   const { connections, seconds, warmup: warmupSeconds, pipeline, rate = null, mix, keys, valueBytes, json } = options;
   const servers = await resolveServers(options);
   const line = terminalProgressLine();
-  const stop = new AbortController();
-  // The first Ctrl-C stops the run but still removes the items. The second exits immediately.
-  process.once('SIGINT', () => stop.abort());
   const generator = await createGenerator(servers, connections);
   const workload = createWorkload({
     mix,
@@ -49,6 +47,9 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
     ttlSeconds: warmupSeconds + seconds + EXTRA_TTL_SECONDS,
     random: Math.random,
   });
+  const stop = new AbortController();
+  // The first Ctrl-C stops the run but still removes the items. The second exits immediately.
+  const unwatch = onFirstInterruption(() => stop.abort());
   try {
     const measurement = await runBenchmark(generator, {
       workload,
@@ -65,6 +66,7 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
     else print(`${describeSetup(servers, measurement.seconds, options)}\n\n${describeResult(measurement)}\n`);
     return errors === 0 && count > 0 ? EXIT_OK : EXIT_FAILURE;
   } finally {
+    unwatch();
     generator.close();
   }
 }
