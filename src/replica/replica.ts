@@ -52,6 +52,8 @@ export interface Replica {
   read(completion: ReadCompletion): void;
   /** Returns the item in the locally applied state, or undefined if it does not exist or has expired. */
   get(key: string): Item | undefined;
+  /** As in `status`, which is too expensive to build for every request. */
+  clusterTimeMs(): number;
   /** Whether `op` can be proposed now. False if the cluster level is too low for it or the cluster's disks are full. */
   mayPropose(op: Op): boolean;
   /**

@@ -75,6 +75,10 @@ export class CheckedReads implements Replica {
     this.#replica.onClientConnected();
   }
 
+  clusterTimeMs(): number {
+    return this.#replica.clusterTimeMs();
+  }
+
   status(): ReplicaStatus {
     return this.#replica.status();
   }

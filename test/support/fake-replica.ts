@@ -176,6 +176,10 @@ export class FakeReplica implements Replica {
     for (const completion of readers) completion.onReadFailed(failure);
   }
 
+  clusterTimeMs(): number {
+    return this.machine.timeMs;
+  }
+
   status(): ReplicaStatus {
     return {
       nodeId: PROPOSER,

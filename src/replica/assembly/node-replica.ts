@@ -138,6 +138,10 @@ export class NodeReplica implements Replica {
     );
   }
 
+  clusterTimeMs(): number {
+    return this.stateMachine.timeMs;
+  }
+
   status(): ReplicaStatus {
     return describeStatus(this.#context, this.#loop, this.#components);
   }

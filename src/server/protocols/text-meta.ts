@@ -145,6 +145,7 @@ const NO_ITEM: FoundItem = {
 
 /** `ma` accepts these flags of `mg`, but does not return them. */
 function stripMetaGetOnlyFlags(flags: string): string {
+  if (!/[sfhl]/.test(flags)) return flags;
   const kept = flags.split(' ').filter((flag) => !'sfhl'.includes(flag[0] ?? 's'));
   return kept.join(' ');
 }

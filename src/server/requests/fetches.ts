@@ -15,7 +15,7 @@ export function itemReadBySlot({ execution, found, key }: Slot, { replica }: Rep
 
 /** Returns the later of cluster time, which stands still without writes, and this node's clock, which may lag. */
 export function freshNowMs({ replica, nowMs }: ReplyContext): number {
-  return Math.max(replica.status().clusterTimeMs, nowMs);
+  return Math.max(replica.clusterTimeMs(), nowMs);
 }
 
 /**
