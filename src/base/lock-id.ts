@@ -4,11 +4,12 @@
  */
 
 const FIRST_GROUP = '10cc10cc';
+const VERSION_OFFSET = 'xxxxxxxx-xxxx-'.length;
 const LOCK_VALUE = new RegExp(`^${FIRST_GROUP}-[0-9a-f]{4}-8[0-9a-f-]{21}(?: |$)`);
 
 /** Converts a random UUID, keeping 90 of its random bits. */
 export function lockIdOf(uuid: string): string {
-  return uuid.replace(/^\w+-(\w+)-4/, `${FIRST_GROUP}-$1-8`);
+  return `${FIRST_GROUP}${uuid.slice(FIRST_GROUP.length, VERSION_OFFSET)}8${uuid.slice(VERSION_OFFSET + 1)}`;
 }
 
 /** Returns what follows the id in a lock's item; empty if nothing does. */

@@ -214,11 +214,13 @@ export class Commands {
   async tryCommit(commands: readonly Command[]): Promise<CommitOutcome> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
-    const body = joinWithCrlf(['begin', ...commands.flatMap(({ parts }) => parts)]);
-    const request = Buffer.concat([body, joinWithCrlf(['commit'])]);
+    const parts: (string | Uint8Array)[] = ['begin'];
+    for (const command of commands) parts.push(...command.parts);
+    parts.push('commit');
+    const request = joinWithCrlf(parts);
     const { line } = await this.#sender.send(keys, request, 'once', {
       lastLine: COMMIT_LAST_LINE_PATTERN,
-      numberAt: body.length,
+      numberAt: request.length - 'commit\r\n'.length,
     });
     if (line.startsWith('COMMITTED')) return { isCommitted: true, unique: line.slice('COMMITTED '.length) };
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];

@@ -5,7 +5,8 @@ import type { Item, SetOptions } from './api.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
 const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 3600;
-const LINE_BREAK = Buffer.from('\r\n');
+const CR = 0x0d;
+const LF = 0x0a;
 
 /** Returns the exptime for a TTL. */
 export function ttlToExptime(ttlSeconds: number, clock: Clock): number {
@@ -50,9 +51,21 @@ export function storeCommand(
 
 /** Concatenates the lines and values of a request, terminating each with CRLF. */
 export function joinWithCrlf(parts: readonly (string | Uint8Array)[]): Buffer {
-  return Buffer.concat(
-    parts.flatMap((part) => (typeof part === 'string' ? Buffer.from(`${part}\r\n`) : [part, LINE_BREAK])),
-  );
+  let length = 0;
+  for (const part of parts) length += Buffer.byteLength(part) + 2;
+  const bytes = Buffer.allocUnsafe(length);
+  let offset = 0;
+  for (const part of parts) {
+    if (typeof part === 'string') {
+      offset += bytes.write(part, offset);
+    } else {
+      bytes.set(part, offset);
+      offset += part.length;
+    }
+    bytes[offset++] = CR;
+    bytes[offset++] = LF;
+  }
+  return bytes;
 }
 
 /** Parses the flags of a meta response such as `VA 5 kYQ== c1093 b f0 t-1`, keyed by their first letter. */

@@ -150,6 +150,11 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     const bytes = this.#bytes;
     if (!this.isNumbered) return bytes;
     const { numberAt = 0 } = this.#shape;
-    return Buffer.concat([bytes.subarray(0, numberAt), Buffer.from(`${this.number} `), bytes.subarray(numberAt)]);
+    const number = `${this.number} `;
+    const numbered = Buffer.allocUnsafe(bytes.length + number.length);
+    numbered.set(bytes, number.length);
+    numbered.copyWithin(0, number.length, number.length + numberAt);
+    numbered.write(number, numberAt, 'latin1');
+    return numbered;
   }
 }

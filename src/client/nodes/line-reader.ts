@@ -3,7 +3,8 @@ import { RaftkvError } from '../../base/errors.ts';
 /** The longest valid line has a 250-byte key that is percent-encoded, at three characters per byte. */
 const LINE_BYTES_MAX = 4096;
 /** `watch` ends its lines with a bare `\n`; nearly all other lines end with `\r\n`. */
-const LINE_BREAK = '\n';
+const LF = 0x0a;
+const CR = 0x0d;
 const VALUE_END_BYTES = '\r\n'.length;
 
 /**
@@ -22,15 +23,15 @@ export function createLineReader(
 
   /** Reads one line and its value. Returns the offset after them, or -1 if they are incomplete. */
   const readLine = (bytes: Buffer, start: number): number => {
-    const lineEnd = bytes.indexOf(LINE_BREAK, start);
+    const lineEnd = bytes.indexOf(LF, start);
     if ((lineEnd < 0 ? bytes.length : lineEnd) - start > LINE_BYTES_MAX)
       throw new RaftkvError('MESSAGE_INVALID', 'a line of the reply is too long');
     if (lineEnd < 0) {
       needed = bytes.length - start + 1;
       return -1;
     }
-    const line = bytes.toString(encoding, start, lineEnd).replace(/\r$/, '');
-    const next = lineEnd + LINE_BREAK.length;
+    const line = bytes.toString(encoding, start, bytes[lineEnd - 1] === CR ? lineEnd - 1 : lineEnd);
+    const next = lineEnd + 1;
     const length = parseValueLength(line);
     if (length === null) {
       onLine(line, null);
@@ -63,11 +64,22 @@ export function createLineReader(
   };
 }
 
+/** Like `line.split(' ')[index]`, without creating the other words. */
+export function wordAt(line: string, index: number): string | undefined {
+  let start = 0;
+  for (let skipped = 0; skipped < index; skipped++) {
+    start = line.indexOf(' ', start) + 1;
+    if (start === 0) return undefined;
+  }
+  const end = line.indexOf(' ', start);
+  return line.slice(start, end < 0 ? line.length : end);
+}
+
 /** Null if no value follows the line. */
 function parseValueLength(line: string): number | null {
   const isClassic = line.startsWith('VALUE ');
   if (!isClassic && !line.startsWith('VA ')) return null;
-  const length = Number(line.split(' ')[isClassic ? 3 : 1]);
+  const length = Number(wordAt(line, isClassic ? 3 : 1));
   if (Number.isSafeInteger(length) && length >= 0) return length;
   throw new RaftkvError('MESSAGE_INVALID', `the reply has a value without a length: ${line}`);
 }

@@ -1,4 +1,4 @@
-import { createLineReader } from './line-reader.ts';
+import { createLineReader, wordAt } from './line-reader.ts';
 
 /** A node's response to one request. */
 export interface Reply {
@@ -9,6 +9,8 @@ export interface Reply {
   /** The preceding lines of a multi-line response. */
   readonly before?: readonly Reply[];
 }
+
+const NO_VALUES: Reply['values'] = new Map();
 
 /**
  * Creates a streaming parser that returns the replies completed by each chunk. It does not need to know the requests,
@@ -23,15 +25,17 @@ export interface Reply {
  */
 export function createReplyReader(): (chunk: Buffer) => Reply[] {
   let replies: Reply[] = [];
-  let values = new Map<string, Buffer>();
+  let values: Map<string, Buffer> | null = null;
   const read = createLineReader('utf8', (line, value) => {
-    const [word, key = ''] = value === null ? [] : line.split(' ', 2);
-    const isClassic = word === 'VALUE';
-    // Copy the value, so that a caller who keeps it does not keep the whole chunk in memory.
-    if (value !== null) values.set(isClassic ? key : '', Buffer.from(value));
-    if (isClassic) return;
-    replies.push({ line, values });
-    values = new Map();
+    if (value !== null) {
+      const key = line.startsWith('VALUE ') ? wordAt(line, 1) : undefined;
+      values ??= new Map();
+      // Copy the value, so that a caller who keeps it does not keep the whole chunk in memory.
+      values.set(key ?? '', Buffer.from(value));
+      if (key !== undefined) return;
+    }
+    replies.push({ line, values: values ?? NO_VALUES });
+    values = null;
   });
   return (chunk) => {
     replies = [];
