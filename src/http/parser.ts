@@ -38,7 +38,18 @@ export interface AccessGuard<User> {
   /** Returns the origin that CORS allows to read the response, or an empty string. */
   originOf(head: RequestHead): string;
   /** Returns the request's user, null if it needs none, or the response that rejects it. Called once per request. */
-  check(head: RequestHead): User | null | Buffer;
+  check(head: RequestHead): User | null | Buffer | FailedLogin;
+}
+
+/** Rejects a request that has a wrong user name or password. */
+export class FailedLogin {
+  readonly user: string;
+  readonly response: Buffer;
+
+  constructor(user: string, response: Buffer) {
+    this.user = user;
+    this.response = response;
+  }
 }
 
 /** The properties of a request that determine its response. */
@@ -83,6 +94,8 @@ export class HttpParser<User = unknown> extends Request {
    */
   hasAuthenticated = false;
   user: User | null = null;
+  /** The user name, if the last call to `parse` has found a wrong name or password. */
+  failedUser: string | null = null;
   readonly #accessGuard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
@@ -104,6 +117,7 @@ export class HttpParser<User = unknown> extends Request {
     this.interimReply = EMPTY_REPLY;
     this.source = null;
     this.hasAuthenticated = false;
+    this.failedUser = null;
     this.responseOptions = MALFORMED_REQUEST_OPTIONS;
     // Some clients send an empty line after a body.
     const isEmptyLine = end >= start + 2 && buffer[start] === CARRIAGE_RETURN && buffer[start + 1] === NEWLINE;
@@ -119,6 +133,10 @@ export class HttpParser<User = unknown> extends Request {
     // The head is parsed again with each chunk of the body, and when a waiting request is retried.
     const checked = scanned > 0 ? null : this.#accessGuard.check(head);
     this.responseOptions = responseOptionsOf(head, this.#accessGuard.originOf(head));
+    if (checked instanceof FailedLogin) {
+      this.failedUser = checked.user;
+      return this.#rejectAndClose(checked.response, end - start);
+    }
     if (Buffer.isBuffer(checked)) return this.#rejectAndClose(checked, end - start);
     // Must not be set for a rejected request, which would then skip the checks on the next attempt.
     this.scannedBytes = bodyStart - start;

@@ -95,8 +95,11 @@ export function conditionFailed(ifMatch: string): Buffer {
   });
 }
 
-/** The complete response to a client that exceeds the connection limit. */
-export const TOO_MANY_CLIENTS = Buffer.concat([
-  Buffer.from('HTTP/1.1 '),
-  notDoneReply('too many connections are open', 'connection: close\r\n'),
-]);
+export function connectionLimitReply(why: string): Buffer {
+  const remedy = 'Close or reuse connections, try another node, or raise connectionsMax.';
+  return errorReply({ status: 503, error: `nothing was changed: ${why}`, remedy, fields: 'connection: close\r\n' });
+}
+
+export const TOO_MANY_CONNECTIONS_REPLY = connectionLimitReply('too many connections are open');
+/** The complete response to a client that is rejected before its request is read. */
+export const TOO_MANY_CLIENTS = Buffer.concat([Buffer.from('HTTP/1.1 '), TOO_MANY_CONNECTIONS_REPLY]);

@@ -41,6 +41,8 @@ abstract class LoginParser<Parser extends Request, User> {
   outcome: LoginOutcome = 'refused';
   /** Who has logged in, if the outcome is `admitted`. */
   user: User | null = null;
+  /** The user name, if the last request was a login with a wrong name or password. */
+  failedUser: string | null = null;
   reply: Buffer = EMPTY_REPLY;
   /** The replies to an attempt. */
   protected abstract readonly successReply: Buffer;
@@ -66,16 +68,15 @@ abstract class LoginParser<Parser extends Request, User> {
 
   protected attemptLogin(user: string, password: string, consumed: number): number {
     this.user = this.users.authenticate(user, password);
-    const isAdmitted = this.user !== null;
-    return this.replyWith(
-      isAdmitted ? 'admitted' : 'refused',
-      isAdmitted ? this.successReply : this.failureReply,
-      consumed,
-    );
+    if (this.user !== null) return this.replyWith('admitted', this.successReply, consumed);
+    this.replyWith('refused', this.failureReply, consumed);
+    this.failedUser = user;
+    return consumed;
   }
 
   protected replyWith(outcome: LoginOutcome, reply: Buffer, consumed: number): number {
     this.outcome = outcome;
+    this.failedUser = null;
     this.reply = reply;
     return consumed;
   }

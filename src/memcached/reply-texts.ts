@@ -14,8 +14,12 @@ export const READ_NODE_STOPPING = 'SERVER_ERROR node is stopping';
 export const NODE_HAS_STOPPED = 'SERVER_ERROR node has stopped';
 export const READ_OUT_OF_SERVICE = 'SERVER_ERROR node is out of service';
 export const TOO_MANY_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions';
+export const TOO_MANY_USER_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions for this user';
+export const TOO_MANY_CONNECTIONS = 'ERROR Too many open connections';
 export const WRITE_REFUSED_DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 
+/** Starts the message of the `SERVER_ERROR` for a connection that exceeds its user's `connectionsMax`. */
+export const TOO_MANY_USER_CONNECTIONS_PREFIX = 'too many connections: ';
 /** Ends the `SERVER_ERROR` for a write that may have taken effect. */
 export const OUTCOME_UNKNOWN_SUFFIX = ': outcome unknown';
 /** Starts the message of the `CLIENT_ERROR` for a request that the user may not make. */

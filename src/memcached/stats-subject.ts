@@ -10,7 +10,8 @@ export function splitStatsSubject(subject: string): { readonly topic: string; re
 /** The topics need different permissions, so they are different commands. */
 export function statsCommandOf(subject: string): Command {
   const { topic, argument } = splitStatsSubject(subject);
-  if (topic === 'conns' || (topic === 'detail' && argument === 'dump')) return Command.statsOfOthers;
+  if (topic === 'conns' || topic === 'users' || (topic === 'detail' && argument === 'dump'))
+    return Command.statsOfOthers;
   const isSwitch = topic === 'detail' && (argument === 'on' || argument === 'off');
   return topic === 'reset' || isSwitch ? Command.statsControl : Command.stats;
 }

@@ -6,13 +6,14 @@ import { OPEN_FILE_LIMIT_REMEDY } from '../base/file-errors.ts';
 import { type Platform, thisPlatform } from '../base/platform.ts';
 import { PENDING_HANDSHAKES_MAX } from '../base/tls.ts';
 import type { Config } from '../config/schema.ts';
+import { DEFAULT_CLIENT_LIMITS } from '../server/sharing/limits.ts';
 
 /**
  * Process resources: checks at startup that the open file limit is high enough for the configuration, and tunes the
  * garbage collector.
  */
 
-/** Descriptors reserved for WAL files, peer connections and their handshakes, the admin port, and Node.js itself. */
+/** Descriptors for WAL files, peer connections and their handshakes, the admin port, operators, and Node.js itself. */
 const RESERVED_DESCRIPTORS = 256;
 /** Clients get at least this fraction of the descriptors, even if the open file limit is very low. */
 const CLIENT_FRACTION_MIN = 1 / 8;
@@ -68,6 +69,11 @@ export function clientConnectionsMax(config: Config, openFilesMax: number): numb
     Math.floor(openFilesMax * CLIENT_FRACTION_MIN),
   );
   return Math.min(config.limits.connectionsMax, available);
+}
+
+/** Returns how many connections beyond the limit are kept for operators. They use reserved descriptors. */
+export function reservedConnections(openFilesMax: number): number {
+  return Math.min(DEFAULT_CLIENT_LIMITS.reservedConnections, Math.floor(openFilesMax * CLIENT_FRACTION_MIN));
 }
 
 function reservedDescriptors({ tls, nodes }: Config): number {

@@ -34,7 +34,7 @@ import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
-import { clientConnectionsMax, processCpuMs, readOpenFilesMax } from './resources.ts';
+import { clientConnectionsMax, processCpuMs, readOpenFilesMax, reservedConnections } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
 
@@ -299,9 +299,11 @@ function tlsIdentityOf({ tls }: Secrets): TlsIdentity | null {
 }
 
 function clientLimits(config: Config): Partial<ClientLimits> {
+  const openFilesMax = readOpenFilesMax();
   return {
     ...config.limits,
-    connectionsMax: clientConnectionsMax(config, readOpenFilesMax()),
+    connectionsMax: clientConnectionsMax(config, openFilesMax),
+    reservedConnections: reservedConnections(openFilesMax),
     transactionIdleMsMax: config.requestTimeoutMs,
   };
 }

@@ -18,7 +18,10 @@ export function readRequests(chunks: readonly Buffer[]): string[] {
   const guard = { originOf: () => '', check: () => null };
   const protocol = createHttpProtocol({ ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX }, guard, () => NOW_MS);
   const { parser } = protocol;
-  const reader = new RequestReader(protocol, 1, new PortMemory(1e9, {} as Clock, [], () => {}), () => {});
+  const reader = new RequestReader(protocol, 1, new PortMemory(1e9, {} as Clock, [], () => {}), {
+    requestAdmission: () => null,
+    onLoginFailed() {},
+  });
   const found: string[] = [];
   for (const chunk of chunks) {
     reader.append(chunk);

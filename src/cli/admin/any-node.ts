@@ -1,6 +1,11 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
+import {
+  CONNECTION_LIMIT_REMEDY,
+  isDenial,
+  isNodeFailure,
+  reportsConnectionLimit,
+} from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
 import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
@@ -34,7 +39,7 @@ export async function withAnyNode<T>(
   throw new RaftkvError(
     'PEER_UNREACHABLE',
     `no node could complete the request:\n${failures.join('\n')}`,
-    NODE_REMEDIES.connection,
+    failures.some(reportsConnectionLimit) ? CONNECTION_LIMIT_REMEDY : NODE_REMEDIES.connection,
   );
 }
 

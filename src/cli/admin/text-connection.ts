@@ -4,6 +4,8 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
+import { CONNECTION_LIMIT_REMEDY, reportsConnectionLimit } from '../../client/nodes/outcomes.ts';
+import { keyText } from '../terminal/output.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
 
@@ -90,6 +92,11 @@ export function loginProbe(login: string | null): string {
   return login === null ? 'version' : 'mn login';
 }
 
+/** The same for a configured node. It also asks for one of the connections that are reserved for operators. */
+function operatorProbe(login: string | null): string {
+  return login === null ? 'mn operator' : 'mn operator login';
+}
+
 /** Builds the login request as a latin1 string (one character per byte). */
 export function loginRequest(login: string): string {
   const token = Buffer.from(login).toString('latin1');
@@ -99,13 +106,18 @@ export function loginRequest(login: string): string {
 async function logInIfRequired(server: TextConnection, access: ServerAccess): Promise<void> {
   const { address, login } = access;
   const loginError = (message: string) => new RaftkvError('ACCESS_REFUSED', message, remediesFor(access).login);
-  if (!(await requestLine(server, loginProbe(login))).startsWith(LOGIN_REQUIRED)) return;
   const endpoint = hostAndPort(address.host, address.port);
+  const request = async (text: string) => {
+    const line = await requestLine(server, text);
+    if (!reportsConnectionLimit(line)) return line;
+    const message = `${endpoint} rejected the connection: ${keyText(line)}`;
+    throw new RaftkvError('PEER_UNREACHABLE', message, CONNECTION_LIMIT_REMEDY);
+  };
+  const probe = access.verify === undefined ? loginProbe(login) : operatorProbe(login);
+  if (!(await request(probe)).startsWith(LOGIN_REQUIRED)) return;
   if (login === null) throw loginError(`${endpoint} requires a login`);
-  await server.send(loginRequest(login), (line) => {
-    if (line === 'STORED') return true;
-    throw loginError(`${endpoint} rejected the login: ${line}`);
-  });
+  const line = await request(loginRequest(login).slice(0, -'\r\n'.length));
+  if (line !== 'STORED') throw loginError(`${endpoint} rejected the login: ${line}`);
 }
 
 /** Sends a request and returns its single-line reply. @throws RaftkvError see `TextConnection.send` */

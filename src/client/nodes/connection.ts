@@ -8,6 +8,7 @@ import { type Clock, defer } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import { NODE_HAS_STOPPED, UNAUTHENTICATED } from '../../memcached/reply-texts.ts';
 import {
+  asOperator,
   type ClusterIdentity,
   type ClusterNotice,
   GREETING,
@@ -41,6 +42,8 @@ export interface ClientSettings {
   readonly nodes: readonly NodeAddress[];
   /** Whether to learn the addresses of other members. */
   readonly discovery?: boolean;
+  /** Whether to use the connections that nodes reserve for `raftkv` commands. */
+  readonly isOperator?: boolean;
   /** If set, a connection to a node with another cluster id fails. */
   readonly requiredClusterId?: string;
   /** A function is called for each connection, as is that of `login`. */
@@ -214,7 +217,8 @@ export class Connection<Request> {
   }
 
   #open(tls: ConnectionOptions | null): Socket {
-    const { dial, login } = this.#settings;
+    const { dial, login, isOperator } = this.#settings;
+    const greeting = login === null ? GREETING : LOGIN_GREETING;
     const socket = dial?.(this.#destination.address) ?? openSocket(this.#destination, tls);
     socket.setNoDelay(true);
     socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
@@ -222,7 +226,7 @@ export class Connection<Request> {
     socket.on('error', (error) => this.fail(error.message));
     socket.on('close', () => this.#handleClose());
     // The socket buffers this until it has connected.
-    socket.write(login === null ? GREETING : LOGIN_GREETING);
+    socket.write(isOperator ? asOperator(greeting) : greeting);
     return socket;
   }
 

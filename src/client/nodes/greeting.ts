@@ -8,6 +8,8 @@ import { isHost } from '../../base/addresses.ts';
 export const GREETING = 'mn notice cluster\r\n';
 /** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
 export const LOGIN_GREETING = 'mn notice cluster login\r\n';
+/** Makes a greeting ask for one of the connections that a node reserves for `raftkv` commands. */
+export const asOperator = (greeting: string): string => greeting.replace('cluster', 'cluster operator');
 /** Version 0.2.0 takes any longer greeting for a plain `mn`, and then sends neither its id nor a shutdown notice. */
 export const SHORT_GREETING = 'mn notice\r\n';
 export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;

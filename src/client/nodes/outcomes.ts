@@ -6,8 +6,19 @@ export function describeReply(line: string): string {
   return `the node answered "${line}"`;
 }
 
+export const CONNECTION_LIMIT_REMEDY =
+  'Close the clients that are no longer needed, or raise connectionsMax. `raftkv usage` shows who has the connections.';
+
+/** Whether a response, or a reason that quotes one, reports the connection limit of a node or a user. */
+export function reportsConnectionLimit(text: string): boolean {
+  return [texts.TOO_MANY_CONNECTIONS, `SERVER_ERROR ${texts.TOO_MANY_USER_CONNECTIONS_PREFIX}`].some((reply) =>
+    text.includes(reply),
+  );
+}
+
 export function notDoneError(reason: string): RaftkvError {
-  return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, 'Try again.');
+  const remedy = reportsConnectionLimit(reason) ? CONNECTION_LIMIT_REMEDY : 'Try again.';
+  return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, remedy);
 }
 
 /** In the global registry, because a lock from the ES module build may use a client from the CommonJS build. */
@@ -54,6 +65,7 @@ export function permissionDeniedError(line: string): RaftkvError {
 }
 
 export function unreachableError(reason: string): RaftkvError {
+  if (reportsConnectionLimit(reason)) return new RaftkvError('PEER_UNREACHABLE', reason, CONNECTION_LIMIT_REMEDY);
   return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');
 }
 

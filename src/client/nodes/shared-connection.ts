@@ -2,8 +2,8 @@
  * One connection that carries many subscriptions (docs/reference/memcached-protocol.md, "Sharing a connection"). It
  * routes the node's lines to them, and never reconnects: `shared-streams.ts` does.
  */
-import type { RaftkvError } from '../../base/errors.ts';
-import { TOO_MANY_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
 import { connectionError, describeReply, ERROR_REPLY, isDenial, permissionDeniedError } from './outcomes.ts';
@@ -14,6 +14,8 @@ import { HEARTBEAT_TIMEOUT_MS, type StreamEvents } from './subscription-stream.t
 export interface SharedStream extends StreamEvents {
   /** Whether the subscription may have a connection of its own if it cannot share one. If not, it ends instead. */
   readonly mayFallBack: boolean;
+  /** Whether the application is still waiting for the initial items. */
+  isLoading(): boolean;
   /** The subscription cannot continue, so the caller must remove it. */
   onEnded(reason: unknown): void;
   /** The node is alive, but has not yet sent everything that this subscription is waiting for. */
@@ -144,7 +146,11 @@ export class SharedConnection {
     const stream = this.#membersById.get(this.#requesterIds.shift() ?? 0)?.stream;
     if (line === 'MN') stream?.onLine(reply);
     else if (isDenial(line)) stream?.onDenied(permissionDeniedError(line));
-    else if (line === TOO_MANY_SUBSCRIPTIONS) {
+    else if (line === TOO_MANY_USER_SUBSCRIPTIONS && stream?.isLoading()) {
+      // Falling back would turn a leak of subscriptions into a leak of connections.
+      const remedy = 'Abort the subscriptions that are no longer needed, or follow a prefix instead of many keys.';
+      stream.onEnded(new RaftkvError('NOT_DONE', `nothing was changed: ${describeReply(line)}`, remedy));
+    } else if (line === TOO_MANY_SUBSCRIPTIONS || line === TOO_MANY_USER_SUBSCRIPTIONS) {
       if (stream === undefined) return;
       this.remove(stream);
       this.#owner.onRefused(stream, describeReply(line));

@@ -83,9 +83,14 @@ export function createCredentials(
 /** Returns the user of an HTTP `Authorization` header, or null. Wrong credentials never fall back to `anonymous`. */
 export function authenticateHeader(header: string | undefined, credentials: Credentials): User | null {
   if (header === undefined) return credentials.anonymous;
+  const login = parseBasicAuth(header);
+  return login && credentials.authenticate(login.user, login.password);
+}
+
+export function parseBasicAuth(header: string): Credential | null {
   const [, encoded] = /^Basic +([A-Za-z0-9+/=]+)$/i.exec(header) ?? [];
   if (encoded === undefined) return null;
   const text = Buffer.from(encoded, 'base64').toString('latin1');
   const colon = text.indexOf(':');
-  return colon > 0 ? credentials.authenticate(text.slice(0, colon), text.slice(colon + 1)) : null;
+  return colon > 0 ? { user: text.slice(0, colon), password: text.slice(colon + 1) } : null;
 }

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { RateLimitedLog } from '../../base/logger.ts';
 import { printable } from '../../base/printable.ts';
-import type { User } from './credentials.ts';
+import type { Credentials, User } from './credentials.ts';
 
 /** Describes, counts and logs the requests that exceed their user's grants, for all ports of a node. */
 
@@ -29,6 +29,20 @@ export class Denials {
 
   constructor(log: RateLimitedLog) {
     this.#log = log;
+  }
+
+  /**
+   * Logs a wrong user name or password. An unknown name is left out: it may be a password in the wrong field, or the
+   * start of a value from a text client that has not logged in.
+   * @param name a latin1 string
+   */
+  logFailedLogin(name: string, client: string, credentials: Pick<Credentials, 'hasUser'>): void {
+    const escaped = printable(Buffer.from(name, 'latin1').toString());
+    const user = credentials.hasUser(name) ? escaped : undefined;
+    const message = `login failed: ${user === undefined ? 'unknown user' : `wrong password for user ${user}`}`;
+    const remedy = 'If the client is legitimate, give it a user and a password from the authFile.';
+    // With one kind per user, the time that a line takes to write would reveal which users exist.
+    this.#log.warn('login', new RaftkvError('ACCESS_REFUSED', message, remedy), { user, client });
   }
 
   /** Counts and logs a request that lacks a permission. Returns null if the request may run anyway. */

@@ -7,7 +7,7 @@ import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import { printable } from '../../base/printable.ts';
 import type { PortTlsOptions } from '../../base/tls.ts';
 import { checkSelection } from '../access/authorization.ts';
-import { authenticateHeader, type Credentials } from '../access/credentials.ts';
+import { authenticateHeader, type Credentials, parseBasicAuth } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
 import type { Grants } from '../access/grants.ts';
 import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
@@ -99,9 +99,12 @@ function checkUser(
   credentials: Credentials,
   denials: Denials,
 ): Caller | AdminResponse {
-  const user = authenticateHeader(request.headers.authorization, credentials);
-  if (user === null) return LOGIN_REQUIRED;
+  const { authorization } = request.headers;
   const { client } = unidentifiedCaller(request);
+  const user = authenticateHeader(authorization, credentials);
+  if (user === null && authorization !== undefined)
+    denials.logFailedLogin(parseBasicAuth(authorization)?.user ?? '', client, credentials);
+  if (user === null) return LOGIN_REQUIRED;
   const isAnonymous = user === credentials.anonymous;
   const authorize = () => {
     const target = `${request.method} ${printable(request.url?.split('?', 1)[0] ?? '')}`;

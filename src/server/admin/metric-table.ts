@@ -45,6 +45,12 @@ const replicaMetric = fieldMetrics(({ replica }) => replica);
 const diskMetric = fieldMetrics(({ disk }) => disk);
 const clientMetric = fieldMetrics(({ clients }) => clients);
 const clientCounter = fieldMetrics(({ clients }) => clients?.counters);
+const userMetric = (field: 'connections' | 'connectionsMax' | 'subscriptions' | 'excessConnections', help: string) => ({
+  help,
+  label: 'user',
+  read: ({ clients }: NodeMetricsReading) =>
+    clients?.users.filter((user) => Number.isFinite(user[field])).map((user) => [user.name, user[field]] as const),
+});
 
 const GAUGES: MetricTable<number> = {
   raftkv_ready: {
@@ -101,6 +107,9 @@ const GAUGES: MetricTable<number> = {
     'clientSessions',
     'Number of client sessions open in the cluster, out of 32,768 (1,024 below cluster level 7).',
   ),
+  raftkv_user_connections: userMetric('connections', "Number of the user's open connections."),
+  raftkv_user_connections_max: userMetric('connectionsMax', "The user's connectionsMax, if there is one."),
+  raftkv_user_subscriptions: userMetric('subscriptions', "Number of the user's subscriptions that share connections."),
   raftkv_client_connections: clientMetric('connections', 'Number of open client connections.'),
   raftkv_client_connections_limit: clientMetric(
     'connectionsMax',
@@ -211,11 +220,15 @@ const COUNTERS: MetricTable<number> = {
   },
   raftkv_client_connections_accepted_total: {
     help: 'Number of client connections accepted.',
-    read: ({ clients }) => clients && clients.counters.total_connections - clients.counters.rejected_connections,
+    read: ({ clients }) => clients?.acceptedConnections,
   },
   raftkv_client_connections_rejected_total: clientCounter(
     'rejected_connections',
-    'Number of client connections refused because of the connection limit.',
+    'Number of client connections refused because of the connection limit of the node.',
+  ),
+  raftkv_user_connections_exceeded_total: userMetric(
+    'excessConnections',
+    "Number of connections that exceeded the user's connectionsMax, whether or not it is enforced.",
   ),
   raftkv_client_sessions_refused_total: clientCounter(
     'sessions_refused',

@@ -44,6 +44,7 @@ export async function openClientPort(options: ClientPortOptions) {
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
   const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
     for (const connection of [...clients]) connection.reauthorize();
+    host.userShares.closeExcess(clients);
   });
   const clientPort = {
     port,
@@ -61,6 +62,19 @@ export async function openClientPort(options: ClientPortOptions) {
       return host.memory.bytes;
     },
     connectionsMax: limits.connectionsMax,
+    get acceptedConnections() {
+      return clients.acceptedCount;
+    },
+    /** Whether only operators can connect. */
+    get isFull() {
+      return host.userShares.isFull;
+    },
+    get rejectedWhileFull() {
+      return clients.rejectedWhileFullCount;
+    },
+    get users() {
+      return host.userShares.summary();
+    },
     get subscribers() {
       return host.subscribers.summary();
     },
@@ -111,11 +125,16 @@ export function createConnectionHost(
   limits: ClientLimits,
   clients: ConnectionSet,
 ): ConnectionHost<Connection> {
+  const services = createPortServices(options, limits, clients);
   return {
-    ...createPortServices(options, limits, clients),
+    ...services,
     acceptBursts: new AcceptBursts(options.clock),
     serveSoon: createScheduler(),
     onEstablished: (connection) => clients.markEstablished(connection),
+    onRejectedWhileFull() {
+      services.counters.rejected_connections++;
+      clients.rejectedWhileFullCount++;
+    },
     onClosed: (connection) => clients.remove(connection),
   };
 }
@@ -145,8 +164,8 @@ function createScheduler(): (connection: Connection) => void {
 }
 
 /**
- * At the connection limit, the oldest connection that has not sent anything or logged in is closed instead of the new
- * one. Otherwise, connections that cost their client nothing could lock everyone else out.
+ * When the reserve is in use too, the oldest connection that `UserShares` has not admitted is closed instead of the
+ * new one. Otherwise, connections that cost their client nothing could lock everyone else out.
  */
 function acceptConnection(
   socket: Socket,
@@ -154,19 +173,34 @@ function acceptConnection(
   protocol: Protocol,
   clients: ConnectionSet,
 ): void {
+  const { connectionsMax, reservedConnections } = host.limits;
   host.counters.total_connections++;
-  if (clients.connections.size >= host.limits.connectionsMax) {
-    host.counters.rejected_connections++;
-    const [oldest] = clients.unestablished;
+  if (clients.connections.size >= connectionsMax + reservedConnections) {
+    const oldest = clients.oldestUnestablished(reservedConnections / 2);
     if (oldest === undefined) {
+      host.onRejectedWhileFull();
       refuseConnection(socket, protocol);
       return;
     }
-    oldest.destroy();
-    clients.remove(oldest);
-  }
-  clients.add(new Connection(socket, host, protocol));
+    host.counters.rejected_connections++;
+    oldest.evict();
+  } else if (!host.userShares.isFull) clients.acceptedCount++;
+  const connection = new Connection(socket, host, protocol);
+  clients.add(connection);
+  if (host.userShares.isFull) refuseIfSilent(socket, connection, host);
   host.replica.onClientConnected();
+}
+
+/** As with memcached, a client learns that the node is full even if it sends nothing. */
+function refuseIfSilent(socket: Socket, connection: Connection, host: ConnectionHost<Connection>): void {
+  const cancel = host.clock.after(host.limits.reservedSilenceMsMax, () => {
+    if (connection.traffic.receivedBytes > 0 || !host.userShares.isFull) return;
+    host.onRejectedWhileFull();
+    // A request that arrives from now on must not be executed.
+    socket.pause();
+    refuseConnection(socket, connection.protocol);
+  });
+  socket.once('close', cancel);
 }
 
 function refuseConnection(socket: Socket, { tooManyConnections }: Protocol): void {

@@ -110,7 +110,7 @@ export class ClientState implements Client {
     this.#stream ??=
       listing.id === undefined
         ? new Subscription(this.#services.subscribers, listing, format, serveSoon)
-        : new SharedSubscriptions(this.#services, serveSoon);
+        : new SharedSubscriptions(this.#services, this.user, serveSoon);
     this.sharedSubscriptions?.prepare(listing, format);
   }
 

@@ -22,6 +22,7 @@ import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
+import { UserShares } from '../sharing/user-shares.ts';
 import type { SharedFormat } from '../streams/shared-subscriptions.ts';
 import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
@@ -66,6 +67,8 @@ export interface PortServices {
   readonly protocols: Readonly<Record<'clientPort' | 'httpPort', Protocol>>;
 
   // Admission.
+  readonly credentials: Credentials | null;
+  readonly userShares: UserShares;
   readonly flushGuard: FlushGuard;
   readonly denials: Denials;
 
@@ -97,7 +100,7 @@ export function createPortServices(
   limits: ClientLimits,
   clients: OpenConnections,
 ): PortServices {
-  const { clock, replica } = options;
+  const { clock, replica, credentials = null } = options;
   const counters = newCounters();
   const rateLimitedLog = createRateLimitedLog(clock, options.logger);
   const memory = new PortMemory(limits.heldBytesMax, clock, clients, (closed) => {
@@ -110,6 +113,8 @@ export function createPortServices(
     replica,
     limits,
     counters,
+    credentials,
+    userShares: new UserShares(limits, credentials, rateLimitedLog),
     clusterNotices: new ClusterNotices(options),
     output: new Output(),
     watchers: new Watchers(replica, limits, counters, WATCH_FORMAT),
@@ -126,7 +131,7 @@ export function createPortServices(
     commandSplitter: new CommandSplitter(replica, limits),
   };
   const protocols = createProtocols(
-    { ...options, ...state, clients, credentials: options.credentials ?? null, startedAtMs: clock.monotonicMs() },
+    { ...options, ...state, clients, startedAtMs: clock.monotonicMs() },
     options.http ?? { ownHost: options.host, origins: [] },
   );
   return { ...state, protocols };
@@ -137,7 +142,8 @@ export interface ConnectionHost<Connection> extends PortServices {
   readonly acceptBursts: AcceptBursts;
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
-  /** Called when the client has logged in or, if it does not have to, has sent its first byte. */
+  /** Called when the client has been admitted, at its login or its first request. */
   onEstablished(connection: Connection): void;
+  onRejectedWhileFull(): void;
   onClosed(connection: Connection): void;
 }

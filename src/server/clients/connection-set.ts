@@ -4,6 +4,10 @@ import type { Connection } from './connection.ts';
 
 /** The open client connections, and their shutdown. */
 export class ConnectionSet implements Iterable<Connection> {
+  /** The number of connections that have found free capacity on arrival. */
+  acceptedCount = 0;
+  /** The number of connections rejected because admitted ones had filled the node. */
+  rejectedWhileFullCount = 0;
   #connections = new Set<Connection>();
   #unestablished = new Set<Connection>();
   /** The number of connections closed since the sets were last rebuilt. */
@@ -18,9 +22,18 @@ export class ConnectionSet implements Iterable<Connection> {
     return this.#connections;
   }
 
-  /** The connections that have sent nothing yet or have not logged in, oldest first. */
-  get unestablished(): ReadonlySet<Connection> {
-    return this.#unestablished;
+  /**
+   * Returns the oldest connection that has not been admitted. It passes over up to `sparedMax` that claim to be an
+   * operator's, so that reconnecting clients cannot interrupt every attempt to log in.
+   */
+  oldestUnestablished(sparedMax: number): Connection | undefined {
+    let spared = 0;
+    for (const connection of this.#unestablished) {
+      if (!connection.claimsOperator) return connection;
+      if (++spared > sparedMax) break;
+    }
+    const [oldest] = this.#unestablished;
+    return oldest;
   }
 
   [Symbol.iterator](): Iterator<Connection> {

@@ -9,6 +9,7 @@ import type { Counters } from '../requests/counters.ts';
 import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
 import type { MemoryHolder } from '../sharing/memory.ts';
+import type { ConnectionRejection, LimitedConnection, UserShare } from '../sharing/user-shares.ts';
 import { ClientState } from './client-state.ts';
 import type { ConnectionHost } from './connection-host.ts';
 import {
@@ -37,7 +38,7 @@ import { SocketWriter } from './socket-writer.ts';
  * A request that cannot be submitted yet stays in the input buffer, with everything after it, and is parsed again the
  * next time the connection is served.
  */
-export class Connection implements ReplyContext, MemoryHolder {
+export class Connection implements ReplyContext, MemoryHolder, LimitedConnection {
   /** Identifies the connection in `stats conns` and `watch`. */
   id = 0;
   readonly output: Output;
@@ -48,6 +49,7 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Whether the port has already scheduled a call to `serve`. */
   isScheduled = false;
   lastProgressAt = 0;
+  share: UserShare | null = null;
   /** When the connection was last read or served, by the `RequestClock`. */
   activeAtMs = 0;
   readonly arrivals = new ArrivalTimes();
@@ -72,9 +74,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.replica = host.replica;
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
-    this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, () =>
-      host.onEstablished(this),
-    );
+    this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, this);
     this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
       this.serveSoon();
@@ -99,6 +99,10 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   get user(): User | null {
     return this.#reader.user;
+  }
+
+  get claimsOperator(): boolean {
+    return this.#reader.claimsOperator;
   }
 
   get activity(): ConnectionActivity {
@@ -190,6 +194,18 @@ export class Connection implements ReplyContext, MemoryHolder {
     return connectionIdleMsMax === 0 ? Number.POSITIVE_INFINITY : connectionIdleMsMax;
   }
 
+  requestAdmission(): ConnectionRejection | null {
+    const rejection = this.#host.userShares.admit(this);
+    if (rejection === null) this.#host.onEstablished(this);
+    else if (rejection === 'tooManyConnections') this.#host.onRejectedWhileFull();
+    return rejection;
+  }
+
+  onLoginFailed(user: string): void {
+    const { credentials, denials } = this.#host;
+    if (credentials !== null) denials.logFailedLogin(user, this.remoteAddress, credentials);
+  }
+
   handleStreamFailure(): void {
     this.#applyInputEvent('streamFailed');
   }
@@ -263,6 +279,7 @@ export class Connection implements ReplyContext, MemoryHolder {
     this.#writer.release();
     this.#client.close();
     this.#pipeline.abandon();
+    this.#host.userShares.release(this);
     this.#host.onClosed(this);
   }
 

@@ -4,19 +4,30 @@ import type { User } from '../access/credentials.ts';
 import type { Login, Protocol } from '../requests/protocol.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { PortMemory } from '../sharing/memory.ts';
+import type { ConnectionRejection } from '../sharing/user-shares.ts';
 import { Input } from './input.ts';
 
 /** What comes next in the input. */
 type NextInputKind =
   /** A request, which the parser now holds. */
   | 'request'
-  /** Something that only needs `RequestReader.reply`: a login attempt, or a client that waits to send a body. */
+  /** Something that only needs `RequestReader.reply`: a login, a rejection, or a client that waits to send a body. */
   | 'reply'
   /** Part of the data block of a rejected request. */
   | 'skipped'
   | 'incomplete'
   /** An incomplete request that has just turned out to be large. It is reported as `incomplete` from now on. */
   | 'large';
+
+interface ReaderOwner {
+  /** Called at the login or the first request, and whenever `user` has changed. Returns null to let the client in. */
+  requestAdmission(): ConnectionRejection | null;
+  onLoginFailed(user: string): void;
+}
+
+/** How `raftkv` commands start a connection. Older nodes ignore the word. */
+const OPERATOR_GREETING = /^mn (notice cluster )?operator\b/;
+const OPERATOR_GREETING_BYTES_MAX = 32;
 
 /**
  * Splits one connection's input into requests. It selects the protocol on the first byte, runs the login, and skips the
@@ -30,22 +41,24 @@ export class RequestReader {
   requestBytes = 0;
   /** The user of the current request; null if the node has no `authFile`, or before the first login. */
   user: User | null = null;
+  claimsOperator = false;
+  /** Undefined until the connection has been admitted. */
+  #admittedUser: User | null | undefined;
   /**
    * `connected`: nothing has arrived yet. `anonymous`: requests run as the anonymous user, but the client may still log
-   * in. `rejected`: the client may not try to log in again.
+   * in. `rejected`: the client is over a connection limit, or may not try to log in again.
    */
   #state: 'connected' | 'anonymous' | 'loggingIn' | 'established' | 'rejected' = 'connected';
   #loginAttemptsLeft: number;
-  readonly #onEstablished: () => void;
+  readonly #owner: ReaderOwner;
   /** Whether the interim reply to the current request has been sent. */
   #hasSentInterimReply = false;
   #skippedBlock: SkippedDataBlock | null = null;
 
-  /** @param onEstablished called when the client has logged in or, if it does not have to, has sent its first byte */
-  constructor(protocol: Protocol, loginAttemptsMax: number, memory: PortMemory, onEstablished: () => void) {
+  constructor(protocol: Protocol, loginAttemptsMax: number, memory: PortMemory, owner: ReaderOwner) {
     this.protocol = protocol;
     this.#loginAttemptsLeft = loginAttemptsMax;
-    this.#onEstablished = onEstablished;
+    this.#owner = owner;
     this.input = new Input(memory);
   }
 
@@ -73,7 +86,8 @@ export class RequestReader {
       this.protocol = this.protocol.negotiate(chunk[0]) ?? this.protocol;
       this.#state = 'loggingIn';
       this.user = this.protocol.login?.anonymous ?? null;
-      if (this.#mayStartWithoutLogin()) this.#markEstablished(this.user === null ? 'established' : 'anonymous');
+      if (this.#mayStartWithoutLogin()) this.#state = this.user === null ? 'established' : 'anonymous';
+      this.claimsOperator = OPERATOR_GREETING.test(chunk.toString('latin1', 0, OPERATOR_GREETING_BYTES_MAX));
     }
     this.input.append(chunk);
   }
@@ -95,10 +109,13 @@ export class RequestReader {
     this.requestBytes = parser.parse(buffer, input.start, input.end, input.scannedBytes);
     if (requestLogin?.hasAuthenticated) {
       this.user = requestLogin.user;
-      if (this.#state !== 'established') this.#markEstablished('established');
-    }
+      this.#state = 'established';
+      if (!this.#admit()) return 'reply';
+    } else if (requestLogin !== null && requestLogin.failedUser !== null)
+      this.#owner.onLoginFailed(requestLogin.failedUser);
     if (this.requestBytes > 0) {
       if (mayLogIn && this.#startsLogin(buffer, login)) return this.#readLogin(buffer, login);
+      if (requestLogin === null && !this.#admit()) return 'reply';
       // The request is parsed again if it has to wait.
       input.scannedBytes = Math.max(input.scannedBytes, parser.scannedBytes);
       return 'request';
@@ -141,15 +158,25 @@ export class RequestReader {
     if (bytes === 0) return 'incomplete';
     this.input.consume(bytes);
     this.reply = login.reply;
+    if (login.failedUser !== null) this.#owner.onLoginFailed(login.failedUser);
     if (login.outcome === 'admitted') {
       this.user = login.user;
-      this.#markEstablished('established');
+      this.#state = 'established';
+      this.#admit();
     } else if (login.outcome === 'hangUp' || --this.#loginAttemptsLeft <= 0) this.#state = 'rejected';
     return 'reply';
   }
 
-  #markEstablished(state: 'anonymous' | 'established'): void {
-    this.#state = state;
-    this.#onEstablished();
+  /** Returns false if the connection must be closed after `reply`. */
+  #admit(): boolean {
+    if (this.user === this.#admittedUser) return true;
+    const rejection = this.#owner.requestAdmission();
+    if (rejection === null) {
+      this.#admittedUser = this.user;
+      return true;
+    }
+    this.reply = this.protocol.encodeStatus(rejection);
+    this.#state = 'rejected';
+    return false;
   }
 }

@@ -41,7 +41,10 @@ interface DiskSpace {
 export interface MeasuredComponents {
   replica: { readonly replica: Pick<Replica, 'status' | 'members'>; readonly metrics: ReplicaMetrics } | null;
   transport: Pick<TcpTransport, 'stats'> | null;
-  clients: Pick<ClientPort, 'counters' | 'connections' | 'connectionsMax' | 'subscribers'> | null;
+  clients: Pick<
+    ClientPort,
+    'counters' | 'connections' | 'connectionsMax' | 'subscribers' | 'acceptedConnections' | 'users'
+  > | null;
   /** The certificate used for new connections; null if no port uses TLS. */
   identity: TlsIdentity | null;
 }

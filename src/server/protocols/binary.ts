@@ -82,6 +82,8 @@ export function createBinaryProtocol({ limits, users, stats }: MemcachedOptions)
 }
 
 function encodeStatus(status: ConnectionReplyStatus): Buffer {
+  if (status === 'tooManyConnections') return temporaryFailure(Buffer.from('too many open connections'));
+  if (typeof status === 'object' && status.kind === 'userAtLimit') return temporaryFailure(Buffer.from(status.message));
   if (status === 'stopping') return FAILURE_REPLIES.reads.stopping;
   if (typeof status === 'object' && status.kind === 'denied') return permissionDenied(status.message);
   return status === 'flushDisabled' ? AUTHENTICATION_ERROR : unreachableStatus(status);

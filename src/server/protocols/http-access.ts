@@ -1,8 +1,8 @@
 import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import type { RequestHead } from '../../http/head.ts';
-import type { AccessGuard } from '../../http/parser.ts';
+import { type AccessGuard, FailedLogin } from '../../http/parser.ts';
 import { errorReply } from '../../http/replies.ts';
-import { authenticateHeader, type Credentials, type User } from '../access/credentials.ts';
+import { authenticateHeader, type Credentials, parseBasicAuth, type User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
 export interface HttpAccess {
@@ -44,7 +44,7 @@ export function createAccessGuard(
   // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
   const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];
   const originOf = ({ fields }: RequestHead) => origins.find((known) => known === fields.get('origin')) ?? '';
-  const check = (head: RequestHead): User | null | Buffer => {
+  const check = (head: RequestHead): User | null | Buffer | FailedLogin => {
     const { method, fields } = head;
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
     if (isOfPage && originOf(head) === '') return ORIGIN_NOT_ALLOWED;
@@ -55,8 +55,9 @@ export function createAccessGuard(
     const header = fields.get('authorization');
     const user = authenticateHeader(header, credentials);
     if (header !== undefined || user === null) counters.auth_cmds++;
-    if (user === null) counters.auth_errors++;
-    return user ?? LOGIN_REQUIRED;
+    if (user !== null) return user;
+    counters.auth_errors++;
+    return header === undefined ? LOGIN_REQUIRED : new FailedLogin(parseBasicAuth(header)?.user ?? '', LOGIN_REQUIRED);
   };
   return { originOf, check };
 }

@@ -3,6 +3,7 @@ import { type AccessGuard, HttpParser, type ResponseOptions } from '../../http/p
 import {
   CONTINUE_RESPONSE,
   conditionFailed,
+  connectionLimitReply,
   errorReply,
   ITEM_NOT_FOUND,
   JSON_HEADERS,
@@ -11,6 +12,7 @@ import {
   notDoneReply,
   outcomeUnknownReply,
   TOO_MANY_CLIENTS,
+  TOO_MANY_CONNECTIONS_REPLY,
 } from '../../http/replies.ts';
 import { matchesEtagCondition } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
@@ -74,6 +76,8 @@ export function createHttpProtocol(
 }
 
 function encodeStatus(status: ConnectionReplyStatus): Buffer {
+  if (status === 'tooManyConnections') return TOO_MANY_CONNECTIONS_REPLY;
+  if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);

@@ -1,6 +1,6 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { Stat } from '../../memcached/items.ts';
+import { encodeKey, type Stat } from '../../memcached/items.ts';
 import type { UserDirectory } from '../../memcached/login.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, PROTOCOL_VERSION, RESET } from '../../memcached/replies.ts';
 import { splitStatsSubject } from '../../memcached/stats-subject.ts';
@@ -11,6 +11,7 @@ import { type Counters, newCounters } from '../requests/counters.ts';
 import { PREFIX_DELIMITER, type PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionActivity, ConnectionInfo } from '../requests/protocol.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
+import type { UserShares } from '../sharing/user-shares.ts';
 
 /** `stats`, which the text and the binary protocol share. Every reply comes from this node's memory. */
 
@@ -32,6 +33,7 @@ export interface StatsSources {
   readonly counters: Counters;
   readonly prefixes: PrefixCounts;
   readonly credentials: Credentials | null;
+  readonly userShares: Pick<UserShares, 'summary'>;
   readonly watchers: { readonly size: number };
   readonly flushGuard: { readonly isEnabled: boolean };
   readonly cluster?: string;
@@ -89,6 +91,8 @@ export function statsReply(subject: string, sources: StatsSources): StatsReply {
       return slabsStats(sources);
     case 'sizes':
       return [['sizes_status', 'disabled']];
+    case 'users':
+      return userStats(sources);
     case 'conns':
       return connectionStats(sources);
     case 'raftkv':
@@ -294,6 +298,14 @@ function slabsStats({ replica, counters }: StatsSources): Stat[] {
     ['active_slabs', 1],
     ['total_malloced', pages * Math.max(SLAB_PAGE_BYTES, chunkBytes)],
   ];
+}
+
+function userStats({ userShares }: StatsSources): Stat[] {
+  return userShares.summary().flatMap(({ name, connections, connectionsMax, subscriptions }) =>
+    Object.entries({ connections, max_connections: connectionsMax, subscriptions })
+      .filter(([, value]) => Number.isFinite(value))
+      .map(([field, value]): Stat => [`${encodeKey(Buffer.from(name).toString('latin1'))}:${field}`, value]),
+  );
 }
 
 const CONNECTION_STATES: Readonly<Record<ConnectionActivity, string>> = {

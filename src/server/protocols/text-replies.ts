@@ -70,6 +70,8 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
   sharing: replies.NOT_ALLOWED_WHILE_SHARING,
   subscriptionIdInUse: replies.SUBSCRIPTION_ID_IN_USE,
   tooManySubscriptions: replies.TOO_MANY_SUBSCRIPTIONS,
+  tooManyUserSubscriptions: replies.TOO_MANY_USER_SUBSCRIPTIONS,
+  tooManyConnections: replies.TOO_MANY_CONNECTIONS,
   tooManyWatchers: replies.TOO_MANY_WATCHERS,
   stopped: replies.NODE_HAS_STOPPED,
 };
@@ -88,6 +90,8 @@ export function encodeStatus(status: ConnectionReplyStatus): Buffer {
       return Buffer.from(`CLIENT_ERROR ${status.message}\r\n`);
     case 'needsUpgrade':
       return replies.upgradeRequiredReply(status.action);
+    case 'userAtLimit':
+      return Buffer.from(`SERVER_ERROR ${status.message}\r\n`);
     case 'notCommitted':
       return Buffer.concat([Buffer.from(`NOT_COMMITTED ${status.position} `), encodeStatus(status.cause)]);
     case 'handledByParser':

@@ -6,6 +6,7 @@ import type { Output } from '../../requests/output.ts';
 import type { AnonymousRequestKind, Request } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import type { Denial } from '../access/denials.ts';
+import type { ConnectionRejection } from '../sharing/user-shares.ts';
 import type { Counters } from './counters.ts';
 import type { PageFormat } from './page.ts';
 import type { FoundItem, ProtocolData, Slot } from './slots.ts';
@@ -38,7 +39,7 @@ export interface Protocol {
   encodeStatus(status: ConnectionReplyStatus): Buffer;
   /** The replies to a request that the cluster has not completed, as far as this node knows. */
   readonly failures: Readonly<Record<'reads' | 'writes', FailureReplies>>;
-  /** Sent to a client that exceeds the connection limit. */
+  /** Sent to a client that exceeds the connection limit and has sent no request. */
   readonly tooManyConnections: Buffer;
   /** How many pipelined requests are parsed between two checks of the time slice. */
   readonly requestsPerTimeCheck: number;
@@ -55,6 +56,8 @@ export interface Login {
   readonly reply: Buffer;
   /** Who has logged in, if the outcome is `admitted`. */
   readonly user: User | null;
+  /** The user name, if the name or the password was wrong. */
+  readonly failedUser: string | null;
   /** The user of clients that have not logged in; null if they must. */
   readonly anonymous: User | null;
   /** Classifies the request of an anonymous client that the protocol's parser holds. */
@@ -64,13 +67,15 @@ export interface Login {
 /** Whether the last call to `Request.parse` has authenticated a request, and as whom. */
 interface PerRequestLogin {
   readonly hasAuthenticated: boolean;
+  /** The user name, if the name or the password was wrong. */
+  readonly failedUser: string | null;
   readonly user: User | null;
 }
 
 /** A reply that the connection itself decides on. Adding one here makes the compiler ask each protocol to encode it. */
 export type ConnectionReplyStatus =
   /** The node is shutting down, and has not executed the request. */
-  'stopping' | 'flushDisabled' | Denial | ExtensionStatus;
+  'stopping' | 'flushDisabled' | Denial | ConnectionRejection | ExtensionStatus;
 
 /** The replies to sessions, interactive transactions, stream commands and `keep`, which not every protocol offers. */
 export type ExtensionStatus =
@@ -90,6 +95,7 @@ export type ExtensionStatus =
   | 'sharing'
   | 'subscriptionIdInUse'
   | 'tooManySubscriptions'
+  | 'tooManyUserSubscriptions'
   | 'tooManyWatchers'
   /** The shutdown notice. */
   | 'stopped'

@@ -7,6 +7,10 @@ export const DEFAULT_CLIENT_LIMITS = {
   itemBytesMax: MIB,
   /** Open connections. Each takes a file descriptor and about 10 KiB. */
   connectionsMax: 16_384,
+  /** Further connections, for operators and for clients that may turn out to be. One command needs up to four. */
+  reservedConnections: 32,
+  /** How long a reserved connection may stay silent. A command first verifies the cluster over a second connection. */
+  reservedSilenceMsMax: 3000,
   /** Unsent reply bytes per connection. Beyond this, nothing more is executed for a client that is not reading. */
   unsentBytesMax: 256 * KIB,
   /** Buffered input per connection while its next request has to wait. Beyond this, the socket is paused. */
@@ -45,7 +49,7 @@ export const DEFAULT_CLIENT_LIMITS = {
   loginMsMax: 60_000,
   /** Rejected requests before the login. The connection is then closed, which slows down password guessing. */
   loginAttemptsMax: 10,
-  /** Subscriptions, beyond which none with an id is accepted. Idle ones then take less than half of `heldBytesMax`. */
+  /** Subscriptions with an id. Idle ones take less than half of `heldBytesMax`. */
   subscriptionsMax: 40_000,
   /** Subscriptions on one connection, so that a client that leaks them leaves capacity for the others. */
   connectionSubscriptionsMax: 16_384,

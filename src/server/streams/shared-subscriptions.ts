@@ -1,7 +1,8 @@
 import type { ListingRequest } from '../../requests/arguments.ts';
+import type { User } from '../access/credentials.ts';
 import type { PageFormat } from '../requests/page.ts';
-import type { ClientLimits } from '../sharing/limits.ts';
 import type { PortMemory } from '../sharing/memory.ts';
+import type { UserShares } from '../sharing/user-shares.ts';
 import type { DenialCheck, Stream, StreamContext, StreamSink } from './stream.ts';
 import type { SharedConnection, Subscriber } from './subscriber.ts';
 import type { Subscribers } from './subscribers.ts';
@@ -28,7 +29,7 @@ interface Services {
   readonly subscribers: Subscribers;
   readonly sharedFormat: SharedFormat;
   readonly memory: Pick<PortMemory, 'add'>;
-  readonly limits: Pick<ClientLimits, 'subscriptionsMax' | 'connectionSubscriptionsMax'>;
+  readonly userShares: UserShares;
 }
 
 /**
@@ -39,6 +40,8 @@ interface Services {
 export class SharedSubscriptions implements Stream, SharedConnection {
   readonly allowsRequests = true;
   readonly #services: Services;
+  /** Whose share the subscriptions count toward. */
+  readonly #user: User | null;
   readonly wake: () => void;
   /** The requests that wait for their read confirmation. */
   readonly #requestedFormats = new WeakMap<ListingRequest, PageFormat>();
@@ -55,8 +58,9 @@ export class SharedSubscriptions implements Stream, SharedConnection {
   #isHeartbeatDue = false;
   #isFinishing = false;
 
-  constructor(services: Services, wake: () => void) {
+  constructor(services: Services, user: User | null, wake: () => void) {
     this.#services = services;
+    this.#user = user;
     this.wake = wake;
   }
 
@@ -73,13 +77,13 @@ export class SharedSubscriptions implements Stream, SharedConnection {
     this.#requestedFormats.set(request, format);
   }
 
-  add(id: number, request: ListingRequest): 'ok' | 'subscriptionIdInUse' | 'tooManySubscriptions' {
-    const { subscribers, limits, memory } = this.#services;
+  add(id: number, request: ListingRequest): 'subscriptionIdInUse' | ReturnType<UserShares['addSubscription']> {
+    const { subscribers, userShares, memory } = this.#services;
     const format = this.#requestedFormats.get(request);
     if (format === undefined) throw new Error('a subscription was added without being prepared');
     if (this.#subscribersById.has(id)) return 'subscriptionIdInUse';
-    if (this.#subscribersById.size >= limits.connectionSubscriptionsMax || subscribers.size >= limits.subscriptionsMax)
-      return 'tooManySubscriptions';
+    const verdict = userShares.addSubscription(this.#user, this.#subscribersById.size);
+    if (verdict !== 'ok') return verdict;
     const subscriber = subscribers.add(request, format, this.wake, this);
     subscriber.id = id;
     this.#subscribersById.set(id, subscriber);
@@ -91,13 +95,14 @@ export class SharedSubscriptions implements Stream, SharedConnection {
 
   /** Returns false if there is no such subscription. */
   remove(id: number): boolean {
-    const { subscribers, memory } = this.#services;
+    const { subscribers, userShares, memory } = this.#services;
     const subscriber = this.#subscribersById.get(id);
     if (subscriber === undefined) return false;
     this.#subscribersById.delete(id);
     for (const collection of [this.#queue, this.#copies, this.#denials]) collection.delete(subscriber);
     if (this.#current === subscriber) this.#current = null;
     if (this.#subscribersById.size === 0) subscribers.sharedConnections.delete(this);
+    userShares.removeSubscription(this.#user);
     memory.add(-SUBSCRIPTION_BYTES);
     subscriber.end();
     return true;

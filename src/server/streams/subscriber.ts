@@ -27,7 +27,9 @@ export class EncodedUpdate {
 
 /** The subscribers to the same key or prefix. */
 export interface SubscriberGroup {
-  readonly subscribers: Set<Subscriber>;
+  size: number;
+  /** Those to notify of the next change. The others have not reacted to an earlier one, and cost nothing until then. */
+  readonly listeners: Set<Subscriber>;
   /** The offset after the last change to one of their items. */
   lastChangeEndOffset: ChangeOffset;
 }

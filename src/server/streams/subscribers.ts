@@ -110,7 +110,8 @@ export class Subscribers {
     const mirrorCursor = new MirrorCursor({ key: Buffer.alloc(key.length, key), isExact }, store, since);
     const mustReset = since === null && (position !== null || format.startsWithReset);
     const subscriber = new Subscriber(this, group, mirrorCursor, format, mustReset, wake);
-    group.subscribers.add(subscriber);
+    group.size++;
+    group.listeners.add(subscriber);
     this.#subscribers.add(subscriber);
     this.#laggingSubscribers.add(subscriber);
     subscriber.sharedConnection = sharedConnection;
@@ -121,7 +122,8 @@ export class Subscribers {
   remove(subscriber: Subscriber): void {
     if (!this.#subscribers.delete(subscriber)) return;
     if (subscriber.mirrorCursor.pendingBytes > 0) this.#memory.add(-subscriber.mirrorCursor.pendingBytes);
-    subscriber.group.subscribers.delete(subscriber);
+    subscriber.group.size--;
+    subscriber.group.listeners.delete(subscriber);
     this.#unsharedSubscribers.delete(subscriber);
     this.#laggingSubscribers.delete(subscriber);
     this.#connectionsToWake.delete(subscriber);
@@ -146,6 +148,7 @@ export class Subscribers {
 
   next(subscriber: Subscriber): EncodedUpdate | null {
     this.#scanChanges();
+    subscriber.group.listeners.add(subscriber);
     const update = this.#nextUpdate(subscriber);
     if (subscriber.isCaughtUp) this.#laggingSubscribers.delete(subscriber);
     return update;
@@ -260,13 +263,14 @@ export class Subscribers {
       for (const { group } of this.#subscribers) changed.add(group);
     }
     for (const group of changed) {
-      for (const subscriber of group.subscribers) {
+      for (const subscriber of group.listeners) {
         this.#skipUnrelatedChanges(subscriber);
         this.#laggingSubscribers.add(subscriber);
         subscriber.sharedConnection?.onChanged(subscriber);
       }
       group.lastChangeEndOffset = changes.end;
-      this.#wakeAll(group.subscribers);
+      this.#wakeAll(group.listeners);
+      group.listeners.clear();
     }
     this.#scannedChangeOffset = changes.end;
   }
@@ -310,7 +314,7 @@ export class Subscribers {
     const groups = isExact ? this.#groupsByExactKey : this.#groupsByPrefix;
     const known = groups.get(name);
     if (known !== undefined) return known;
-    const group: SubscriberGroup = { subscribers: new Set(), lastChangeEndOffset: this.#scannedChangeOffset };
+    const group: SubscriberGroup = { size: 0, listeners: new Set(), lastChangeEndOffset: this.#scannedChangeOffset };
     groups.set(name, group);
     if (!isExact) this.#prefixCountsByLength.set(key.length, (this.#prefixCountsByLength.get(key.length) ?? 0) + 1);
     return group;
@@ -318,7 +322,7 @@ export class Subscribers {
 
   #leaveGroup({ group, mirrorCursor: { selection } }: Subscriber): void {
     const { key, isExact } = selection;
-    if (group.subscribers.size > 0) return;
+    if (group.size > 0) return;
     (isExact ? this.#groupsByExactKey : this.#groupsByPrefix).delete(key.toString('latin1'));
     const others = (this.#prefixCountsByLength.get(key.length) ?? 0) - 1;
     if (!isExact && others > 0) this.#prefixCountsByLength.set(key.length, others);

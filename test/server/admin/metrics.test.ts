@@ -44,16 +44,22 @@ describe('/metrics', () => {
       members: [{ ...follower, state: 'replicate', hasRights: true, problem: '' }],
     });
     const replica = { replica: { status: () => new FakeReplica().status(), members }, metrics };
+    const use = { connections: 2, subscriptions: 0, excessConnections: 0 };
+    const users = [
+      { ...use, name: 'shop', connectionsMax: Number.POSITIVE_INFINITY },
+      { ...use, name: 'batch', connectionsMax: 3 },
+    ];
     const parts = {
       ...NO_PARTS,
       replica,
-      clients: { connections: 4, connectionsMax: 10, counters, subscribers },
+      clients: { connections: 4, connectionsMax: 10, counters, subscribers, acceptedConnections: 4, users },
     };
     const text = await formatMetrics(createMetricsReader(parts, sourcesWith())());
     expect(samples(text, 'raftkv_is_leader')).toEqual(['raftkv_is_leader 1']);
     expect(samples(text, 'raftkv_peer_lag')).toEqual(['raftkv_peer_lag_entries{peer="2"} 6']);
     expect(samples(text, 'raftkv_followers')).toEqual(['raftkv_followers 3', 'raftkv_followers_lag_bytes 80']);
     expect(samples(text, 'raftkv_client_connections ')).toEqual(['raftkv_client_connections 4']);
+    expect(samples(text, 'raftkv_user_connections_max')).toEqual(['raftkv_user_connections_max{user="batch"} 3']);
     expect(samples(text, 'raftkv_keys_read_total{result="hit"')).toEqual(['raftkv_keys_read_total{result="hit"} 5']);
     expect(text).toContain('raftkv_proposals_failed_total{reason="disk_full"} 2\n');
     expect(samples(text, 'raftkv_request_duration_seconds').filter((line) => line.includes('read'))).toEqual([

@@ -33,12 +33,13 @@ const ADMINISTRATION = [
 
 async function open(credentials = credentialsOf(USERS)) {
   const info = vi.fn();
+  const warn = vi.fn();
   const bounds = () => ({ clusterId: '', firstIndex: 1, lastIndex: 0 });
   const logExport = { bounds, read: () => expect.unreachable(), storedSnapshot: () => null };
   const replica = Object.assign(new FakeReplica(), { logExport });
   const admin = await openAdminPort({
     ...adminPortOptions(),
-    ...{ credentials, denials: new Denials({ warn() {} }), logger: { ...silentLogger, info } },
+    ...{ credentials, denials: new Denials({ warn }), logger: { ...silentLogger, info } },
     ...{ getReplica: () => replica, feed: { watch: () => () => {} } },
   });
   onTestFinished(() => admin.close());
@@ -53,7 +54,7 @@ async function open(credentials = credentialsOf(USERS)) {
       if ((await send(user, what)).status === status) denied.push(what);
     return denied;
   };
-  return { port: admin.port, send, deniedOf, info, replica };
+  return { port: admin.port, send, deniedOf, info, warn, replica };
 }
 
 describe('with permissions, the admin port', () => {
@@ -66,6 +67,13 @@ describe('with permissions, the admin port', () => {
     expect(await deniedOf('shop')).toEqual([...MONITORING, ...INSPECTION, ...ADMINISTRATION]);
     expect((await send('shop', 'GET /events')).status).toBe(403);
     expect([(await send(null, 'GET /livez')).status, (await send(null, 'GET /readyz')).status]).toEqual([200, 200]);
+  });
+
+  it('logs a wrong password, but not a missing one', async () => {
+    const { port, send, warn } = await open();
+    await send(null, 'GET /status');
+    await ask(port, 'GET /status', { headers: basicAuth('ops', 'wrong') });
+    expect(warn.mock.calls.map(([, error]) => error.message)).toEqual(['login failed: wrong password for user ops']);
   });
 
   it('has no route that this test does not know', async () => {

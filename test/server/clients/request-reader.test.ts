@@ -11,7 +11,7 @@ it('recognizes a large request from its first bytes, and reports it once', () =>
   const protocol = createTextProtocol(options, createBinaryProtocol(options));
   const isLarge = (beginning: string) => {
     const memory = new PortMemory(1e9, {} as Clock, [], () => {});
-    const reader = new RequestReader(protocol, 1, memory, () => {});
+    const reader = new RequestReader(protocol, 1, memory, { requestAdmission: () => null, onLoginFailed() {} });
     const [first, second] = [beginning, 'x'].map((text) => {
       reader.append(Buffer.from(text));
       return reader.next(reader.input.buffer ?? Buffer.alloc(0));

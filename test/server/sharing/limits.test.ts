@@ -54,7 +54,7 @@ describe('the client port', () => {
   });
 
   it('closes the oldest unused connection in favor of a new one', async () => {
-    const { port } = await serveStore({ connectionsMax: 3 });
+    const { port } = await serveStore({ connectionsMax: 3, reservedConnections: 0 });
     const talker = await newClient(port);
     talker.send('version\r\n');
     await talker.reply('\r\n');

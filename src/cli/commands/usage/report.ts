@@ -4,11 +4,13 @@ import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
 import type { ActivitySample } from './sample.ts';
 import type { LargeItem, StoreUsage } from './scan.ts';
+import { describeUsers, type UserUsage } from './users.ts';
 
 /** Formats the result of `raftkv usage` as tables and as JSON. */
 
 export interface UsageReport extends StoreUsage {
   readonly cluster: string;
+  readonly users: readonly UserUsage[];
   readonly activity: ActivitySample | null;
 }
 
@@ -16,11 +18,12 @@ const BAR_COLUMNS = 20;
 /** Below the first level, prefixes with a smaller share of the total are left out of the table. */
 const NESTED_SHARE_MIN = 0.01;
 
-export function describeUsage({ cluster, store, tree, largest, activity }: UsageReport): string {
+export function describeUsage({ cluster, store, tree, largest, users, activity }: UsageReport): string {
   const fill = `${bytesText(store.bytes)} of ${bytesText(store.bytesMax)} (${percentText(store.bytes, store.bytesMax)})`;
   const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, which take ${fill}.`];
   if (tree.items > 0) sections.push(describeTree(tree), describeLargest(largest));
   else if (tree.prefix !== '') sections.push(`No key starts with ${JSON.stringify(keyText(tree.prefix))}.`);
+  if (users.length > 0) sections.push(describeUsers(users));
   if (activity !== null) sections.push(...describeActivity(activity));
   return `${sections.join('\n\n')}\n`;
 }
@@ -102,7 +105,7 @@ function describeActivity({ seconds, total, skipped, prefixes, keys, users, warn
 }
 
 /** Builds the result object that `--json` prints. */
-export function usageJson({ cluster, store, tree, largest, activity }: UsageReport): unknown {
+export function usageJson({ cluster, store, tree, largest, users, activity }: UsageReport): unknown {
   return {
     cluster,
     store,
@@ -110,6 +113,7 @@ export function usageJson({ cluster, store, tree, largest, activity }: UsageRepo
     largest: largest.map(({ key, bytes, expiresAtMs }) => {
       return { ...bytesField('key', key), bytes, ttlSeconds: ttlSecondsOf(expiresAtMs) };
     }),
+    ...(users.length > 0 && { users }),
     ...(activity !== null && { activity: activityJson(activity) }),
   };
 }

@@ -7,6 +7,7 @@ import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
 import { sampleActivity } from './sample.ts';
 import { scanStore } from './scan.ts';
+import { readUserUsage } from './users.ts';
 
 /** `raftkv usage`: shows what fills the store and, with `--seconds`, what keeps it busy. */
 
@@ -35,7 +36,8 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   try {
     // Sample first: the listing may take a while, and would itself slow down the requests.
     const activity = seconds === undefined ? null : await sampleActivity(nodes, scope, seconds, showSampling);
-    const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), activity };
+    const users = config.authFile === undefined ? [] : (await readUserUsage(nodes)).slice(0, top);
+    const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), users, activity };
     progress.end();
     print(json ? jsonText(usageJson(report)) : describeUsage(report));
     if (report.tree.items === 0) printWildcardHint(prefix);
