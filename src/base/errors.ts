@@ -53,6 +53,7 @@ export type ErrorCode =
   | 'NOT_DONE'
   | 'OUTCOME_UNKNOWN'
   | 'REQUEST_REFUSED'
+  | 'QUOTA_EXCEEDED'
   | 'REQUEST_INVALID'
   | 'LOCK_LOST'
   | 'WATCH_ENDED'

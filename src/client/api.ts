@@ -215,6 +215,7 @@ export interface CallTrace {
  *
  * - `NOT_DONE`: nothing was changed, for example because no node is reachable. It is safe to retry.
  * - `OUTCOME_UNKNOWN`: the write may have taken effect, or may still do so.
+ * - `QUOTA_EXCEEDED`: the write does not fit the storage quota of its key prefix. Nothing was changed.
  * - `REQUEST_REFUSED`: the cluster rejected the request, for example because the value is too large. Nothing was
  *   changed.
  * - `REQUEST_INVALID`: an argument is invalid, and nothing was sent.

@@ -42,7 +42,7 @@ export function allWrites<Result>(writes: readonly Promise<Result>[]): Promise<R
 }
 
 function reportsNoChange(error: unknown): error is RaftkvError {
-  return error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'REQUEST_REFUSED');
+  return error instanceof RaftkvError && ['NOT_DONE', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(error.code);
 }
 
 function partlyAppliedError(count: number, cause: RaftkvError): RaftkvError {

@@ -140,7 +140,8 @@ export class UpdateQueue {
   }
 
   #onWriteFailed(outcomes: readonly Outcome[], error: unknown): void {
-    const isRefusal = error instanceof RaftkvError && ['REQUEST_REFUSED', 'ACCESS_REFUSED'].includes(error.code);
+    const isRefusal =
+      error instanceof RaftkvError && ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'].includes(error.code);
     for (const { call, hasThrown } of outcomes) {
       if (isRefusal && outcomes.length > 1) call.mustRunAlone = true;
       // A function that threw runs again: it wrote nothing, and may have seen a value that was never stored.

@@ -24,8 +24,8 @@ type LeaderCallback = (leadership: Leadership) => Promise<void>;
 
 /** The delay after a failed attempt, for example because no node was reachable. */
 const RETRY_DELAY_MS = 250;
-/** Includes REQUEST_REFUSED, because a full store rejects writes only until items expire. */
-const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'REQUEST_REFUSED'];
+/** A full store or quota rejects writes only until items expire. */
+const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED'];
 
 /** Implements `lead`. */
 export function runForLeadership(

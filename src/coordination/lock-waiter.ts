@@ -227,10 +227,13 @@ class Contender {
   }
 }
 
-/** A caller can wait for a held lock although the store or disk is full, or the queue's key is too long. */
+/** A caller can wait for a held lock although the store, quota or disk is full, or the queue's key is too long. */
 function ignoreRejectedWrite(error: unknown): null {
   if (!(error instanceof RaftkvError)) throw error;
-  if (['REQUEST_REFUSED', 'REQUEST_INVALID'].includes(error.code) || error.message.includes(WRITE_REFUSED_DISK_FULL))
+  if (
+    ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'REQUEST_INVALID'].includes(error.code) ||
+    error.message.includes(WRITE_REFUSED_DISK_FULL)
+  )
     return null;
   throw error;
 }

@@ -67,7 +67,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         204: 'Stored on a majority of the nodes. The response has the new ETag.',
         412: CONDITION_FAILED,
         413: 'The item is too large. Nothing was changed.',
-        507: 'The store is full. Nothing was changed, except that an unconditional PUT removes the old value until the upgrade to 0.3.0 is finished.',
+        507: 'The store or a quota is full. Nothing was changed, except that an unconditional PUT removes the old value until the upgrade to 0.3.0 is finished.',
       },
     },
     DELETE: {

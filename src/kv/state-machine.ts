@@ -246,11 +246,13 @@ export class StateMachine {
   replaceStateWith(source: StateMachine): void {
     this.#closeIterators();
     source.#closeIterators();
-    const { changes } = this.#state.store;
+    const { changes, prefixSizes } = this.#state.store;
     changes.invalidate();
     this.#state = source.#state;
     this.appliedIndex = source.appliedIndex;
     this.#state.store.changes = changes;
+    this.#state.store.prefixSizes = prefixSizes;
+    prefixSizes?.invalidate();
     this.#executor = new CommandExecutor(this.#state, this);
     this.#pausedBatch = null;
   }

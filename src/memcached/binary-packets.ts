@@ -184,6 +184,10 @@ export function permissionDenied(message: string): Buffer {
   return response(Status.authenticationError, Buffer.from(message).toString('latin1'));
 }
 
+export function quotaExceeded(message: string): Buffer {
+  return response(Status.outOfMemory, message);
+}
+
 /** The fields that a response echoes from its request. */
 export interface PacketId {
   readonly opcode: number;

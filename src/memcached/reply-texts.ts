@@ -24,6 +24,9 @@ export const TOO_MANY_USER_CONNECTIONS_PREFIX = 'too many connections: ';
 export const OUTCOME_UNKNOWN_SUFFIX = ': outcome unknown';
 /** Starts the message of the `CLIENT_ERROR` for a request that the user may not make. */
 export const PERMISSION_DENIED_PREFIX = 'permission denied: ';
+/** Starts the message of the `SERVER_ERROR` for a write that does not fit a quota, and has changed nothing. */
+export const QUOTA_EXCEEDED_PREFIX = 'quota exceeded: ';
+export const QUOTA_REMEDY = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
 
 /** The reply to a command that needs a higher cluster level. */
 export function upgradeRequired(action: string): string {

@@ -44,8 +44,9 @@ export async function serveCluster(options: FakeReplicaOptions = {}, serverOptio
     port,
     run: commandFor([port]),
     /** Serves the same store on a port that requires a login, and returns that port. */
-    async withUsers(users: UserTable): Promise<number> {
-      return (await serveStore({}, replica, { cluster: CLUSTER, credentials: credentialsOf(users) })).port;
+    async withUsers(users: UserTable, quotas: Record<string, number> = {}): Promise<number> {
+      return (await serveStore({}, replica, { cluster: CLUSTER, credentials: credentialsOf(users, true, quotas) }))
+        .port;
     },
     /** Sends latin1 requests and returns all replies. */
     async send(...requests: string[]): Promise<string> {

@@ -19,8 +19,8 @@ export function permissionsOf(users: UserTable, enforce = true, quotas: Record<s
   return { enforce, users: new Map(entries), quotas: new Map(limits) };
 }
 
-export function credentialsOf(users: UserTable, enforce = true) {
-  return createCredentials(loginsOf(users), permissionsOf(users, enforce));
+export function credentialsOf(users: UserTable, enforce = true, quotas: Record<string, number> = {}) {
+  return createCredentials(loginsOf(users), permissionsOf(users, enforce, quotas));
 }
 
 export function textLogin(user: string, password = passwordOf(user)): string {

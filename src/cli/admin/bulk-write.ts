@@ -51,7 +51,7 @@ export function readLimits(nodes: readonly ServerAccess[]) {
 /**
  * Runs `write` with a signal that the first SIGINT, SIGTERM or SIGHUP aborts, so that the writes in flight can finish
  * and the summary is exact. A second signal exits immediately.
- * @throws whatever `write` throws, with a remedy if the store is full
+ * @throws whatever `write` throws, with a remedy if the store or a quota is full
  */
 export async function runBulkWrite<Result>(write: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
   const stop = new AbortController();
@@ -66,7 +66,10 @@ export async function runBulkWrite<Result>(write: (signal: AbortSignal) => Promi
 }
 
 function explainFullStore(error: unknown): unknown {
-  if (!(error instanceof RaftkvError) || !error.message.includes('out of memory')) return error;
+  if (!(error instanceof RaftkvError)) return error;
+  if (error.code === 'QUOTA_EXCEEDED')
+    return new RaftkvError(error.code, error.message, `${error.remedy} Then run the command again.`);
+  if (!error.message.includes('out of memory')) return error;
   const remedy =
     'Other clients cannot store items either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
     'the command again.';

@@ -1,7 +1,9 @@
 import { didYouMean, RaftkvError } from '../../base/errors.ts';
+import { bytesText } from '../../base/format.ts';
+import { printable } from '../../base/printable.ts';
 import { readAuthFile } from '../../config/auth-file.ts';
 import { ANONYMOUS, readPermissionsFile } from '../../config/permissions-file.ts';
-import { Grants, NO_PERMISSIONS, type PrefixSet } from '../../server/access/grants.ts';
+import { Grants, NO_PERMISSIONS, type PrefixSet, type QuotaLimit } from '../../server/access/grants.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { EXIT_OK, jsonText, keyText, pluralize, print, printError, UsageError } from '../terminal/output.ts';
 
@@ -12,6 +14,10 @@ interface CheckOptions {
   readonly json: boolean;
 }
 
+interface QuotaReport extends QuotaLimit {
+  readonly prefix: string;
+}
+
 /** What a user may do, as printed with `--json`. */
 interface UserReport {
   readonly user: string;
@@ -19,6 +25,7 @@ interface UserReport {
   readonly write: readonly string[];
   readonly flush: boolean;
   readonly admin: keyof typeof ADMIN_ACCESS;
+  readonly connectionsMax: number | undefined;
   readonly key?: { readonly name: string; readonly read: boolean; readonly write: boolean };
 }
 
@@ -48,9 +55,14 @@ export async function permissionsCheckCommand(
   const logins = credentials.map((entry) => keyText(entry.user));
   const names = [...new Set([...logins, ...(users.has(ANONYMOUS) ? [ANONYMOUS] : [])])];
   const note = enforce ? '' : NOT_ENFORCED;
+  const allQuotas = [...permissions.quotas].map(([prefix, limit]) => ({ prefix, ...limit }));
   if (user === undefined) {
     const summary = `The files are valid, and have ${pluralize(names.length, 'user')}: ${names.join(', ')}.\n`;
-    print(options.json ? jsonText({ enforce, users: names }) : summary + note);
+    print(
+      options.json
+        ? jsonText({ enforce, users: names, quotas: allQuotas })
+        : summary + describeQuotas(allQuotas) + note,
+    );
     return EXIT_OK;
   }
   if (user === ANONYMOUS && !names.includes(user))
@@ -61,14 +73,27 @@ export async function permissionsCheckCommand(
   const covers = (prefixes: PrefixSet, name: string) => prefixes.covers(Buffer.from(name), 0, Buffer.byteLength(name));
   const report: UserReport = {
     ...{ user, read: read.prefixes.map(String), write: write.prefixes.map(String) },
-    ...{ flush: entry.flush, admin: entry.admin },
+    ...{ flush: entry.flush, admin: entry.admin, connectionsMax: entry.connectionsMax },
     ...(key !== undefined && { key: { name: key, read: covers(read, key), write: covers(write, key) } }),
   };
-  print(options.json ? jsonText({ enforce, ...report }) : describeUser(report) + note);
+  const quotas = allQuotas.filter(({ prefix }) => appliesTo(prefix, report));
+  print(options.json ? jsonText({ enforce, ...report, quotas }) : describeUser(report) + describeQuotas(quotas) + note);
   return EXIT_OK;
 }
 
-function describeUser({ user, read, write, flush, admin, key }: UserReport): string {
+/** Whether a quota covers the report's key or, if it has none, any key that the user may write. */
+function appliesTo(prefix: string, { key, write }: UserReport): boolean {
+  if (key !== undefined) return key.name.startsWith(prefix);
+  return write.some((granted) => granted.startsWith(prefix) || prefix.startsWith(granted));
+}
+
+function describeQuotas(quotas: readonly QuotaReport[]): string {
+  const describe = ({ prefix, bytesMax, enforce }: QuotaReport) =>
+    `quota:  ${bytesText(bytesMax)} for ${printable(describePrefixes([prefix]))}${enforce ? '' : ' (not enforced)'}\n`;
+  return quotas.map(describe).join('');
+}
+
+function describeUser({ user, read, write, flush, admin, connectionsMax, key }: UserReport): string {
   if (key !== undefined) {
     const readOnly = key.read ? 'may read, but not write,' : 'may neither read nor write';
     return `${user} ${key.write ? 'may read and write' : readOnly} ${JSON.stringify(key.name)}.\n`;
@@ -78,7 +103,8 @@ function describeUser({ user, read, write, flush, admin, key }: UserReport): str
     `read:   ${describePrefixes(read)}`,
     `write:  ${describePrefixes(write)}`,
     `flush:  ${flush ? 'yes' : 'no'}`,
-    `admin:  ${ADMIN_ACCESS[admin]}\n`,
+    `admin:  ${ADMIN_ACCESS[admin]}`,
+    connectionsMax === undefined ? '' : `limit:  ${pluralize(connectionsMax, 'connection')} per node\n`,
   ].join('\n');
 }
 

@@ -19,7 +19,7 @@
  * - `dispatcher.ts`: sends calls.
  * - `shutdown.ts`: ends the session.
  */
-import { RaftkvError } from '../../base/errors.ts';
+import type { RaftkvError } from '../../base/errors.ts';
 import { Call, type RequestEffect, type ResponseShape } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
 import { Channels } from './channels.ts';
@@ -33,6 +33,7 @@ import {
   isNodeFailure,
   notDoneError,
   permissionDeniedError,
+  refusedError,
 } from './outcomes.ts';
 import { PendingCalls } from './pending-calls.ts';
 import { createNodePool, type NodePool } from './pool.ts';
@@ -53,7 +54,7 @@ export interface Sender {
   /**
    * Sends a request that touches `keys`. It takes effect after all earlier requests for the same keys. Without a
    * session, that order can be lost if a node dies while one of them is in flight.
-   * @throws RaftkvError NOT_DONE, OUTCOME_UNKNOWN, REQUEST_REFUSED, ACCESS_REFUSED
+   * @throws RaftkvError NOT_DONE, OUTCOME_UNKNOWN, REQUEST_REFUSED, QUOTA_EXCEEDED, ACCESS_REFUSED
    */
   send(keys: readonly string[], bytes: Buffer, effect: RequestEffect, shape?: ResponseShape): Promise<Reply>;
   close(): void;
@@ -238,7 +239,7 @@ class FailoverSender implements GracefulSender {
     }
     if (!call.isPending) return;
     if (kind === 'refused') {
-      this.#calls.reject(call, new RaftkvError('REQUEST_REFUSED', reason));
+      this.#calls.reject(call, refusedError(line));
       return;
     }
     // This attempt was rejected before the log, so the response says nothing about an earlier attempt.

@@ -64,6 +64,14 @@ export function permissionDeniedError(line: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf(texts.PERMISSION_DENIED_PREFIX)), remedy);
 }
 
+/** @param line a response that `classifyReply` calls `refused` */
+export function refusedError(line: string): RaftkvError {
+  const message = line.replace('SERVER_ERROR ', '');
+  return message.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
+    ? new RaftkvError('QUOTA_EXCEEDED', message, texts.QUOTA_REMEDY)
+    : new RaftkvError('REQUEST_REFUSED', describeReply(line));
+}
+
 export function unreachableError(reason: string): RaftkvError {
   if (reportsConnectionLimit(reason)) return new RaftkvError('PEER_UNREACHABLE', reason, CONNECTION_LIMIT_REMEDY);
   return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');

@@ -17,6 +17,7 @@ import {
 } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
 import type { NewValue } from './new-value.ts';
+import type { PrefixSizes } from './prefix-sizes.ts';
 import { RecentChanges } from './recent-changes.ts';
 import { StoreIterator } from './store-iterator.ts';
 import { ItemView, type StoredItem } from './stored-item.ts';
@@ -76,6 +77,8 @@ export function storeGrowthBytes(keyLength: number, item: StoredItem | undefined
 export class Store {
   /** Records the key of every inserted, updated or removed item. The store's owner may replace this object. */
   changes = new RecentChanges();
+  /** Null unless the node has quotas. */
+  prefixSizes: PrefixSizes | null = null;
   readonly #hashSecret = hashSecret();
   readonly #allocator = new RecordAllocator();
   readonly #keyTable = new KeyTable(this.#allocator);
@@ -147,7 +150,7 @@ export class Store {
     this.#keyOrder?.add(segment, at);
     this.changes.add(segment, at);
     this.#itemCount++;
-    this.#accountedBytes += end - start + value.length + STORE_OVERHEAD_BYTES_PER_ITEM;
+    this.#account(item, end - start + value.length + STORE_OVERHEAD_BYTES_PER_ITEM);
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
     this.#allocator.addCompactionDebt(size);
     return item;
@@ -157,7 +160,7 @@ export class Store {
   update(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     this.changes.add(item.segment, item.recordOffset);
-    this.#accountedBytes += value.length - item.valueLength;
+    this.#account(item, value.length - item.valueLength);
     const size = recordSize(item.keyLength + (value.isLarge ? 0 : value.length));
     const currentSize = item.segment.word(item.recordOffset, WordField.size);
     if (size > currentSize || currentSize - size > IN_PLACE_WASTE_FRACTION_MAX * currentSize) {
@@ -195,7 +198,7 @@ export class Store {
     this.#expiryQueue.remove(segment, recordOffset);
     this.#keyTable.remove(segment.word(recordOffset, WordField.hash), item.location);
     this.#itemCount--;
-    this.#accountedBytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES_PER_ITEM;
+    this.#account(item, -accountedBytesOf(item));
     this.#allocator.free(segment, recordOffset);
     this.#allocator.addCompactionDebt(segment.word(recordOffset, WordField.size));
   }
@@ -236,6 +239,7 @@ export class Store {
     this.#keyTable.clear();
     this.#expiryQueue.clear();
     this.#keyOrder?.clear();
+    this.prefixSizes?.clear();
     this.changes.invalidate();
     this.#itemCount = 0;
     this.#accountedBytes = 0;
@@ -306,6 +310,27 @@ export class Store {
    */
   forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
     this.#keyOrder?.forEachFrom(from, (segment, at) => visit(new ItemView(segment, at)));
+  }
+
+  /** Adds about `items` more items to `prefixSizes`. Returns whether all prefixes are counted. */
+  countPrefixSizes(items: number): boolean {
+    const sizes = this.prefixSizes;
+    if (sizes === null) return true;
+    for (let remaining = items, shard = sizes.nextShard; shard !== null; shard = sizes.nextShard) {
+      if (remaining <= 0) return false;
+      for (const location of this.#keyTable.locationsIn(shard)) {
+        const item = this.#itemAt(location);
+        sizes.onItemScanned(item, accountedBytesOf(item), shard);
+        remaining--;
+      }
+      sizes.onShardScanned(shard);
+    }
+    return true;
+  }
+
+  #account(item: StoredItem, growthBytes: number): void {
+    this.#accountedBytes += growthBytes;
+    this.prefixSizes?.onItemResized(item, growthBytes);
   }
 
   #encodeKey(key: string): Buffer {

@@ -7,7 +7,7 @@ import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, WordField } from './segment.ts';
  * The number of independent tables that the keys are spread over. Resizing rehashes a whole table at once, so a single
  * table with millions of keys would stall the node for about an election timeout.
  */
-const SHARD_COUNT = 256;
+export const SHARD_COUNT = 256;
 const SHARD_SHIFT = 24;
 const SHARD_CAPACITY_INITIAL = 8;
 /** A shard grows above the maximum load factor, and shrinks below the minimum unless it has its initial size. */
@@ -57,6 +57,10 @@ export class KeyTable {
     for (const shard of this.#shards) if (shard.keyCount > 0) yield shard.locations();
   }
 
+  locationsIn(shardNumber: number): readonly RecordLocation[] {
+    return this.#shards[shardNumber]?.locations() ?? [];
+  }
+
   #hasKey(location: RecordLocation, bytes: Uint8Array, start: number, end: number): boolean {
     const segment = this.#allocator.segmentOf(location);
     const at = offsetOf(location);
@@ -68,8 +72,12 @@ export class KeyTable {
 
   #shardOf(hash: number): Shard {
     // The shifted hash is always less than `SHARD_COUNT`.
-    return this.#shards[hash >>> SHARD_SHIFT] as Shard;
+    return this.#shards[shardNumberOf(hash)] as Shard;
   }
+}
+
+export function shardNumberOf(hash: number): number {
+  return hash >>> SHARD_SHIFT;
 }
 
 function emptyShards(): Shard[] {

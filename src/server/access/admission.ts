@@ -5,9 +5,11 @@ import { authorize, downgrade } from './authorization.ts';
 import type { User } from './credentials.ts';
 import type { Denial, Denials } from './denials.ts';
 import type { FlushGuard } from './flush-guard.ts';
+import type { FailedSync, QuotaCheck } from './quota-check.ts';
+import type { QuotaRejection } from './quotas.ts';
 
 /** Why a request must not run. It is also the reply. */
-export type Rejection = Denial | LevelRejection | 'flushDisabled' | 'transactionsUnavailable';
+export type Rejection = Denial | QuotaRejection | LevelRejection | 'flushDisabled' | 'transactionsUnavailable';
 
 export type AdmissionVerdict =
   /** The request runs as this command: the requested one, or a fallback for the user's grants or the cluster level. */
@@ -19,6 +21,9 @@ export type AdmissionVerdict =
    * linearizable read, and ask again.
    */
   | 'levelUnknown'
+  /** See `QuotaVerdict`. */
+  | 'mustWait'
+  | FailedSync
   /** See the command table's level rule. */
   | 'catchUp';
 
@@ -28,6 +33,7 @@ export interface Client {
   readonly user: User | null;
   /** Whether the node has caught up with the leader for this client, and so knows the cluster level. */
   readonly hasCaughtUp: boolean;
+  readonly quotaCheck: Pick<QuotaCheck, 'admit'>;
 }
 
 type ClusterLevelSource = Pick<Replica, 'mayPropose' | 'status'>;
@@ -40,7 +46,7 @@ interface AdmissionHost {
 
 /**
  * Decides whether a request may run, and as which command. It leaves the request unchanged, but logs denials and
- * flushes. Call it before anything is read or proposed.
+ * flushes, and reserves space in quotas. Call it before anything is read or proposed.
  * @param input the buffer that the request's ranges refer to
  */
 export function admit(
@@ -58,9 +64,19 @@ export function admit(
     const denial = missing === null ? null : host.denials.record(user, client.remoteAddress, missing);
     if (denial !== null) return denial;
   }
-  const { replica, flushGuard } = host;
-  const { permission, op, level } = commandSpecOf(command);
-  if (permission === 'flush' && !flushGuard.admit(client, request.argLow)) return 'flushDisabled';
+  const { permission } = commandSpecOf(command);
+  if (permission === 'flush' && !host.flushGuard.admit(client, request.argLow)) return 'flushDisabled';
+  const verdict = applyLevelRule(command, request, client, host.replica);
+  return isAdmitted(verdict) ? (client.quotaCheck.admit(verdict, request, input) ?? verdict) : verdict;
+}
+
+function applyLevelRule(
+  command: Command,
+  request: Request,
+  client: Client,
+  replica: ClusterLevelSource,
+): AdmissionVerdict {
+  const { op, level } = commandSpecOf(command);
   const { whenBelowMin } = level;
   if (whenBelowMin === 'admit') return command;
   if (typeof whenBelowMin === 'string') return op !== null && replica.mayPropose(op) ? command : whenBelowMin;

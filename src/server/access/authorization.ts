@@ -114,7 +114,7 @@ export function checkTransaction({ commands, encoded }: TransactionRequest, gran
 }
 
 /** Percent-encodes everything but visible ASCII, because a key may contain line breaks and control characters. */
-function quoteKey(key: Buffer): string {
+export function quoteKey(key: Buffer): string {
   const encode = (character: string) => `%${Buffer.from(character, 'latin1').toString('hex').toUpperCase()}`;
   return `"${key.toString('latin1').replace(/[^!#$&-~]/g, encode)}"`;
 }

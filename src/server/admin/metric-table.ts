@@ -51,6 +51,12 @@ const userMetric = (field: 'connections' | 'connectionsMax' | 'subscriptions' | 
   read: ({ clients }: NodeMetricsReading) =>
     clients?.users.filter((user) => Number.isFinite(user[field])).map((user) => [user.name, user[field]] as const),
 });
+const quotaMetric = (field: 'bytes' | 'bytesMax' | 'rejectedWrites' | 'unenforcedWrites', help: string) => ({
+  help,
+  label: 'prefix',
+  read: ({ clients }: NodeMetricsReading) =>
+    clients?.quotas.map((quota) => [quota.prefix.toString(), quota[field]] as const),
+});
 
 const GAUGES: MetricTable<number> = {
   raftkv_ready: {
@@ -97,6 +103,8 @@ const GAUGES: MetricTable<number> = {
   ),
   raftkv_disk_free_bytes: diskMetric('freeBytes', 'Free space on the file system that holds the data directory.'),
   raftkv_disk_size_bytes: diskMetric('sizeBytes', 'Total size of the file system that holds the data directory.'),
+  raftkv_quota_bytes: quotaMetric('bytes', "Total size of the items under the quota's prefix."),
+  raftkv_quota_limit_bytes: quotaMetric('bytesMax', "The quota's bytesMax."),
   raftkv_store_items: statusMetric('items', 'Number of items in the store.'),
   raftkv_store_bytes: statusMetric('storeBytes', 'Total size of all items, as counted against limits.storeBytesMax.'),
   raftkv_store_limit_bytes: {
@@ -208,6 +216,11 @@ const COUNTERS: MetricTable<number> = {
     label: 'permission',
     read: ({ denials }) => denials && Object.entries(denials.counts.unenforced),
   },
+  raftkv_quota_exceeded_total: quotaMetric('rejectedWrites', 'Number of writes that the quota has rejected.'),
+  raftkv_quota_unenforced_total: quotaMetric(
+    'unenforcedWrites',
+    'Number of writes that exceeded the quota, but ran because "enforce" is false.',
+  ),
   raftkv_flushes_total: clientCounter('cmd_flush', "Number of flush_all commands executed by this node's clients."),
   raftkv_keys_read_total: {
     help: 'Number of keys requested by clients.',
@@ -362,8 +375,14 @@ function readAndFormatMetric<V extends number | Histogram>(
   const { help, label, read } = definition;
   const values = read(reading) ?? [];
   if (!isByLabel(values)) return formatMetric(name, type, help, formatSamples(name, '', values));
-  const samples = Array.from(values, ([labelValue, value]) => formatSamples(name, `${label}="${labelValue}"`, value));
+  const samples = Array.from(values, ([labelValue, value]) =>
+    formatSamples(name, `${label}="${escapeLabel(labelValue)}"`, value),
+  );
   return formatMetric(name, type, help, samples.flat());
+}
+
+function escapeLabel(value: string | number): string {
+  return String(value).replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n');
 }
 
 function isByLabel<V extends number | Histogram>(values: V | ValuesByLabel<V>): values is ValuesByLabel<V> {

@@ -43,6 +43,7 @@ export async function openClientPort(options: ClientPortOptions) {
   const host = createConnectionHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
   const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
+    host.quotas.configure(options.credentials?.permissions ?? null);
     for (const connection of [...clients]) connection.reauthorize();
     host.userShares.closeExcess(clients);
   });
@@ -77,6 +78,9 @@ export async function openClientPort(options: ClientPortOptions) {
     },
     get subscribers() {
       return host.subscribers.summary();
+    },
+    get quotas() {
+      return host.quotas.all;
     },
     /** `stats reset` resets them. */
     counters: host.counters,

@@ -6,6 +6,7 @@ import type { Client } from '../access/admission.ts';
 import { checkSelection } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
 import type { Denial } from '../access/denials.ts';
+import { QuotaCheck } from '../access/quota-check.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { SharedSubscriptions } from '../streams/shared-subscriptions.ts';
 import type { Stream } from '../streams/stream.ts';
@@ -36,6 +37,7 @@ export class ClientState implements Client {
   readonly counters: PortServices['counters'];
   readonly pendingReads = new PendingReads();
   readonly levelCheck: LevelCheck;
+  readonly quotaCheck: QuotaCheck;
   readonly session: ConnectionSession;
   readonly transaction: ConnectionTransaction;
   #stream: Stream | null = null;
@@ -48,6 +50,7 @@ export class ClientState implements Client {
     this.replica = services.replica;
     this.counters = services.counters;
     this.levelCheck = new LevelCheck(services.replica, connection.serveSoon);
+    this.quotaCheck = new QuotaCheck(this, services.quotas, connection.serveSoon);
     this.session = new ConnectionSession(services.replica, services.commandSplitter);
     this.transaction = new ConnectionTransaction(this, services);
   }

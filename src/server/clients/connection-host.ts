@@ -5,6 +5,7 @@ import { Output } from '../../requests/output.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
+import { Quotas } from '../access/quotas.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import {
   type AdvertisedMembers,
@@ -69,6 +70,7 @@ export interface PortServices {
   // Admission.
   readonly credentials: Credentials | null;
   readonly userShares: UserShares;
+  readonly quotas: Quotas;
   readonly flushGuard: FlushGuard;
   readonly denials: Denials;
 
@@ -108,6 +110,8 @@ export function createPortServices(
     rateLimitedLog.warn('memory', new Error(MEMORY_LIMIT_REACHED), { closed, heldBytesMax: limits.heldBytesMax });
   });
   const largeWrites = new LargeWrites(replica, limits.largeWriteBytesMax, () => memory.isUnderPressure);
+  const quotas = new Quotas(replica, rateLimitedLog);
+  quotas.configure(options.credentials?.permissions ?? null);
   const state = {
     clock,
     replica,
@@ -121,6 +125,7 @@ export function createPortServices(
     subscribers: new Subscribers(replica, clock, memory),
     sharedFormat: SHARED_FORMAT,
     prefixes: new PrefixCounts(),
+    quotas,
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
     denials: options.denials ?? new Denials(rateLimitedLog),
     slowRequests: options.slowRequests ?? null,

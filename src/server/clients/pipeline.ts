@@ -2,7 +2,7 @@ import type { Job } from '../../base/background-scheduler.ts';
 import type { Failure } from '../../replica/failure.ts';
 import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
-import { type AdmissionVerdict, admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
+import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
 import type { ConnectionReplyStatus, Protocol, ReplyContext } from '../requests/protocol.ts';
@@ -71,6 +71,7 @@ export class Pipeline implements SlotOwner {
   /** Called before each pass over the input buffer. */
   beginPass(): void {
     this.#client.pendingReads.beginPass();
+    this.#client.quotaCheck.beginPass();
   }
 
   /**
@@ -80,8 +81,8 @@ export class Pipeline implements SlotOwner {
    * @param isRefusing whether the node is shutting down and executes no more requests
    */
   submit(input: Buffer, requestBytes: number, isRefusing: boolean): boolean {
-    const { levelCheck, stream, transaction } = this.#client;
-    if (this.#barrierSlot !== null || levelCheck.isPending) return false;
+    const { levelCheck, quotaCheck, stream, transaction } = this.#client;
+    if (this.#barrierSlot !== null || levelCheck.isPending || quotaCheck.isPending) return false;
     const request = this.#owner.protocol.parser;
     const command = stream === null ? request.command : this.#client.commandWhileStreaming(request);
     if (typeof command === 'string') return this.#queueStatus(command, request);
@@ -151,11 +152,18 @@ export class Pipeline implements SlotOwner {
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     const verdict = admit(command, request, input, this.#client, this.#host);
     if (verdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);
+    if (verdict === 'mustWait') return false;
+    // A `commit` ends its transaction even if it is not admitted.
+    if (!isAdmitted(verdict)) this.#client.transaction.discard();
+    if (typeof verdict === 'object' && verdict.kind === 'failed')
+      return this.#queueFailure(verdict.failure, request, input);
     const slot = this.#addRequest(isAdmitted(verdict) ? verdict : command, request, input);
     this.#start(slot, verdict, request, input);
     if (isLarge && slot.pendingResultCount > 0) slot.chargeLargeWrite(bytes);
     // A later write would overtake the remaining parts of a large command.
     if (handlerOf(command).isBarrier || commandSplitter.isInParts(slot)) this.#barrierSlot = slot;
+    // An `mg` that creates its item is proposed only later, so a sync could release its reservation too early.
+    if (kind === 'read' && this.#client.quotaCheck.hasReserved) this.#barrierSlot = slot;
     return true;
   }
 
@@ -170,12 +178,16 @@ export class Pipeline implements SlotOwner {
   /** Starts the level check and makes the write wait for it. If the check has failed, the write fails as well. */
   #waitForClusterLevel(write: Request, input: Buffer): boolean {
     const failure = this.#client.levelCheck.startUnlessFailed();
-    // The write was never proposed, so it must not fail as a write, whose outcome would be reported as unknown.
-    if (failure !== null) this.#addRequest(Command.reply, write, input).failure = failure;
-    return failure !== null;
+    return failure !== null && this.#queueFailure(failure, write, input);
   }
 
-  #start(slot: Slot, verdict: Exclude<AdmissionVerdict, 'levelUnknown'>, request: Request, input: Buffer): void {
+  /** The write was never proposed, so it must not fail as a write, whose outcome would be reported as unknown. */
+  #queueFailure(failure: Failure, write: Request, input: Buffer): true {
+    this.#addRequest(Command.reply, write, input).failure = failure;
+    return true;
+  }
+
+  #start(slot: Slot, verdict: Command | Rejection | 'catchUp', request: Request, input: Buffer): void {
     const { prefixes, replica } = this.#host;
     if (isAdmitted(verdict)) {
       if (prefixes.isCounting) prefixes.countWrite(request, input);

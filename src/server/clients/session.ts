@@ -17,6 +17,10 @@ export class ConnectionSession {
   readonly #writeProposer: Proposer;
   /** Null until the client has opened or resumed a session on this connection. */
   #sessionPosition: { sessionId: number; epoch: number; number: number } | null = null;
+  /** The writes up to this sequence number have been applied, abandoned, or proposed by this connection. */
+  #lastUsedNumber = 0;
+  /** The last write that the pending `session` command abandons, unless it has been applied. */
+  #lastAbandonedNumber = 0;
   /** Whether the pending `session` command has a user, but may reach the log without an author. */
   #mayLackAuthor = false;
 
@@ -30,6 +34,14 @@ export class ConnectionSession {
   }
 
   /**
+   * Whether the session has already used this sequence number. If not, no earlier attempt at the write can take effect,
+   * because resuming the session has fenced off the client's other connections.
+   */
+  isRetry(number: number): boolean {
+    return number > 0 && number <= this.#lastUsedNumber;
+  }
+
+  /**
    * Returns what proposes the next write, or null if the write has a sequence number but no session is open.
    * @param number the write's sequence number; 0 for none
    */
@@ -37,6 +49,7 @@ export class ConnectionSession {
     if (number === 0) return this.#writeProposer;
     if (this.#sessionPosition === null) return null;
     this.#sessionPosition.number = number;
+    if (number === this.#lastUsedNumber + 1) this.#lastUsedNumber = number;
     return this;
   }
 
@@ -60,11 +73,13 @@ export class ConnectionSession {
     }
     const { sessionId, epoch, last } = slot.detail;
     this.#sessionPosition = { sessionId, epoch, number: 0 };
+    this.#lastUsedNumber = Math.max(last, this.#lastAbandonedNumber);
     return { kind: 'sessionOpened', clusterTag: clusterTagOf(this.#replica), sessionId, last };
   }
 
   /** Proposes a `session` command. Returns the reply instead if there is nothing to propose. */
   startSessionCommand(slot: Slot, request: SessionRequest): ConnectionReplyStatus | null {
+    this.#lastAbandonedNumber = request.action === 'resume' ? request.next - 1 : 0;
     switch (request.action) {
       case 'open':
         return this.#proposeSessionCommand(slot, Op.beginSession, null);

@@ -86,7 +86,7 @@ export class ConnectionTransaction {
 
   /** Ends the transaction and returns its commands. */
   commit(): TransactionRequest {
-    const transaction = this.#toRequest();
+    const transaction = this.toRequest();
     this.discard();
     return transaction;
   }
@@ -94,7 +94,7 @@ export class ConnectionTransaction {
   /** Makes `commit` fail if new grants no longer allow one of the buffered commands. */
   reauthorize(user: User, grants: Grants): void {
     if (this.#encoded === null || this.#commitError !== null) return;
-    const missing = checkTransaction(this.#toRequest(), grants);
+    const missing = checkTransaction(this.toRequest(), grants);
     const cause = missing && this.#host.denials.record(user, this.#client.remoteAddress, missing);
     if (cause !== null) this.#commitError = { kind: 'notCommitted', position: cause.position ?? 1, cause };
   }
@@ -108,7 +108,7 @@ export class ConnectionTransaction {
     this.#commitError = null;
   }
 
-  #toRequest(): TransactionRequest {
+  toRequest(): TransactionRequest {
     const encoded = this.#encoded?.bytes.subarray(0, this.length) ?? Buffer.alloc(0);
     return { kind: 'transaction', commands: this.#commands, encoded };
   }
@@ -137,7 +137,7 @@ export class ConnectionTransaction {
   ): ConnectionReplyStatus | 'levelUnknown' | null {
     const { limits, memory, prefixes } = this.#host;
     const verdict = admit(parser.command, parser, input, this.#client, this.#host);
-    if (typeof verdict === 'object' || verdict === 'levelUnknown') return verdict;
+    if ((typeof verdict === 'object' && verdict.kind !== 'failed') || verdict === 'levelUnknown') return verdict;
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
     if (op === null) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);

@@ -43,7 +43,7 @@ export interface MeasuredComponents {
   transport: Pick<TcpTransport, 'stats'> | null;
   clients: Pick<
     ClientPort,
-    'counters' | 'connections' | 'connectionsMax' | 'subscribers' | 'acceptedConnections' | 'users'
+    'counters' | 'connections' | 'connectionsMax' | 'subscribers' | 'acceptedConnections' | 'users' | 'quotas'
   > | null;
   /** The certificate used for new connections; null if no port uses TLS. */
   identity: TlsIdentity | null;

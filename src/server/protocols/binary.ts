@@ -11,6 +11,7 @@ import {
   opcodeTraits,
   type PacketId,
   permissionDenied,
+  quotaExceeded,
   TOO_LARGE,
   temporaryFailure,
   writeCounterResponse,
@@ -86,6 +87,7 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (typeof status === 'object' && status.kind === 'userAtLimit') return temporaryFailure(Buffer.from(status.message));
   if (status === 'stopping') return FAILURE_REPLIES.reads.stopping;
   if (typeof status === 'object' && status.kind === 'denied') return permissionDenied(status.message);
+  if (typeof status === 'object' && status.kind === 'quotaExceeded') return quotaExceeded(status.message);
   return status === 'flushDisabled' ? AUTHENTICATION_ERROR : unreachableStatus(status);
 }
 
@@ -97,7 +99,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'values':
       return writeReadReply(slot, header, context);
     case 'stats':
-      writeStatsReply(context.output, header, stats(argumentOf(slot, 'stats').subject));
+      writeStatsReply(context.output, header, stats(argumentOf(slot, 'stats').subject, slot.user));
       return true;
     case 'fixed':
       if (slot.reply === TOO_LARGE) context.counters.store_too_large++;

@@ -16,6 +16,7 @@ import {
 } from '../../http/replies.ts';
 import { matchesEtagCondition } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
+import { QUOTA_REMEDY } from '../../memcached/reply-texts.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
@@ -80,6 +81,8 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
+  if (typeof status === 'object' && status.kind === 'quotaExceeded')
+    return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
   return errorReply({
     status: 403,

@@ -7,6 +7,7 @@ import { splitStatsSubject } from '../../memcached/stats-subject.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { Credentials, User } from '../access/credentials.ts';
+import type { Quotas } from '../access/quotas.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PREFIX_DELIMITER, type PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionActivity, ConnectionInfo } from '../requests/protocol.ts';
@@ -23,7 +24,7 @@ export interface MemcachedOptions {
   readonly limits: ParserLimits;
   /** Null if clients need not log in. */
   readonly users: UserDirectory<User> | null;
-  readonly stats: (subject: string) => StatsReply;
+  readonly stats: (subject: string, user: User | null) => StatsReply;
 }
 
 export interface StatsSources {
@@ -36,6 +37,7 @@ export interface StatsSources {
   readonly userShares: Pick<UserShares, 'summary'>;
   readonly watchers: { readonly size: number };
   readonly flushGuard: { readonly isEnabled: boolean };
+  readonly quotas: Pick<Quotas, 'all'>;
   readonly cluster?: string;
   readonly startedAtMs: number;
   /** The version of raftkv. */
@@ -78,7 +80,7 @@ const ALWAYS_ZERO_STATS = [
 const CONNECTIONS_LISTED_MAX = 1000;
 
 /** Returns the reply to `stats <subject>`. */
-export function statsReply(subject: string, sources: StatsSources): StatsReply {
+export function statsReply(subject: string, sources: StatsSources, user: User | null): StatsReply {
   const { topic, argument } = splitStatsSubject(subject);
   switch (topic) {
     case '':
@@ -97,6 +99,8 @@ export function statsReply(subject: string, sources: StatsSources): StatsReply {
       return connectionStats(sources);
     case 'raftkv':
       return raftStats(sources);
+    case 'quotas':
+      return quotaStats(sources, user);
     case 'reset':
       Object.assign(sources.counters, newCounters());
       sources.prefixes.clear();
@@ -106,6 +110,22 @@ export function statsReply(subject: string, sources: StatsSources): StatsReply {
     default:
       return ERROR;
   }
+}
+
+/** Shows only what the user could also learn from a listing or the metrics. */
+function quotaStats({ quotas }: StatsSources, user: User | null): Stat[] {
+  const grants = user?.grants;
+  const visible = quotas.all.filter(
+    ({ prefix }) => !grants?.isEnforced || grants.monitor || grants.read.covers(prefix, 0, prefix.length),
+  );
+  return visible.flatMap(({ prefix, bytes, bytesMax, isEnforced }): Stat[] => {
+    const name = encodeURIComponent(prefix.toString());
+    return [
+      [`${name}:bytes`, bytes],
+      [`${name}:limit_maxbytes`, bytesMax],
+      [`${name}:enforced`, isEnforced ? 'yes' : 'no'],
+    ];
+  });
 }
 
 /** Turning the counting off keeps the counts. */

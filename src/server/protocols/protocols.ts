@@ -26,7 +26,7 @@ export function createProtocols(
   const memcached = {
     limits,
     users: credentials && withLoginCounters(credentials, counters),
-    stats: (subject: string) => statsReply(subject, sources),
+    stats: (subject: string, user: User | null) => statsReply(subject, sources, user),
   };
   return {
     clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)),

@@ -88,6 +88,9 @@ export function encodeStatus(status: ConnectionReplyStatus): Buffer {
       return Buffer.from(`OK ${status.clusterTag}-${status.sessionId} ${status.last}\r\n`);
     case 'denied':
       return Buffer.from(`CLIENT_ERROR ${status.message}\r\n`);
+    // Also for `commit`: client libraries take `NOT_COMMITTED` for a result from the log, even from a node they left.
+    case 'quotaExceeded':
+      return Buffer.from(`SERVER_ERROR ${status.message}\r\n`);
     case 'needsUpgrade':
       return replies.upgradeRequiredReply(status.action);
     case 'userAtLimit':

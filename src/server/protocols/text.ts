@@ -83,7 +83,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'metaDebug':
       return writeMetaReply(slot, shape, context);
     case 'stats': {
-      const reply = stats(argumentOf(slot, 'stats').subject);
+      const reply = stats(argumentOf(slot, 'stats').subject, slot.user);
       if (Buffer.isBuffer(reply)) context.output.bytes(reply);
       else writeStats(context.output, reply);
       return true;

@@ -6,6 +6,7 @@ import type { Output } from '../../requests/output.ts';
 import type { AnonymousRequestKind, Request } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import type { Denial } from '../access/denials.ts';
+import type { QuotaRejection } from '../access/quotas.ts';
 import type { ConnectionRejection } from '../sharing/user-shares.ts';
 import type { Counters } from './counters.ts';
 import type { PageFormat } from './page.ts';
@@ -75,7 +76,7 @@ interface PerRequestLogin {
 /** A reply that the connection itself decides on. Adding one here makes the compiler ask each protocol to encode it. */
 export type ConnectionReplyStatus =
   /** The node is shutting down, and has not executed the request. */
-  'stopping' | 'flushDisabled' | Denial | ConnectionRejection | ExtensionStatus;
+  'stopping' | 'flushDisabled' | Denial | QuotaRejection | ConnectionRejection | ExtensionStatus;
 
 /** The replies to sessions, interactive transactions, stream commands and `keep`, which not every protocol offers. */
 export type ExtensionStatus =

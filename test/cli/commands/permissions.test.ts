@@ -40,6 +40,21 @@ describe('raftkv permissions check', () => {
     expect(JSON.parse((await checkWith({ users: USERS })('shop', 'config:1', '--json')).stdout)).toEqual({
       ...{ enforce: true, user: 'shop', read: ['config:', 'shop:'], write: ['shop:'], flush: false, admin: 'none' },
       key: { name: 'config:1', read: true, write: false },
+      quotas: [],
+    });
+  });
+
+  it('shows the limits that apply to a user or a key', async () => {
+    const quotas = { 'shop:carts:': { bytesMax: 1024, enforce: false }, 'bank:': { bytesMax: 2 ** 30 } };
+    const check = checkWith({ users: { ...USERS, shop: { ...USERS.shop, connectionsMax: 5 } }, quotas });
+    expect((await check('shop')).stdout).toMatch(
+      /none\nlimit: {2}5 connections per node\nquota: {2}1.* KiB for keys that start with "shop:carts:" \(not enforced\)\n$/,
+    );
+    expect((await check('shop', 'shop:1')).stdout).not.toContain('quota');
+    expect(await check()).toEqual({
+      code: 0,
+      stdout: expect.stringContaining('"bank:"'),
+      stderr: expect.stringContaining('the quotas add up to'),
     });
   });
 

@@ -12,6 +12,8 @@ import { newAuthority } from '../../support/certificates.ts';
 import { serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
+import { converse } from '../../support/text-client.ts';
+import { credentialsOf } from '../../support/users.ts';
 
 const NO_PARTS: MeasuredComponents = { replica: null, transport: null, clients: null, identity: null };
 
@@ -52,7 +54,7 @@ describe('/metrics', () => {
     const parts = {
       ...NO_PARTS,
       replica,
-      clients: { connections: 4, connectionsMax: 10, counters, subscribers, acceptedConnections: 4, users },
+      clients: { connections: 4, connectionsMax: 10, counters, subscribers, acceptedConnections: 4, users, quotas: [] },
     };
     const text = await formatMetrics(createMetricsReader(parts, sourcesWith())());
     expect(samples(text, 'raftkv_is_leader')).toEqual(['raftkv_is_leader 1']);
@@ -73,6 +75,17 @@ describe('/metrics', () => {
       'raftkv_request_duration_seconds_sum{kind="read"} 20.006',
       'raftkv_request_duration_seconds_count{kind="read"} 4',
     ]);
+  });
+
+  it("reports each quota's use, whatever characters its prefix has", async () => {
+    const credentials = credentialsOf({ anonymous: { write: [''] } }, true, { '"\\\n': 300 });
+    const { port, server } = await serveStore({}, undefined, { credentials });
+    for (const key of ['"\\\n1', '"\\\n2']) await converse(port, `ms ${btoa(key)} 1 b\r\n1\r\n`);
+    const text = await formatMetrics(createMetricsReader({ ...NO_PARTS, clients: server }, sourcesWith())());
+    const expected = { bytes: 205, limit_bytes: 300, exceeded_total: 1, unenforced_total: 0 };
+    expect(samples(text, 'raftkv_quota')).toEqual(
+      Object.entries(expected).map(([name, value]) => String.raw`raftkv_quota_${name}{prefix="\"\\\n"} ${value}`),
+    );
   });
 
   it('reports the client sessions in use', async () => {

@@ -1,7 +1,9 @@
 import { bytesText, countText, durationText, rateText } from '../../../base/format.ts';
+import { printable } from '../../../base/printable.ts';
 import { bytesField, formatCountWithNoun, formatTable, keyText } from '../../terminal/output.ts';
 import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
+import type { QuotaUsage } from './quotas.ts';
 import type { ActivitySample } from './sample.ts';
 import type { LargeItem, StoreUsage } from './scan.ts';
 import { describeUsers, type UserUsage } from './users.ts';
@@ -18,9 +20,10 @@ const BAR_COLUMNS = 20;
 /** Below the first level, prefixes with a smaller share of the total are left out of the table. */
 const NESTED_SHARE_MIN = 0.01;
 
-export function describeUsage({ cluster, store, tree, largest, users, activity }: UsageReport): string {
+export function describeUsage({ cluster, store, quotas, tree, largest, users, activity }: UsageReport): string {
   const fill = `${bytesText(store.bytes)} of ${bytesText(store.bytesMax)} (${percentText(store.bytes, store.bytesMax)})`;
   const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, which take ${fill}.`];
+  if (quotas.length > 0) sections.push(describeQuotas(quotas));
   if (tree.items > 0) sections.push(describeTree(tree), describeLargest(largest));
   else if (tree.prefix !== '') sections.push(`No key starts with ${JSON.stringify(keyText(tree.prefix))}.`);
   if (users.length > 0) sections.push(describeUsers(users));
@@ -32,6 +35,16 @@ export function describeUsage({ cluster, store, tree, largest, users, activity }
 function percentText(part: number, whole: number): string {
   const percent = Math.floor((100 * part) / whole);
   return percent === 0 && part > 0 ? '<1%' : `${percent}%`;
+}
+
+function describeQuotas(quotas: readonly QuotaUsage[]): string {
+  const rows = quotas.map(({ prefix, bytes, bytesMax, enforce }) => [
+    `${printable(prefix) || '(all keys)'}${enforce ? '' : ' (not enforced)'}`,
+    bytesMax === 0 ? 'full' : percentText(bytes, bytesMax),
+    bytesText(bytes),
+    bytesText(bytesMax),
+  ]);
+  return formatTable([['QUOTA', 'USED', 'SIZE', 'LIMIT'], ...rows], 1);
 }
 
 function describeTree(root: PrefixUsage): string {
@@ -105,10 +118,11 @@ function describeActivity({ seconds, total, skipped, prefixes, keys, users, warn
 }
 
 /** Builds the result object that `--json` prints. */
-export function usageJson({ cluster, store, tree, largest, users, activity }: UsageReport): unknown {
+export function usageJson({ cluster, store, quotas, tree, largest, users, activity }: UsageReport): unknown {
   return {
     cluster,
     store,
+    ...(quotas.length > 0 && { quotas }),
     ...prefixJson(tree),
     largest: largest.map(({ key, bytes, expiresAtMs }) => {
       return { ...bytesField('key', key), bytes, ttlSeconds: ttlSecondsOf(expiresAtMs) };

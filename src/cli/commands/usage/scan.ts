@@ -3,6 +3,7 @@ import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { type ListingEntry, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
 import { keepLargest, PrefixTree, type PrefixUsage } from './prefix-tree.ts';
+import { type QuotaUsage, readQuotaUsage } from './quotas.ts';
 
 /** Measures what fills the store, from a listing of keys and sizes. It requests one page at a time. */
 
@@ -26,6 +27,7 @@ export interface LargeItem {
 export interface StoreUsage {
   /** The whole store, regardless of the prefix. */
   readonly store: { readonly items: number; readonly bytes: number; readonly bytesMax: number };
+  readonly quotas: readonly QuotaUsage[];
   readonly tree: PrefixUsage;
   readonly largest: readonly LargeItem[];
 }
@@ -63,6 +65,6 @@ export function scanStore(
     }
     if (lastLine !== 'EN') throw replyError(lastLine, DENIED_REMEDY);
     // Read the totals again: unlike a listing, `stats` does not wait for the node to catch up.
-    return { store: await readStore(), tree: tree.finish(), largest };
+    return { store: await readStore(), quotas: await readQuotaUsage(server, prefix), tree: tree.finish(), largest };
   });
 }

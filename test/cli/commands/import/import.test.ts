@@ -157,6 +157,14 @@ describe('raftkv import', () => {
     expect([cluster.replica.machine.items, cluster.replica.get('k1400')?.value]).toEqual([301, 'y']);
   });
 
+  it('stops at a quota, names it, and reports what it has written', async () => {
+    const cluster = await serveCluster();
+    const port = await cluster.withUsers({ ops: { write: [''] } }, { k: 10 * 206 });
+    const result = await importText({ run: commandFor([port], 'ops') }, manyLines(30));
+    expect(result).toMatchObject({ code: 1, added: 10, notImported: 20 });
+    expect(result.stderr).toMatch(/prefix "k" is limited to 2060 bytes.*run the command again/s);
+  });
+
   it('reports what it has written if it is interrupted, and continues in the next run', async () => {
     const cluster = await serveCluster();
     const otherListeners = process.listeners('SIGINT');

@@ -18,6 +18,22 @@ async function serveShop() {
 }
 
 describe('raftkv usage', () => {
+  it('shows the quotas that cover the prefix, fullest first', async () => {
+    const cluster = await serveCluster();
+    await cluster.send(set('a:1', 309));
+    const run = commandFor(
+      [await cluster.withUsers({ ops: { read: [''] } }, { '': 2048, 'a:': 1024, 'é %': 0 })],
+      'ops',
+    );
+    expect((await run('usage')).stdout).toMatch(
+      /QUOTA +USED +SIZE +LIMIT\né % +full .*\na: +50% .*\n\(all keys\) +25% .*\n\n/,
+    );
+    expect(JSON.parse((await run('usage', 'a', '--json')).stdout).quotas).toEqual([
+      { prefix: 'a:', bytes: 512, bytesMax: 1024, enforce: true },
+      { prefix: '', bytes: 512, bytesMax: 2048, enforce: true },
+    ]);
+  });
+
   it('shows the prefixes as a tree, and the largest items', async () => {
     expect((await (await serveShop()).run('usage', '--top', '2')).stdout).toBe(
       `Cluster shop holds 2,002 items, which take 977 KiB of 1 GiB (<1%).

@@ -1,0 +1,81 @@
+import type { PrefixIndex } from '../../kv/items/prefix-index.ts';
+import { accountedBytesOf, type Store, storeGrowthBytes } from '../../kv/items/store.ts';
+import type { StoredItem } from '../../kv/items/stored-item.ts';
+import { CommandReader } from '../../kv/operations/command-reader.ts';
+import { casFromHalves } from '../../kv/operations/meta.ts';
+import { Op, opTraits } from '../../kv/operations/operations.ts';
+import type { Request } from '../../requests/request.ts';
+import type { Quota } from './quotas.ts';
+
+/**
+ * Predicts from this node's store how many bytes a write will add.
+ *
+ * A conditional write counts as if it succeeded, because a pending write may yet make its condition true: otherwise,
+ * `delete` followed by `add` could replace every small item with a large one. Changing a counter counts as no growth,
+ * because it never exceeds 20 digits.
+ */
+
+/** What a write adds to one quota. */
+export interface Growth {
+  readonly quota: Quota;
+  bytes: number;
+  /**
+   * What a transaction expects to free without checking the items' CAS values. It is not subtracted from `bytes`,
+   * because any number of concurrent transactions could claim the same item.
+   */
+  uncertainFreedBytes: number;
+}
+
+/** Whether a request for a single key can create or enlarge its item. */
+export function mayGrow(op: Op, request: Request): boolean {
+  if (op === Op.metaGet || op === Op.metaArithmetic) return request.meta.has('N');
+  return op === Op.metaSet || opTraits(op).storesValue;
+}
+
+/** @param request one for which `mayGrow` is true */
+export function requestGrowthBytes(op: Op, request: Request, item: StoredItem | undefined): number {
+  const { meta } = request;
+  const keyLength = request.keyEnd - request.keyStart;
+  if (op === Op.metaGet || op === Op.metaArithmetic) {
+    if (item !== undefined) return 0;
+    const value = op === Op.metaGet ? '' : String(casFromHalves(meta.initialValue.high, meta.initialValue.low));
+    return storeGrowthBytes(keyLength, item, value.length);
+  }
+  const valueLength = request.valueEnd - request.valueStart;
+  const isConcat = op === Op.metaSet ? meta.mode === 'A' || meta.mode === 'P' : op === Op.append || op === Op.prepend;
+  return isConcat && item !== undefined ? valueLength : storeGrowthBytes(keyLength, item, valueLength);
+}
+
+const command = new CommandReader();
+
+/** Returns an entry for each quota whose use the transaction may increase. */
+export function transactionGrowth(encoded: Buffer, quotas: PrefixIndex<Quota>, store: Store): Growth[] {
+  const growths = new Map<Quota, Growth>();
+  const checkedItems = new Set<number>();
+  for (let at = 0; at < encoded.length; ) {
+    at = command.read(encoded, at);
+    const matches = quotas.matching(encoded, command.keyStart, command.valueStart);
+    if (matches.length === 0) continue;
+    const item = store.find(encoded, command.keyStart, command.valueStart);
+    if (item !== undefined && requiresCas(command)) checkedItems.add(item.location);
+    const bytes = commandGrowthBytes(command, item);
+    const isUncertain = bytes < 0 && item !== undefined && !checkedItems.has(item.location);
+    for (const quota of matches) {
+      const growth = growths.get(quota) ?? { quota, bytes: 0, uncertainFreedBytes: 0 };
+      if (isUncertain) growth.uncertainFreedBytes -= bytes;
+      else growth.bytes += bytes;
+      growths.set(quota, growth);
+    }
+  }
+  return [...growths.values()].filter(({ bytes }) => bytes > 0);
+}
+
+function requiresCas(reader: CommandReader): boolean {
+  const { op } = reader;
+  return (op === Op.check || op === Op.cas || op === Op.casKeepTtl) && reader.cas() !== 0;
+}
+
+function commandGrowthBytes({ op, keyLength, valueLength }: CommandReader, item: StoredItem | undefined): number {
+  if (opTraits(op).storesValue) return storeGrowthBytes(keyLength, item, valueLength);
+  return op === Op.delete && item !== undefined ? -accountedBytesOf(item) : 0;
+}

@@ -1,0 +1,149 @@
+import { META_BLOCK_BYTES } from '../../kv/operations/meta.ts';
+import { Op, WriteCommand } from '../../kv/operations/operations.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica } from '../../replica/replica.ts';
+import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
+import { PROBE_KEY } from '../../requests/probe-key.ts';
+import type { Request } from '../../requests/request.ts';
+import { type Growth, mayGrow, requestGrowthBytes, transactionGrowth } from './growth.ts';
+import type { Quota, QuotaRejection, Quotas, Writer } from './quotas.ts';
+
+/** Null if the request may run. After `mustWait`, the connection is served again when the request can be retried. */
+export type QuotaVerdict = null | 'mustWait' | QuotaRejection | FailedSync;
+
+/** The request was not executed, because the node could not find out whether it fits. */
+export interface FailedSync {
+  readonly kind: 'failed';
+  readonly failure: Failure;
+}
+
+interface QuotaClient extends Writer {
+  readonly replica: Pick<Replica, 'view' | 'propose'>;
+  readonly session: { isRetry(number: number): boolean };
+  readonly transaction: { readonly isOpen: boolean; toRequest(): TransactionRequest };
+}
+
+/** Other connections may keep reserving the last free bytes, so a write waits for them only this often. */
+const SYNCS_PER_WRITE_MAX = 3;
+
+/** An `mg` without flags, which is the only read that the log accepts at every cluster level. */
+const NO_OP_BYTES = Buffer.concat([Buffer.alloc(META_BLOCK_BYTES), Buffer.from(PROBE_KEY)]);
+const NO_OP = new WriteCommand()
+  .begin(Op.metaGet, NO_OP_BYTES, META_BLOCK_BYTES, NO_OP_BYTES.length)
+  .setStorageFields(0, 0, 0, META_BLOCK_BYTES);
+
+/**
+ * Applies the quotas to the requests of one connection.
+ *
+ * A write that fits reserves its growth. One that seems not to fit waits for a *sync*: a no-op that goes through the
+ * log. After it, the local store reflects this node's earlier writes, and all that any node had acknowledged. So:
+ *
+ * - No write is rejected because this node lags, or because the `delete` before it was still pending.
+ * - Only a sync releases reservations. A write's own outcome could not: after a timeout it may still be applied, so a
+ *   node that is cut off would hand out the same free space again and again.
+ */
+export class QuotaCheck {
+  /** Whether the last request has reserved anything. */
+  hasReserved = false;
+  readonly #client: QuotaClient;
+  readonly #quotas: Quotas;
+  readonly #onSynced: () => void;
+  #sync: 'none' | 'pending' | 'done' | FailedSync = 'none';
+  /** How many syncs the current request has waited for. */
+  #syncCount = 0;
+
+  constructor(client: QuotaClient, quotas: Quotas, onSynced: () => void) {
+    this.#client = client;
+    this.#quotas = quotas;
+    this.#onSynced = onSynced;
+  }
+
+  get isPending(): boolean {
+    return this.#sync === 'pending';
+  }
+
+  /** Consecutive rejections in one pass over the input share a sync. Later requests need their own. */
+  beginPass(): void {
+    if (this.#syncCount === 0) this.#sync = 'none';
+  }
+
+  admit(command: Command, request: Request, input: Buffer): QuotaVerdict {
+    this.hasReserved = false;
+    const verdict = this.#check(command, request, input);
+    if (verdict !== 'mustWait') this.#syncCount = 0;
+    if (verdict === null) this.#sync = 'none';
+    return verdict;
+  }
+
+  #check(command: Command, request: Request, input: Buffer): QuotaVerdict {
+    const { index } = this.#quotas;
+    if (index === null) return null;
+    const { replica, session, transaction } = this.#client;
+    // A retry has no effect, and must get the result of the attempt that was applied.
+    if (session.isRetry(request.number)) return null;
+    if (command === Command.commit || command === Command.transact) {
+      const { encoded } = transaction.isOpen ? transaction.toRequest() : argumentOf(request, 'transaction');
+      return this.#decide(transactionGrowth(encoded, index, replica.view.store));
+    }
+    const { op } = commandSpecOf(command);
+    if (op === null || transaction.isOpen || !mayGrow(op, request)) return null;
+    const key = request.decodedKey ?? input;
+    const quotas = index.matching(key, request.keyStart, request.keyEnd);
+    if (quotas.length === 0) return null;
+    const bytes = requestGrowthBytes(op, request, replica.view.store.find(key, request.keyStart, request.keyEnd));
+    return bytes <= 0 ? null : this.#decide(growthsOf(quotas, bytes));
+  }
+
+  #decide(growths: readonly Growth[]): QuotaVerdict {
+    const blocked = growths.find(isBlocked);
+    if (blocked !== undefined) return this.#syncOrReject(blocked, growths);
+    for (const growth of growths) {
+      const { quota } = growth;
+      if (quota.isEnforced) {
+        quota.admittedBytes += growth.bytes;
+        this.hasReserved = true;
+      } else if (freeBytesAfter(growth) < 0) this.#quotas.recordExceeded(quota, this.#client);
+    }
+    return null;
+  }
+
+  #syncOrReject(blocked: Growth, growths: readonly Growth[]): QuotaVerdict {
+    if (typeof this.#sync === 'object') return this.#sync;
+    const hasWaitedEnough = this.#syncCount >= SYNCS_PER_WRITE_MAX && blocked.quota.isCounted;
+    const isFinal = this.#sync === 'done' && (freeBytesAfter(blocked) < 0 || hasWaitedEnough);
+    if (isFinal) return this.#quotas.recordExceeded(blocked.quota, this.#client);
+    this.#startSync(growths);
+    return 'mustWait';
+  }
+
+  #startSync(growths: readonly Growth[]): void {
+    const admitted = growths.map(({ quota }) => [quota, quota.admittedBytes] as const);
+    this.#sync = 'pending';
+    this.#syncCount++;
+    this.#client.replica.propose(NO_OP, {
+      onWriteResult: () => {
+        // An unfinished count may not include the applied writes yet.
+        for (const [quota, bytes] of admitted) if (quota.isCounted) quota.settledBytes = bytes;
+        this.#sync = 'done';
+        this.#onSynced();
+      },
+      onWriteFailed: (failure) => {
+        this.#sync = { kind: 'failed', failure };
+        this.#onSynced();
+      },
+    });
+  }
+}
+
+function growthsOf(quotas: readonly Quota[], bytes: number): Growth[] {
+  return quotas.map((quota) => ({ quota, bytes, uncertainFreedBytes: 0 }));
+}
+
+function freeBytesAfter({ quota, bytes, uncertainFreedBytes }: Growth): number {
+  return quota.bytesMax - quota.bytes - bytes + uncertainFreedBytes;
+}
+
+function isBlocked(growth: Growth): boolean {
+  return growth.quota.isEnforced && freeBytesAfter(growth) < growth.quota.reservedBytes;
+}
