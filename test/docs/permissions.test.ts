@@ -28,11 +28,11 @@ const logins = () => new Map(readFileSync(fileIn('users.txt'), 'utf8').trim().sp
 const splitLogin = (line: string) => line.split(':') as [user: string, password: string];
 
 /** @param onCode called at each JavaScript example, which shows how an application gets its password */
-async function followSection(heading: string, onCode: () => Promise<void>): Promise<void> {
+async function followSection(heading: string, onCode = async () => {}, hasFiles = false): Promise<void> {
   const section = guide.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
   const fences = [...section.matchAll(/^```(.+)\n([\s\S]*?)^```$/gm)];
   expect(fences.length).toBeGreaterThan(0);
-  let isEnabled = false;
+  let isEnabled = hasFiles;
   for (const [, kind, text = ''] of fences) {
     if (kind === 'js') await onCode();
     else if (kind === 'console tested') await runCommands(text);
@@ -103,7 +103,7 @@ function startApplication(login: { user?: string; password?: string }) {
 }
 
 describe.skipIf(!hasTools)('docs/guides/permissions.md', () => {
-  it('sets up users whose access ends at their prefixes', async () => {
+  it('sets up users whose access ends at their prefixes and quotas', async () => {
     cluster = await startCluster({ inProcess: true, httpOrigins: [] });
     await followSection('Set up users and permissions', async () => {
       const password = logins().get('shop') ?? '';
@@ -118,6 +118,7 @@ describe.skipIf(!hasTools)('docs/guides/permissions.md', () => {
     expect(await statusOf(httpPort, 'DELETE /items/shop:orders:1', 'contractor')).toBe(403);
     expect(await statusOf(adminPort, 'GET /metrics', 'prometheus')).toBe(200);
     expect(await statusOf(adminPort, 'GET /snapshot', 'prometheus')).toBe(403);
+    await followSection('Storage quotas', undefined, true);
   });
 
   it('secures an open cluster under load, with no failed request and no stored or logged password', async () => {

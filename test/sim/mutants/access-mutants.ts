@@ -2,8 +2,10 @@ import type { Mutant } from './mutant.ts';
 
 const ISOLATION = 'test/server/access/isolation.test.ts';
 const PERMISSIONS = 'test/server/access/permissions.test.ts';
+const QUOTAS = 'test/server/access/quotas.test.ts';
+const QUOTA_COUNTS = 'test/server/access/quota-counts.test.ts';
 
-/** Missing permission checks. The isolation test itself weakens each row of the command table. */
+/** Missing permission and quota checks. The isolation test itself weakens each row of the command table. */
 export const accessMutants: readonly Mutant[] = [
   {
     name: 'only-first-key-checked',
@@ -93,5 +95,37 @@ export const accessMutants: readonly Mutant[] = [
     find: 'if (user.isRevoked) return false;',
     replace: '',
     test: PERMISSIONS,
+  },
+  {
+    name: 'quota-ignores-pending-writes',
+    fault: 'lets pipelined writes exceed a quota',
+    file: 'server/access/quota-check.ts',
+    find: 'quota.admittedBytes += growth.bytes;',
+    replace: '',
+    test: QUOTAS,
+  },
+  {
+    name: 'quota-rejects-retry',
+    fault: 'reports a write as rejected although an earlier attempt was applied',
+    file: 'server/clients/session.ts',
+    find: 'Math.max(last, this.#lastAbandonedNumber)',
+    replace: 'this.#lastAbandonedNumber',
+    test: QUOTAS,
+  },
+  {
+    name: 'quota-counts-change-twice',
+    fault: 'counts a change that the running scan will count again',
+    file: 'kv/items/prefix-sizes.ts',
+    find: 'shard < size.countedShards',
+    replace: 'shard >= 0',
+    test: QUOTA_COUNTS,
+  },
+  {
+    name: 'quota-count-survives-snapshot',
+    fault: 'keeps the counts of the store that a snapshot has replaced',
+    file: 'kv/state-machine.ts',
+    find: 'prefixSizes?.invalidate();',
+    replace: '',
+    test: QUOTA_COUNTS,
   },
 ];
