@@ -78,6 +78,18 @@ export function describeFileError(error: unknown, path: string): string {
 }
 
 /**
+ * Returns the remedy for a failed read of a hand-edited file, or null if the file is missing or its content is at fault.
+ */
+export function unreadableFileRemedy(error: unknown, path: string): string | null {
+  const explained = explainFileError(error);
+  if (explained === null || explained.code === 'FILE_MISSING' || explained.code === 'FILE_IN_THE_WAY') return null;
+  const [owner, user] = [tryStat(statSync, path)?.uid, process.getuid?.()];
+  if (explained.code !== 'FILE_ACCESS_DENIED' || owner === undefined || user === undefined || owner === user)
+    return explained.remedy;
+  return `Run raftkv as the file's owner, or change the owner as root: chown ${user} ${shellQuote(path)}`;
+}
+
+/**
  * Recovers the real error code where Node.js hides it. For example, `mkdir` reports ENOENT when it cannot create a
  * directory on a read-only file system.
  */

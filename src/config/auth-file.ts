@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { describeFileError } from '../base/file-errors.ts';
+import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { PASSWORD_BYTES_MAX, USER_BYTES_MAX } from '../memcached/login.ts';
 import { filePermissionWarnings } from './problems.ts';
 import { readTextFile } from './text-files.ts';
@@ -12,6 +12,8 @@ import { readTextFile } from './text-files.ts';
 /** A file with more entries is probably the wrong one. */
 const ENTRIES_MAX = 256;
 const LINE_END = /\r\n|\n|\r/;
+/** Such a line is a valid login, as in memcached, although its author probably meant to disable it. */
+const COMMENT_MARKER = /^\s*(?:#|;|\/\/)/;
 
 interface Credential {
   readonly user: string;
@@ -37,6 +39,10 @@ export function readAuthFile(path: string): AuthFile {
     if (password.trim() !== password)
       warnings.push(
         `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which counts as part of the password`,
+      );
+    if (COMMENT_MARKER.test(user))
+      warnings.push(
+        `authFile: line ${i + 1} of ${path} looks like a comment, but is a working login; to disable a user, delete the line`,
       );
     credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
@@ -73,7 +79,7 @@ function authFileError(path: string, problem: string, cause?: unknown): RaftkvEr
   return new RaftkvError(
     'AUTH_FILE_INVALID',
     `the authFile ${path} ${problem}`,
-    'Write one user:password per line, without comments.',
+    unreadableFileRemedy(cause, path) ?? 'Write one user:password per line, without comments.',
     cause,
   );
 }

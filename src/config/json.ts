@@ -26,38 +26,52 @@ type JsonPath = readonly (string | number)[];
 /** A string, a punctuation mark, a line break, or a number or keyword. */
 const JSON_TOKEN_PATTERN = /"(?:[^"\\]|\\.)*"|[{}[\],:\n]|[^\s{}[\],:"]+/g;
 
+interface Location {
+  readonly line: number;
+  children?: Map<string | number, Location>;
+}
+
 /** Finds the line of each value in valid JSON, and the names that `JSON.parse` would silently overwrite. */
 export function locateValues(text: string): { lineOf(path: JsonPath): number; readonly duplicates: JsonPath[] } {
-  const lines = new Map<string, number>();
+  let root: Location = { line: 1 };
   const duplicates: JsonPath[] = [];
-  const path: (string | number)[] = [];
+  /** The enclosing objects and arrays, each with the name or index of the value being read. */
+  const open: { readonly location: Location; key: string | number }[] = [];
+  const addValue = (location: Location, parent = open.at(-1)) => {
+    if (parent === undefined) root = location;
+    else if (open.length <= NESTING_DEPTH_MAX) {
+      parent.location.children ??= new Map();
+      if (parent.location.children.has(parent.key)) duplicates.push(open.map(({ key }) => key));
+      parent.location.children.set(parent.key, location);
+    }
+  };
   let line = 1;
   let previous = '';
   for (const [token] of text.matchAll(JSON_TOKEN_PATTERN)) {
-    const current = path.at(-1);
+    const current = open.at(-1);
     if (token === '\n') {
       line++;
       continue;
     }
-    if (token === '}' || token === ']') path.pop();
-    else if ((previous === '{' || previous === ',') && typeof current === 'string') {
-      path[path.length - 1] = JSON.parse(token);
-    } else if (token === ',') {
-      if (typeof current === 'number') path[path.length - 1] = current + 1;
+    if (token === '}' || token === ']') open.pop();
+    else if ((previous === '{' || previous === ',') && typeof current?.key === 'string')
+      current.key = JSON.parse(token);
+    else if (token === ',') {
+      if (typeof current?.key === 'number') current.key++;
     } else if (token !== ':') {
-      if (path.length <= NESTING_DEPTH_MAX) {
-        if (lines.has(JSON.stringify(path)) && !duplicates.some((outer) => outer.every((key, i) => key === path[i])))
-          duplicates.push([...path]);
-        lines.set(JSON.stringify(path), line);
-      }
-      if (token === '{' || token === '[') path.push(token === '{' ? '' : 0);
+      const location = { line };
+      addValue(location);
+      if (token === '{' || token === '[') open.push({ location, key: token === '{' ? '' : 0 });
     }
     previous = token;
   }
-  /** A value that is missing is reported at the line of its parent. */
-  const lineOf = (at: JsonPath): number =>
-    lines.get(JSON.stringify(at)) ?? (at.length === 0 ? 1 : lineOf(at.slice(0, -1)));
-  return { lineOf, duplicates };
+  return { lineOf: (path) => lineWithin(root, path), duplicates };
+}
+
+/** A value that is missing is reported at the line of its parent. */
+function lineWithin(location: Location, [key, ...rest]: JsonPath): number {
+  const child = key === undefined ? undefined : location.children?.get(key);
+  return child === undefined ? location.line : lineWithin(child, rest);
 }
 
 interface SyntaxProblem {

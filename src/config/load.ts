@@ -1,9 +1,9 @@
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
 import { closestMatch, isError, RaftkvError } from '../base/errors.ts';
-import { describeFileError } from '../base/file-errors.ts';
+import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import type { ClusterConfig } from './cluster-config.ts';
-import { parseJson } from './json.ts';
+import { locateValues, parseJson } from './json.ts';
 import {
   crossFieldProblems,
   crossFieldWarnings,
@@ -53,7 +53,8 @@ export interface LoadedConfig {
 /** @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID */
 export function loadConfig({ file, environment, flags = {} }: LoadOptions): LoadedConfig {
   const path = resolve(file);
-  const raw = parseJson(readConfigFile(path, file), file);
+  const text = readConfigFile(path, file);
+  const raw = parseJson(text, file);
   // `$schema` is only for editors, and is not a setting.
   if (isRecord(raw)) delete raw['$schema'];
   const fromEnvironment = readEnvironment(environment);
@@ -73,7 +74,16 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
     resolve(origins.has(field) ? process.cwd() : dirname(path), value);
   const config = checkConfig(raw, file, origins, resolvePath);
   const usageWarnings = fromEnvironment.warnings;
-  return { config, file: path, warnings: [...usageWarnings, ...crossFieldWarnings(config)], usageWarnings };
+  const warnings = [...usageWarnings, ...duplicateWarnings(text, file), ...crossFieldWarnings(config)];
+  return { config, file: path, warnings, usageWarnings };
+}
+
+/** These are not errors, because released versions start with such a file. */
+function duplicateWarnings(text: string, file: string): string[] {
+  const { duplicates, lineOf } = locateValues(text);
+  const describe = (field: Problem['path']) =>
+    `${formatPath(field)}: appears more than once in ${file}; only the value in line ${lineOf(field)} is used`;
+  return [...new Set(duplicates.map(describe))];
 }
 
 /**
@@ -137,7 +147,8 @@ function readConfigFile(path: string, displayName: string): string {
       );
     }
     const reason = code === 'EISDIR' ? 'it is a directory' : describeFileError(cause, path);
-    throw new RaftkvError('CONFIG_INVALID', `${displayName} cannot be read: ${reason}`, 'Pass a readable file.', cause);
+    const remedy = unreadableFileRemedy(cause, path) ?? 'Pass a readable file.';
+    throw new RaftkvError('CONFIG_INVALID', `${displayName} cannot be read: ${reason}`, remedy, cause);
   }
 }
 

@@ -10,10 +10,11 @@ import { readTextFile } from './text-files.ts';
 const PEM_BLOCK_PATTERN = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g;
 /**
  * Matches a leftover BEGIN or END line, or a full line of base64. Deliberately narrow, because comments may contain
- * banners, rulers and fingerprints.
+ * banners, rulers and fingerprints. It must not rescan a run of dashes or blank lines from each position, or a wrong
+ * file would block the node for minutes.
  */
 const PEM_BLOCK_FRAGMENT_PATTERN =
-  /-{2,}\s*(?:BEGIN|END)[A-Z0-9 ]*(?:CERTIFICATE|KEY)\b|^\s*(?=\S*[a-z])(?=\S*[A-Z])[A-Za-z0-9+/]{60,}\s*$/m;
+  /--\s*(?:BEGIN|END)[A-Z0-9 ]*(?:CERTIFICATE|KEY)\b|^[^\S\r\n]*(?=\S*[a-z])(?=\S*[A-Z])[A-Za-z0-9+/]{60,}\s*$/m;
 const BASE64_LINE_PATTERN = /.{1,64}/g;
 
 /**

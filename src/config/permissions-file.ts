@@ -1,6 +1,6 @@
 import * as z from 'zod/mini';
 import { didYouMean, RaftkvError } from '../base/errors.ts';
-import { describeFileError } from '../base/file-errors.ts';
+import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { printable } from '../base/printable.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { locateValues, parseJson } from './json.ts';
@@ -18,6 +18,11 @@ export const ANONYMOUS = 'anonymous';
 
 /** Each quota adds time series to the metrics, and an entry to the node's status. */
 const QUOTAS_MAX = 1000;
+
+/** Describing each one would stall a node that is reloading the file, and could exhaust its memory. */
+const MISPLACED_VALUES_MAX = 1_000;
+/** For each kind of mistake. Suggesting names is slow, and more would flood the log. */
+const WARNINGS_MAX = 20;
 
 const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
 const USER_RULE = 'must be an object with read, write, flush or admin';
@@ -108,6 +113,10 @@ export function readPermissionsFile(
   const raw = parseJson(text, `the permissionsFile ${path}`);
   // `$schema` is only for editors.
   if (typeof raw === 'object' && raw !== null) Reflect.deleteProperty(raw, '$schema');
+  if (countMisplacedValues(raw) > MISPLACED_VALUES_MAX) {
+    const message = `the permissionsFile ${path} has more than ${MISPLACED_VALUES_MAX} values of the wrong type`;
+    throw new RaftkvError('CONFIG_INVALID', message, 'Each user must be an object, and each key prefix a string.');
+  }
   const { lineOf, duplicates } = locateValues(text);
   const throwIfAny = (problems: readonly Problem[]) => {
     if (problems.length === 0) return;
@@ -132,6 +141,17 @@ export function readPermissionsFile(
   };
 }
 
+/** Counts the users and quotas that are not objects, and the prefixes that are not strings. */
+function countMisplacedValues(raw: unknown): number {
+  const isObject = (value: unknown) => typeof value === 'object' && value !== null;
+  const valuesOf = (value: unknown): unknown[] => (isObject(value) ? Object.values(value) : []);
+  const entries = valuesOf(raw).flatMap(valuesOf);
+  const prefixes = entries.flatMap(valuesOf).flatMap(valuesOf);
+  return (
+    entries.filter((entry) => !isObject(entry)).length + prefixes.filter((prefix) => typeof prefix !== 'string').length
+  );
+}
+
 function knownFieldsAt([section]: Problem['path']): string[] {
   if (section === undefined) return Object.keys(permissionsSchema.shape);
   return Object.keys((section === 'quotas' ? quotaSchema : userSchema).shape);
@@ -148,7 +168,8 @@ function readText(path: string): string {
     return readTextFile(path);
   } catch (cause) {
     const message = `the permissionsFile ${path} cannot be read: ${describeFileError(cause, path)}`;
-    throw new RaftkvError('CONFIG_INVALID', message, 'Create the file, or correct permissionsFile.', cause);
+    const remedy = unreadableFileRemedy(cause, path) ?? 'Create the file, or correct permissionsFile.';
+    throw new RaftkvError('CONFIG_INVALID', message, remedy, cause);
   }
 }
 
@@ -183,10 +204,22 @@ function likelyMistakes(users: ReadonlyMap<string, UserEntry>, logins: readonly 
     [...read, ...write].filter((prefix) => prefix.endsWith('*')).map((prefix) => ({ name, prefix })),
   );
   return [
-    ...unlisted.map((name) => `user ${name} of authFile is not listed, and so has no permissions`),
-    ...unknown.map((name) => `user ${name} is not in authFile, and so cannot log in${didYouMean(name, unlisted)}`),
-    ...patterns.map(({ name, prefix }) => `the * in prefix "${prefix}" of user ${name} is not a wildcard; remove it`),
+    ...describeFirst(unlisted, (name) => `user ${name} of authFile is not listed, and so has no permissions`),
+    ...describeFirst(
+      unknown,
+      (name) => `user ${name} is not in authFile, and so cannot log in${didYouMean(name, unlisted)}`,
+    ),
+    ...describeFirst(
+      patterns,
+      ({ name, prefix }) => `the * in prefix "${prefix}" of user ${name} is not a wildcard; remove it`,
+    ),
   ];
+}
+
+function describeFirst<T>(mistakes: readonly T[], describe: (mistake: T) => string): string[] {
+  const warnings = mistakes.slice(0, WARNINGS_MAX).map(describe);
+  const omitted = mistakes.length - warnings.length;
+  return omitted === 0 ? warnings : [...warnings, `… and ${omitted} more like the previous warning`];
 }
 
 function quotaProblems(quotas: ReadonlyMap<string, QuotaEntry>): Problem[] {

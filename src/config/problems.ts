@@ -24,13 +24,22 @@ export function validateAgainstSchema(
   raw: unknown,
   knownFieldsAt: (path: Problem['path']) => string[],
 ): Problem[] {
-  const result = schema.safeParse(raw, { reportInput: true });
+  let result: ReturnType<typeof schema.safeParse>;
+  try {
+    result = schema.safeParse(raw, { reportInput: true });
+  } catch (error) {
+    // Zod passes its issues as arguments, which overflows the stack if there are very many.
+    if (!(error instanceof RangeError)) throw error;
+    return [{ path: [], message: 'has too many invalid values to list' }];
+  }
   if (result.success) return [];
-  return result.error.issues.flatMap((issue): Problem[] => {
+  return result.error.issues.flatMap((issue, index): Problem[] => {
     const path = issue.path.map((key) => (typeof key === 'number' ? key : String(key)));
     if (issue.code === 'unrecognized_keys') {
       const known = knownFieldsAt(path);
-      return issue.keys.map((key) => ({ path: [...path, key], message: `is unknown${didYouMean(key, known)}` }));
+      // Suggestions are slow, so they are only computed for the problems that can be shown.
+      const suggest = (key: string, i: number) => (index + i < PROBLEMS_SHOWN_MAX ? didYouMean(key, known) : '');
+      return issue.keys.map((key, i) => ({ path: [...path, key], message: `is unknown${suggest(key, i)}` }));
     }
     if (issue.input === undefined) return [{ path, message: `is missing; it ${issue.message}` }];
     return [{ path, message: `${issue.message}, not ${previewValue(issue.input)}` }];

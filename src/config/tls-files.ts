@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
-import { describeFileError } from '../base/file-errors.ts';
+import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { parseCertificates, readPem } from './pem.ts';
@@ -197,7 +197,8 @@ function tlsFileError(file: string, problem: string, cause?: unknown): RaftkvErr
   return new RaftkvError(
     'TLS_INVALID',
     `${file} ${problem}`,
-    'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/guides/security.md says what your own must contain.',
+    unreadableFileRemedy(cause, file) ??
+      'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/guides/security.md says what your own must contain.',
     cause,
   );
 }

@@ -1,13 +1,11 @@
-import { stat } from 'node:fs/promises';
-import { type Clock, repeat } from '../base/clock.ts';
-import { RaftkvError } from '../base/errors.ts';
-import type { Logger } from '../base/logger.ts';
+import { repeat } from '../base/clock.ts';
 import type { PortTlsOptions, TlsIdentity } from '../base/tls.ts';
 import { readAuthFile } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
 import { type Credential, type Credentials, createCredentials } from '../server/access/credentials.ts';
+import { type FileLoader, type LoaderOptions, loadFiles } from './file-loader.ts';
 
 /** Loads a node's certificates, passwords and permissions, and reloads them when their files change. */
 
@@ -25,6 +23,8 @@ export interface Secrets {
    * logged and changes nothing. Also warns once a day about certificates that expire soon.
    */
   watch(replaceIdentity: (identity: TlsIdentity) => void): SecretsWatcher;
+  /** Describes the files whose latest reload failed, for the node's status. */
+  reloadWarnings(): string[];
 }
 
 interface SecretsWatcher {
@@ -33,23 +33,22 @@ interface SecretsWatcher {
   stop(): void;
 }
 
-export interface SecretsOptions {
-  readonly logger: Logger;
-  readonly clock: Clock;
-}
-
+/** Keeps a warning well below the length that peers accept in a sample. */
+const FAILURE_CHARACTERS_MAX = 1_000;
 const POLL_INTERVAL_MS = 1_000;
 const DAY_MS = 24 * 3600 * 1000;
 
 /** @throws RaftkvError AUTH_FILE_INVALID, CONFIG_INVALID, TLS_INVALID */
-export async function loadSecrets(config: Config, nodeId: number, options: SecretsOptions): Promise<Secrets> {
+export async function loadSecrets(config: Config, nodeId: number, options: LoaderOptions): Promise<Secrets> {
   const { logger, clock } = options;
   const { authFile, tls } = config;
-  const users = authFile === undefined ? null : await loadUsers(authFile, config, logger);
+  const users = authFile === undefined ? null : await loadUsers(authFile, config, options);
   const identity = tls === undefined ? null : await loadIdentity(tls, config, nodeId, options);
   return {
     credentials: users?.credentials ?? null,
     tls: tlsByPort(tls, identity?.content ?? null),
+    reloadWarnings: () =>
+      [...(users?.loaders ?? []), identity].flatMap((loader) => reloadWarning(nodeId, loader?.failure() ?? '')),
     watch(replaceIdentity) {
       const refresh = async (isForced: boolean) => {
         await users?.refresh(isForced);
@@ -71,28 +70,38 @@ export async function loadSecrets(config: Config, nodeId: number, options: Secre
   };
 }
 
+/** Only the first line is reported, because the others name users and prefixes, which monitoring must not see. */
+function reloadWarning(nodeId: number, failure: string): string[] {
+  const [summary = ''] = failure.slice(0, FAILURE_CHARACTERS_MAX).split('\n');
+  return summary === ''
+    ? []
+    : [`node ${nodeId} failed to reload a file and uses its previous version: ${summary}; see the node's log`];
+}
+
 /**
  * The two files are reloaded independently, so that an invalid permissions file cannot keep a removed password valid.
  * The permissions are validated against the passwords, so they are also reloaded whenever those are.
  */
-async function loadUsers(authFile: string, config: Config, logger: Logger) {
+async function loadUsers(authFile: string, config: Config, options: LoaderOptions) {
+  const { logger } = options;
   const { permissionsFile } = config;
   const logWarnings = <T extends { readonly warnings: readonly string[] }>(file: T): T => {
     for (const warning of file.warnings) logger.warn({}, warning);
     return file;
   };
-  const passwordsLoader = await loadFiles([authFile], logger, () => logWarnings(readAuthFile(authFile)).credentials);
+  const passwordsLoader = await loadFiles([authFile], options, () => logWarnings(readAuthFile(authFile)).credentials);
   let entries: readonly Credential[] = passwordsLoader.content;
   const permissionsLoader =
     permissionsFile === undefined
       ? null
-      : await loadFiles([permissionsFile], logger, () => {
+      : await loadFiles([permissionsFile], options, () => {
           return logWarnings(readPermissionsFile(permissionsFile, entries, config)).permissions;
         });
   let permissions = permissionsLoader?.content ?? null;
   const credentials = createCredentials(entries, permissions);
   return {
     credentials,
+    loaders: [passwordsLoader, permissionsLoader],
     async refresh(isForced: boolean): Promise<void> {
       const newEntries = await passwordsLoader.refresh(isForced);
       entries = newEntries ?? entries;
@@ -105,59 +114,11 @@ async function loadUsers(authFile: string, config: Config, logger: Logger) {
   };
 }
 
-/** A group of files that are read together. */
-interface FileLoader<T> {
-  /** What the files contained at startup. */
-  readonly content: T;
-  /**
-   * Returns the new content if the files have changed and then stayed the same since the previous call, because a
-   * certificate and its key are not written at the same moment. Returns null otherwise, and if the files are invalid.
-   */
-  refresh(isForced: boolean): Promise<T | null>;
-}
-
-async function loadFiles<T>(files: readonly string[], logger: Logger, read: () => T): Promise<FileLoader<T>> {
-  // Taken before the files are read, so that a change in between is noticed.
-  let loadedVersion = await fileChangeFingerprint(files);
-  let previousVersion = loadedVersion;
-  return {
-    content: read(),
-    async refresh(isForced) {
-      const version = await fileChangeFingerprint(files);
-      const isDue = isForced || (version === previousVersion && version !== loadedVersion);
-      previousVersion = version;
-      if (!isDue) return null;
-      loadedVersion = version;
-      try {
-        return read();
-      } catch (error) {
-        if (!(error instanceof RaftkvError)) throw error;
-        const { code, remedy, message } = error;
-        logger.error({ code, remedy }, `${message}; keeping the previously loaded files`);
-        return null;
-      }
-    },
-  };
-}
-
-/**
- * Returns a string that changes whenever one of the files does, even if a symbolic link or a directory was replaced.
- * The files are examined one at a time, because each call to a hung file system blocks a thread that the log needs.
- */
-async function fileChangeFingerprint(files: readonly string[]): Promise<string> {
-  const versions: string[] = [];
-  for (const file of files) {
-    const stats = await stat(file).catch(() => null);
-    versions.push(`${stats?.ino} ${stats?.mtimeMs} ${stats?.size}`);
-  }
-  return versions.join();
-}
-
 async function loadIdentity(
   tls: TlsConfig,
   config: Config,
   nodeId: number,
-  { logger, clock }: SecretsOptions,
+  { logger, clock }: LoaderOptions,
 ): Promise<FileLoader<TlsIdentity> & { warnOfExpiry(): void }> {
   // Imported on demand, because loading node:tls would delay the start of nodes that do not use it.
   const { expiryWarnings, nodeTlsPaths, readNodeTls } = await import('../config/tls-files.ts');
@@ -165,7 +126,7 @@ async function loadIdentity(
   const warnOfExpiry = () => {
     for (const warning of expiryWarnings(certificates, clock.wallMs())) logger.warn({}, warning);
   };
-  const loader = await loadFiles(nodeTlsPaths(tls, nodeId), logger, () => {
+  const loader = await loadFiles(nodeTlsPaths(tls, nodeId), { logger, clock }, () => {
     const files = readNodeTls(tls, config, nodeId);
     certificates = files.certificates;
     for (const warning of files.warnings) logger.warn({}, warning);

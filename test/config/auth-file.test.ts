@@ -97,3 +97,12 @@ describe('the auth file', () => {
     expect(readAuthFile(file).warnings).toEqual([expect.stringContaining('chmod 600')]);
   });
 });
+
+describe('a line that looks like a comment', () => {
+  it.each(['#', ';', '//'])('remains a login, with a warning that does not quote it: %s', (marker) => {
+    const { credentials, warnings } = readAuthFile(write(`ada:#secret\n${marker}leaver:pw\n`));
+    expect(credentials[1]?.user).toBe(`${marker}leaver`);
+    expect(warnings.filter((text) => text.includes('working login'))).toEqual([expect.stringContaining('line 2')]);
+    expect(warnings.join()).not.toContain('leaver');
+  });
+});

@@ -433,3 +433,17 @@ describe('warnings', () => {
     ]);
   });
 });
+
+describe('a hand-edited configuration', () => {
+  it('gets a warning for a repeated field, whose last value is used', () => {
+    const { config, warnings } = load(
+      `{"flushEnabled": false,\n"flushEnabled": true,${JSON.stringify(valid).slice(1)}`,
+    );
+    expect(config.flushEnabled).toBe(true);
+    expect(warnings).toEqual([expect.stringMatching(/^flushEnabled: appears more than once .* line 2 is used/)]);
+  });
+
+  it('is reported as invalid, however many mistakes it has', { tags: 'long' }, () => {
+    expect(failure({ ...valid, nodes: Array(140_000).fill(1) }).code).toBe('CONFIG_INVALID');
+  });
+});

@@ -19,6 +19,10 @@ function read(content: string | Buffer): string {
 }
 
 describe('a PEM file', () => {
+  it.each(['-', '\n'])('is read without hanging if it ends in a long run of %j', (filler) => {
+    expect(read(one + filler.repeat(1_000_000))).toBe(one);
+  });
+
   it.each<[how: string, content: string | Buffer]>([
     ['as OpenSSL writes it', both],
     ['with a byte-order mark before each certificate', `\uFEFF${one}\uFEFF${two}`],

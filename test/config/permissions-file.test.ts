@@ -45,6 +45,28 @@ describe('the permissions file', () => {
     expect(reading).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
   });
 
+  const many = (count: number, text: (i: number) => string) => Array.from({ length: count }, (_, i) => text(i)).join();
+
+  it('is rejected with a short message, however many mistakes it has', { tags: 'long' }, () => {
+    for (const entries of [
+      `"a": { "read": [${many(400_000, () => '1')}] }`,
+      many(60_000, (i) => `"${i >> 1}":{}`),
+      many(90_000, (i) => `"${i}":1`),
+      `"a": ${'['.repeat(400_000)}${']'.repeat(400_000)}`,
+    ]) {
+      expect(() => read(`{ "users": { ${OPS}, ${entries} } }`)).toThrow(
+        expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.stringMatching(/^.{1,2000}$/s) }),
+      );
+    }
+  });
+
+  it('is accepted with a bounded number of warnings, however large it is', { tags: 'long' }, () => {
+    const entry = `"${'n'.repeat(20_000)}": { "read": [${many(20_000, () => '"*"')}] }`;
+    const { warnings } = read(`{ "users": { ${OPS}, ${entry} } }`);
+    expect(warnings).toHaveLength(22);
+    expect(warnings.at(-1)).toContain('19980 more');
+  });
+
   it('does not quote a password that was given in place of the grants', () => {
     expect(() => read(`{ "users": { ${OPS}, "shop": "hunter2" } }`)).toThrow(
       /users\.shop: must be an object with read, write, flush or admin$/,

@@ -6,7 +6,8 @@ import type { Logger } from '../../src/base/logger.ts';
 import { nodeUri } from '../../src/base/node-names.ts';
 import type { TlsIdentity } from '../../src/base/tls.ts';
 import type { Config, TlsConfig } from '../../src/config/schema.ts';
-import { loadSecrets, type SecretsOptions } from '../../src/node/secrets.ts';
+import type { LoaderOptions } from '../../src/node/file-loader.ts';
+import { loadSecrets } from '../../src/node/secrets.ts';
 import { fakeConfig } from '../cli/fake-cluster.ts';
 import { newAuthority } from '../support/certificates.ts';
 import { createManualClock } from '../support/manual-clock.ts';
@@ -22,7 +23,7 @@ let logged: { level: string; message: string }[];
 const record = (level: string) => (_fields: object, message: string) => void logged.push({ level, message });
 const logger: Logger = { debug: record('debug'), info: record('info'), warn: record('warn'), error: record('error') };
 let manual: ReturnType<typeof createManualClock>;
-let options: SecretsOptions;
+let options: LoaderOptions;
 beforeEach(() => {
   logged = [];
   manual = createManualClock();
