@@ -16,6 +16,8 @@ export function addCliCommand(program: Command): void {
     .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
     .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)
+    .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)
+    .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
     .examples(`
   $ raftkv cli                                     start an interactive shell
@@ -23,6 +25,7 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli get a
   $ raftkv cli set photo --file cat.jpg
   $ raftkv cli get photo > copy.jpg                write only the raw value
+  $ raftkv cli delete --prefix batch:
   $ raftkv cli watch                               stream the writes of all clients
   $ raftkv cli help set
 

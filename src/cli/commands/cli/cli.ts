@@ -1,14 +1,29 @@
 import { readFileSync } from 'node:fs';
+import { isatty } from 'node:tty';
 import { systemClock, systemRandom } from '../../../base/clock.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { assembleClient } from '../../../client/client.ts';
+import type { Config } from '../../../config/schema.ts';
+import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { createVerifyingDial, verifyCluster } from '../../admin/cluster-check.ts';
-import { EXIT_FAILURE, EXIT_OK, print, printBytes, printError, rethrowWithRemedy } from '../../terminal/output.ts';
+import { newestStatus } from '../../admin/members.ts';
+import { fetchAllStatuses } from '../../admin/node-status.ts';
+import {
+  EXIT_FAILURE,
+  EXIT_OK,
+  print,
+  printBytes,
+  printError,
+  rethrowWithRemedy,
+  UsageError,
+} from '../../terminal/output.ts';
+import { promptForLine } from '../../terminal/prompt.ts';
+import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
 import { listKeys } from './keys.ts';
-import { runLines, runShell } from './shell.ts';
+import { type Ask, runLines, runShell } from './shell.ts';
 import {
   describeCommands,
   runStoreCommand,
@@ -30,6 +45,8 @@ export interface CliOptions {
   readonly ttl?: number;
   readonly keepTtl?: boolean;
   readonly keyBase64?: boolean;
+  readonly prefix?: boolean;
+  readonly yes?: boolean;
   readonly file?: string;
 }
 
@@ -44,6 +61,8 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
     print(`${describeCommands(words[1])}\n`);
     return EXIT_OK;
   }
+  if (words.length === 0 && (options.prefix || options.yes))
+    throw new UsageError('--prefix and --yes belong to a command: delete --prefix <prefix> --yes');
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
@@ -53,14 +72,24 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   });
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);
-  const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal) =>
-    runAndPrint({ client, base64Items, keys, transaction, signal }, request, options.json, valueSuffix);
+  const target = {
+    nodes,
+    cluster: config.cluster,
+    configFile: options.config,
+    readClusterTimeMs: () => readClusterTimeMs(config),
+  };
+  const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
+    const remove = (prefix: string) => deletePrefix({ ...target, prefix, signal, confirm: confirmation(request, ask) });
+    const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
+    return runAndPrint(context, request, options.json, valueSuffix);
+  };
   const onFailure = async (line: string) => {
     if (await transaction.handleFailedLine(line))
       printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
   };
   const run = async () => {
-    if (words.length > 0) return runWith('')(buildRequest(words, options), new AbortController().signal);
+    const ask = isatty(STANDARD_INPUT) ? promptForLine : undefined;
+    if (words.length > 0) return runWith('')(buildRequest(words, options), new AbortController().signal, ask);
     const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);
   };
@@ -75,12 +104,26 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   }
 }
 
+function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeletion['confirm'] {
+  if (yes) return async () => true;
+  if (ask === undefined) return null;
+  return async (question) => /^\s*y(es)?\s*$/i.test((await ask(`${question} [y/N] `)) ?? '');
+}
+
+/** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */
+async function readClusterTimeMs(config: Config): Promise<number | undefined> {
+  const access = await loadOperatorAccess(config).catch(() => null);
+  return access === null ? undefined : newestStatus(await fetchAllStatuses(access, config.nodes))?.clusterTimeMs;
+}
+
 /** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
-function buildRequest(words: readonly string[], { ttl, keepTtl, keyBase64, file }: CliOptions): StoreRequest {
+function buildRequest(words: readonly string[], options: CliOptions): StoreRequest {
+  const { ttl, keepTtl, keyBase64, prefix, yes, file } = options;
+  const flags = { ttlSeconds: ttl, keepTtl, keyBase64, prefix, yes };
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
-  if (file === undefined && !isFromStdin) return { words, ttlSeconds: ttl, keepTtl, keyBase64 };
+  if (file === undefined && !isFromStdin) return { words, ...flags };
   const fileValue = readFileSync(file === undefined || file === '-' ? STANDARD_INPUT : file);
-  return { words: isFromStdin ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, keyBase64, fileValue };
+  return { words: isFromStdin ? words.slice(0, -1) : words, ...flags, fileValue };
 }
 
 /** Runs one command and prints its result. `valueSuffix` is appended to a raw value when stdout is not a terminal. */

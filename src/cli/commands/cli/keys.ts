@@ -76,7 +76,7 @@ async function dumpKeys(server: TextConnection, prefix: string): Promise<string[
 }
 
 /** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
-function formatKey(key: string): string {
+export function formatKey(key: string): string {
   const bytes = Buffer.from(key, 'latin1');
   return isUtf8(bytes) ? quoteWordIfNeeded(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
 }

@@ -7,11 +7,14 @@ import { parseRequest, readWords, type StoreRequest } from './words.ts';
 
 /** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
 
+/** Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. */
+export type Ask = (prompt: string) => Promise<string | null>;
+
 /** The callbacks and settings that the shell needs from `raftkv cli`. */
 export interface ShellContext {
   readonly cluster: string;
-  /** Runs one command and returns its exit code. */
-  run(request: StoreRequest, signal: AbortSignal): Promise<number>;
+  /** Runs one command and returns its exit code. `ask` is absent without a terminal. */
+  run(request: StoreRequest, signal: AbortSignal, ask?: Ask): Promise<number>;
   /** Called after a line has failed and its error has been printed. */
   onFailure?(line: string): Promise<void>;
   /** Lists the keys that start with `prefix`, quoted for the shell. May stop early after more than `countMax`. */
@@ -64,10 +67,8 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
     prompt();
   });
-  let isClosed = false;
-  shell.once('close', () => {
-    isClosed = true;
-  });
+  const closed = new AbortController();
+  shell.once('close', () => closed.abort());
   terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
   prompt();
   for await (const line of shell) {
@@ -80,20 +81,28 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
     pendingInput = readWords(text) === null ? text : '';
     if (pendingInput === '') {
       running = new AbortController();
-      await runText(text, context, running.signal);
+      const signal = AbortSignal.any([running.signal, closed.signal]);
+      await runText(text, context, running.signal, (question) =>
+        shell.question(question, { signal }).catch(() => null),
+      );
       running = null;
     }
-    if (!isClosed) prompt();
+    if (!closed.signal.aborted) prompt();
   }
   // Ctrl-D leaves the cursor on the prompt line.
   terminal.output.write('\n');
   return EXIT_OK;
 }
 
-async function runText(text: string, { run, onFailure }: ShellContext, signal: AbortSignal): Promise<number> {
+async function runText(
+  text: string,
+  { run, onFailure }: ShellContext,
+  signal: AbortSignal,
+  ask?: Ask,
+): Promise<number> {
   try {
     const request = parseRequest(text);
-    return request.words.length === 0 ? EXIT_OK : await run(request, signal);
+    return request.words.length === 0 ? EXIT_OK : await run(request, signal, ask);
   } catch (error) {
     printError(describeError(error));
     await onFailure?.(text);

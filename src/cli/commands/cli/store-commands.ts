@@ -3,6 +3,7 @@ import { didYouMean, previewValue } from '../../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { Base64Items } from '../../../client/client.ts';
+import { parsePrefix } from '../../admin/listing.ts';
 import { outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoteWordIfNeeded, type StoreRequest, unquoteWord } from './words.ts';
@@ -29,6 +30,8 @@ export interface StoreContext {
   readonly transaction: ShellTransaction;
   /** Lists the keys that start with `prefix`, quoted for the shell. */
   keys(prefix: string): Promise<string[]>;
+  /** Deletes the items whose keys start with a latin1 string (one character per byte), once the user confirms. */
+  deletePrefix(prefix: string): Promise<StoreResult>;
   /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
   show(result: Pick<StoreResult, 'text' | 'json'>): void;
   readonly signal: AbortSignal;
@@ -107,8 +110,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       ),
   },
   delete: {
-    usage: 'delete <key> [--key-base64]',
-    summary: 'remove an item',
+    usage: 'delete <key> [--prefix [--yes]] [--key-base64]',
+    summary: 'remove an item, or with --prefix all items whose keys start with the given one',
     example: 'delete a',
     isAllowedInTransaction: true,
     run: async ({ items }, [key]) =>
@@ -230,16 +233,18 @@ export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help
 
 /** Runs one command. @throws UsageError, or any RaftkvError from the client */
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
-  const { words, ttlSeconds, keepTtl = false, keyBase64 = false, fileValue } = request;
+  const { words, ttlSeconds, keepTtl = false, keyBase64 = false, prefix = false, yes = false, fileValue } = request;
   const [name = '', ...rest] = words;
   if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesTtl, takesKeepTtl, takesKeyBase64, takesFile } = parseUsage(command);
+  const { min, max, takesTtl, takesKeepTtl, takesKeyBase64, takesPrefix, takesFile } = parseUsage(command);
   const hasInvalidOption =
     (ttlSeconds !== undefined && !takesTtl) ||
     (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
     (keyBase64 && !takesKeyBase64) ||
+    (prefix && !takesPrefix) ||
+    (yes && !prefix) ||
     (fileValue !== undefined && !takesFile);
   if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
   const { transaction, client } = context;
@@ -247,13 +252,21 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
     throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
   if (transaction.items !== null && !command.isAllowedInTransaction)
     throw new UsageError(`${name} is not allowed in a transaction`);
-  if (keyBase64 && transaction.items !== null) throw new UsageError('--key-base64 is not allowed in a transaction');
+  if ((prefix || keyBase64) && transaction.items !== null)
+    throw new UsageError(`${prefix ? '--prefix' : '--key-base64'} is not allowed in a transaction`);
   if (keyBase64) rest.forEach(checkBase64Key);
+  if (prefix) return context.deletePrefix(parsePrefixToDelete(argumentText(rest[0]), keyBase64));
   const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
   return command.run({ ...context, items }, args, {
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
+}
+
+function parsePrefixToDelete(text: string, isBase64: boolean): string {
+  // An unset shell variable must not empty the store.
+  if (text === '') throw new UsageError('the prefix is empty, and would match every key');
+  return isBase64 ? Buffer.from(text, 'base64').toString('latin1') : parsePrefix(text);
 }
 
 function checkBase64Key(key: string): void {
@@ -270,6 +283,7 @@ function parseUsage({ usage }: StoreCommand) {
     takesTtl: usage.includes('--ttl'),
     takesKeepTtl: usage.includes('--keep-ttl'),
     takesKeyBase64: usage.includes('--key-base64'),
+    takesPrefix: usage.includes('--prefix'),
     takesFile: words.includes('<value>'),
   };
 }

@@ -16,6 +16,10 @@ export interface StoreRequest {
   readonly keepTtl?: boolean | undefined;
   /** `--key-base64`. */
   readonly keyBase64?: boolean | undefined;
+  /** `--prefix`: the key is a prefix. */
+  readonly prefix?: boolean | undefined;
+  /** `--yes`. */
+  readonly yes?: boolean | undefined;
   /** `--file`: the file's contents, used as the value. */
   readonly fileValue?: Buffer | undefined;
 }
@@ -98,12 +102,15 @@ export function parseRequest(text: string): StoreRequest {
       file: { type: 'string' },
       'keep-ttl': { type: 'boolean' },
       'key-base64': { type: 'boolean' },
+      prefix: { type: 'boolean' },
+      yes: { type: 'boolean' },
     } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = values.ttl === undefined ? undefined : parseId(values.ttl);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = values.file === undefined ? undefined : readFileSync(values.file);
-    return { words: positionals, ttlSeconds, keepTtl: values['keep-ttl'], keyBase64: values['key-base64'], fileValue };
+    const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, yes } = values;
+    return { words: positionals, ttlSeconds, keepTtl, keyBase64, prefix, yes, fileValue };
   } catch (error) {
     if (error instanceof InvalidArgumentError) throw new UsageError(`--ttl: ${error.message}`);
     if (error instanceof TypeError) throw new UsageError(error.message);

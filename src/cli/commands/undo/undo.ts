@@ -10,6 +10,7 @@ import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkEmptySelectors, describeSelection, selectionOf } from '../../history/selection.ts';
+import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
 import {
   describeError,
   EXIT_FAILURE,
@@ -20,7 +21,6 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
-import { type PlanningOptions, rerunCommand, revertCommand } from './next-commands.ts';
 import { describePlan } from './overview.ts';
 import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
@@ -114,13 +114,9 @@ const NO_SESSION_WARNING =
 async function apply({ options, plan, nodes, values, itemBytesMax }: PlannedUndo): Promise<ApplyResult> {
   const outcomes: Outcomes = new Map();
   const sessions = new Set<number | null>();
-  // Without a session, a transaction resent after a failover would conflict with its own first attempt. The protocol
-  // names a session CLUSTER-ID, and the log records the id.
-  const sender = connectNodes(nodes, (name) => sessions.add(name === '' ? null : Number(name.split('-').at(-1))));
-  const revert = () => {
-    const ids = [...sessions].filter((id) => id !== null);
-    return ids.length === 0 || sessions.has(null) ? null : revertCommand(options, plan, ids);
-  };
+  // Without a session, a transaction resent after a failover would conflict with its own first attempt.
+  const sender = connectNodes(nodes, (name) => sessions.add(sessionIdOf(name)));
+  const revert = () => revertCommand(options, plan.present.timeMs, sessions);
   const progress = createDelayedProgressLine();
   const onOutcome: ApplyJob['onOutcome'] = (group, outcome) => {
     outcomes.set(group, outcome);

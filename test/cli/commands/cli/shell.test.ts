@@ -74,6 +74,31 @@ describe('the interactive shell', () => {
   });
 });
 
+describe('a question at the prompt', () => {
+  it('receives the next line, or null after Ctrl-C and Ctrl-D', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'raftkv-question-'));
+    vi.stubEnv('XDG_STATE_HOME', folder);
+    onTestFinished(() => {
+      vi.unstubAllEnvs();
+      rmSync(folder, { recursive: true });
+    });
+    const [input, output] = [new PassThrough(), new PassThrough().resume()];
+    const answers: unknown[] = [];
+    const run: ShellContext['run'] = async ({ words }, _signal, ask) => answers.push([...words, await ask?.('Sure? ')]);
+    const ended = runShell({ cluster: 'c', keys, run }, { input, output });
+    for (const text of ['a\r', 'y\r', 'b\r', 'y\x03', 'c\r', '\x04']) {
+      input.write(text);
+      await turn();
+    }
+    await ended;
+    expect(answers).toEqual([
+      ['a', 'y'],
+      ['b', null],
+      ['c', null],
+    ]);
+  });
+});
+
 describe('tab completion', () => {
   it('completes commands and quoted keys', async () => {
     expect(await completeLine('de', keys)).toEqual([['delete ', 'decr '], 'de']);

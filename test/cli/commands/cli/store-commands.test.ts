@@ -40,6 +40,7 @@ async function newStore() {
         ],
         prefix,
       ),
+    deletePrefix: () => Promise.reject(new Error('unexpected prefix deletion')),
     show() {},
     signal: AbortSignal.abort(),
   };

@@ -1,12 +1,12 @@
 import { resolve } from 'node:path';
-import { shellQuote } from '../../../base/errors.ts';
-import { printable } from '../../../base/printable.ts';
-import { formatTime } from '../../../replay/times.ts';
-import type { Plan } from '../../../undo/plan.ts';
-import type { ArchiveOptions } from '../../history/locate.ts';
-import type { SelectionOptions } from '../../history/selection.ts';
+import { shellQuote } from '../../base/errors.ts';
+import { printable } from '../../base/printable.ts';
+import { formatTime } from '../../replay/times.ts';
+import type { Plan } from '../../undo/plan.ts';
+import type { ArchiveOptions } from './locate.ts';
+import type { SelectionOptions } from './selection.ts';
 
-/** Builds the commands that `raftkv undo` prints for the user to copy. They work from any directory and time zone. */
+/** Builds the `raftkv undo` commands that are printed for users to copy. They work from any directory and time zone. */
 
 export interface PlanningOptions extends SelectionOptions, ArchiveOptions {
   readonly force: boolean;
@@ -41,10 +41,23 @@ function isSelectedByIdsAlone({ change, since, until, lastEntry }: SelectionOpti
 /**
  * Returns the command that reverts the writes made in `sessions`. Unlike a user or a time span, a client session is
  * shared with nobody, and it also covers writes whose responses were lost.
+ * Returns null unless all writes were made in a session.
+ * @param sinceMs the cluster time before the first write, if it is known
  */
-export function revertCommand(source: ArchiveOptions, { present }: Plan, sessions: readonly number[]): string {
+export function revertCommand(
+  source: ArchiveOptions,
+  sinceMs: number | undefined,
+  sessions: ReadonlySet<number | null>,
+): string | null {
+  if (sessions.size === 0 || sessions.has(null)) return null;
   // With --since, a history that has lost the first writes is an error, instead of a partial revert.
-  return formatCommand(source, { session: sessions, since: formatTime(present.timeMs) });
+  const since = sinceMs === undefined ? undefined : formatTime(sinceMs);
+  return formatCommand(source, { session: [...sessions].filter((id) => id !== null), since });
+}
+
+/** The protocol names a session CLUSTER-ID, and the log records the id. An empty name means that there is no session. */
+export function sessionIdOf(name: string): number | null {
+  return name === '' ? null : Number(name.split('-').at(-1));
 }
 
 type OptionValue = string | number | boolean | undefined;

@@ -1,0 +1,122 @@
+import { settleAll } from '../../../base/abort.ts';
+import { bytesText, countText } from '../../../base/format.ts';
+import type { Sender } from '../../../client/nodes/failover.ts';
+import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
+import { base64Key } from '../../../memcached/encoding.ts';
+import { replyError, withAnyNode } from '../../admin/any-node.ts';
+import { connectNodes, runBulkWrite } from '../../admin/bulk-write.ts';
+import { listPage, MORE_PAGES, parseListingLine } from '../../admin/listing.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
+import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
+import { describeError, formatCountWithNoun, printError, printWildcardHint } from '../../terminal/output.ts';
+import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
+import { formatKey } from './keys.ts';
+import type { StoreResult } from './store-commands.ts';
+
+/**
+ * `delete --prefix`: counts the items, asks for confirmation, and deletes them one page at a time. The deletes use a
+ * client session of their own, so that `raftkv undo` can select exactly them.
+ */
+
+export interface PrefixDeletion {
+  /** A latin1 string (one character per byte), not empty. */
+  readonly prefix: string;
+  readonly nodes: readonly ServerAccess[];
+  readonly cluster: string;
+  readonly configFile: string;
+  /** Returns undefined if this user cannot find out. */
+  readClusterTimeMs(): Promise<number | undefined>;
+  /** Null if there is no terminal to ask on. */
+  readonly confirm: ((question: string) => Promise<boolean>) | null;
+  readonly signal: AbortSignal;
+}
+
+interface Matches {
+  items: number;
+  bytes: number;
+  lastKey: string;
+}
+
+const DENIED_REMEDY = 'Pass a prefix that this user may write, or connect as another user.';
+const LIST_LAST_LINE_PATTERN = /^EN/;
+
+/** @throws RaftkvError see `withAnyNode`, but only before anything is deleted */
+export async function deletePrefix(job: PrefixDeletion): Promise<StoreResult> {
+  const { prefix, cluster, confirm, signal } = job;
+  const matches = await countMatches(job);
+  const unchanged = (text: string): StoreResult => {
+    return { text, json: { done: false, matched: matches.items, deleted: 0, undoCommand: null }, isSuccess: false };
+  };
+  if (signal.aborted) return unchanged('nothing was deleted');
+  if (matches.items === 0) {
+    printWildcardHint(prefix);
+    return unchanged('not found');
+  }
+  const amount = `${formatCountWithNoun(matches.items, 'item')} (${bytesText(matches.bytes)})`;
+  printError(`Cluster ${cluster} has ${amount} with the prefix ${formatKey(prefix)}`);
+  if (confirm === null) return unchanged('nothing was deleted; pass --yes to confirm');
+  if (!(await confirm('Delete all items with this prefix?'))) return unchanged('nothing was deleted');
+  const { deleted, problem, undoCommand } = await deleteMatches(job, matches);
+  if (problem !== '') printError(problem);
+  const undo = undoCommand === null ? '' : `; to undo this, run:\n  ${undoCommand}`;
+  return {
+    text: `deleted ${formatCountWithNoun(deleted, 'item')}${deleted === 0 ? '' : undo}`,
+    json: { done: problem === '', matched: matches.items, deleted, undoCommand },
+    isSuccess: problem === '',
+  };
+}
+
+/** Unlike the deletion, which waits for a node to restart, this fails quickly if the cluster is down. */
+async function countMatches({ nodes, prefix, signal }: PrefixDeletion): Promise<Matches> {
+  const matches = { items: 0, bytes: 0, lastKey: '' };
+  const progress = createDelayedProgressLine();
+  await withAnyNode(nodes, async (server) => {
+    for (let lastLine = MORE_PAGES; lastLine !== 'EN' && !signal.aborted; ) {
+      if (lastLine !== MORE_PAGES) throw replyError(lastLine, DENIED_REMEDY);
+      lastLine = await listPage(server, prefix, matches.lastKey, 's', ({ key, valueBytes }) => {
+        matches.items++;
+        matches.bytes += key.length + valueBytes + STORE_OVERHEAD_BYTES_PER_ITEM;
+        matches.lastKey = key;
+      });
+      progress.show('count', `counting: ${formatCountWithNoun(matches.items, 'item')}`);
+    }
+  }).finally(progress.end);
+  return matches;
+}
+
+/** The returned `problem` says why items remain, and is empty if none do. */
+async function deleteMatches(job: PrefixDeletion, { items, lastKey }: Matches) {
+  const sinceMs = await job.readClusterTimeMs();
+  const sessions = new Set<number | null>();
+  const sender = connectNodes(job.nodes, (name) => sessions.add(sessionIdOf(name)));
+  const progress = createDelayedProgressLine();
+  let deleted = 0;
+  const deleteKey = async (key: string) => {
+    const { line } = await sender.send([], Buffer.from(`md ${base64Key(key)} b\r\n`), 'once');
+    if (line === 'HD') deleted++;
+  };
+  const problem = await runBulkWrite(async (interrupted) => {
+    // Stopping at the last counted key avoids chasing an application that keeps appending keys.
+    for (let after = ''; after < lastKey; ) {
+      if (interrupted.aborted || job.signal.aborted) return 'Interrupted. Run the command again to delete the rest.';
+      const keys = await nextKeys(sender, job.prefix, after);
+      await settleAll(keys.filter((key) => key <= lastKey).map(deleteKey));
+      after = keys.at(-1) ?? lastKey;
+      progress.show('delete', `deleting: ${countText(deleted)} of ${formatCountWithNoun(items, 'item')}`);
+    }
+    const remaining = await nextKeys(sender, job.prefix, '');
+    return remaining.length === 0 ? '' : 'New items have this prefix. Stop their writer, and run the command again.';
+  }).catch(describeError);
+  progress.end();
+  await sender.close();
+  return { deleted, problem, undoCommand: revertCommand({ config: job.configFile }, sinceMs, sessions) };
+}
+
+/** Returns the next page of keys, which is empty only at the end of the prefix. */
+async function nextKeys(sender: Sender, prefix: string, after: string): Promise<string[]> {
+  const request = Buffer.from(`list ${base64Key(prefix)} b${after === '' ? '' : ` A${base64Key(after)}`}\r\n`);
+  for (;;) {
+    const { line, before = [] } = await sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
+    if (before.length > 0 || line !== MORE_PAGES) return before.map((item) => parseListingLine(item.line).key);
+  }
+}
