@@ -50,3 +50,14 @@ tests:
         eval_time: 71m
         exp_samples: [{ labels: '{alertname="RaftkvArchiveDamaged"}', value: 1 }]
       - { expr: 'count(ALERTS)', eval_time: 140m, exp_samples: [] }
+
+  - name: the job is named after the Kubernetes service
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv-archiver", instance="a"}', values: '1x10 0x20' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS)', eval_time: 5m, exp_samples: [] }
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RaftkvArchiverDown", severity="critical", job="raftkv-archiver"}', value: 1 }

@@ -1,13 +1,12 @@
 # Alert rules for `raftkv archive run`. See docs/guides/backup-and-restore.md, "Monitor the archiver".
 #
-# The rules expect a scrape job whose name starts with "archiver". A name that starts with "raftkv" would make the
-# rules in raftkv.rules.yml treat the archiver as a node.
+# The rules expect a scrape job named like "archiver" or "raftkv-archiver".
 groups:
   - name: raftkv-archive
     rules:
       # Also fires if the scrape job is missing, so that backups cannot stop silently.
       - alert: RaftkvArchiverDown
-        expr: up{job=~"archiver.*"} == 0 or absent(up{job=~"archiver.*"})
+        expr: up{job=~"(raftkv.*)?archiver.*"} == 0 or absent(up{job=~"(raftkv.*)?archiver.*"})
         for: 2m
         labels:
           severity: critical

@@ -186,3 +186,58 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv, instance: a }
             exp_annotations: { summary: 'The certificate of a expires in 1d 0h 0m 0s.' }
+
+  - name: the store and the connection table are full for a while
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'raftkv_requests_refused_total{job="raftkv", instance="a", reason="store_full"}', values: '0x10 9x50' }
+      - { series: 'raftkv_requests_refused_total{job="raftkv", instance="a", reason="login"}', values: '0+1x60' }
+      - { series: 'raftkv_client_connections_rejected_total{job="raftkv", instance="a"}', values: '0x10 9x50' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS)', eval_time: 5m, exp_samples: [] }
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="RaftkvStoreFull", severity="critical", job="raftkv"}', value: 1 }
+          - { labels: '{alertname="RaftkvConnectionsExhausted", severity="critical", job="raftkv"}', value: 1 }
+      - { expr: 'count(ALERTS)', eval_time: 8m, exp_samples: [] }
+
+  - name: all targets disappear, while the archiver stays up
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x3 stale' }
+      - { series: 'up{job="raftkv-archiver", instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="RaftkvClusterDown", severity="critical", job="raftkv"}', value: 1 }
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RaftkvClusterDown", severity="critical", job="raftkv"}', value: 1 }
+          - { labels: '{alertname="RaftkvNoTargets", severity="critical"}', value: 1 }
+
+  - name: one cluster loses all of its targets, and another loses one
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'up{job="raftkv", instance="b"}', values: '1x60' }
+      - { series: 'up{job="raftkv", instance="c"}', values: '1x3 stale' }
+      - { series: 'raftkv_voters{job="raftkv", instance="a"}', values: '3x60' }
+      - { series: 'up{job="raftkv-eu", instance="a"}', values: '1x3 stale' }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RaftkvClusterDown", severity="critical", job="raftkv-eu"}', value: 1 }
+          - { labels: '{alertname="RaftkvNodeMissing", severity="warning", job="raftkv"}', value: 1 }
+
+  - name: an archiver that is down is not taken for a node
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'up{job="raftkv-archiver", instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS)', eval_time: 10m, exp_samples: [] }

@@ -1,24 +1,43 @@
 # Alert rules for raftkv. For what to do about each, see docs/guides/monitoring.md, "Alerts".
 #
 # The rules expect one scrape job per cluster, with a name that starts with "raftkv" and every node as a target.
+# A job with "archiver" in its name is left to raftkv-archive.rules.yml.
 groups:
   - name: raftkv
     rules:
       - alert: RaftkvNodeDown
-        expr: up{job=~"raftkv.*"} == 0
+        expr: up{job=~"raftkv.*", job!~".*archiver.*"} == 0
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} in {{ $labels.job }} is unreachable.'
-      # When all nodes are down, there are no raftkv metrics for the other rules to evaluate.
+      # Service discovery drops the target of a pod that cannot be scheduled, so its `up` never becomes 0.
+      - alert: RaftkvNodeMissing
+        expr: max by (job) (raftkv_voters) - count by (job) (up) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Prometheus has no target for {{ $value }} of the voters in {{ $labels.job }}.'
+      # When all nodes are down, there are no raftkv metrics for the other rules to evaluate. A cluster whose targets
+      # have all disappeared is remembered for a day.
       - alert: RaftkvClusterDown
-        expr: max by (job) (up{job=~"raftkv.*"}) == 0
+        expr: >-
+          max by (job) (max_over_time(up{job=~"raftkv.*", job!~".*archiver.*"}[1d]))
+          unless max by (job) (up) == 1
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: 'All nodes in {{ $labels.job }} are unreachable.'
+      - alert: RaftkvNoTargets
+        expr: absent(up{job=~"raftkv.*", job!~".*archiver.*"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus has no raftkv nodes to scrape.'
       - alert: RaftkvNoLeader
         expr: max by (job) (raftkv_has_leader) == 0
         for: 30s
@@ -86,6 +105,19 @@ groups:
           severity: warning
         annotations:
           summary: 'The p99 log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
+      # Unlike RaftkvHealthProblem, the next two also catch short bursts, and work with nodes before version 0.4.0.
+      - alert: RaftkvStoreFull
+        expr: sum by (job) (increase(raftkv_requests_refused_total{reason="store_full"}[2m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Cluster {{ $labels.job }} is rejecting writes because its store is full.'
+      - alert: RaftkvConnectionsExhausted
+        expr: increase(raftkv_client_connections_rejected_total[2m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} is rejecting clients because its connection table is full.'
       - alert: RaftkvStoreAlmostFull
         expr: raftkv_store_bytes / raftkv_store_limit_bytes > 0.9
         for: 5m

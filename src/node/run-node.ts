@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { hostAndPort } from '../base/addresses.ts';
-import { systemClock, systemRandom } from '../base/clock.ts';
+import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
 import { describeVersion, packageFile, readVersion } from '../base/package.ts';
@@ -26,6 +26,7 @@ import { type ClientPort, openClientPort } from '../server/clients/client-port.t
 import { reachesMajority } from '../server/diagnostics/delay-history.ts';
 import { SlowRequests } from '../server/diagnostics/slow-requests.ts';
 import { StallDetector } from '../server/diagnostics/stall-detector.ts';
+import { CAPACITY_CHECK_INTERVAL_MS, type CapacityProblem, createCapacityCheck } from '../server/feed/capacity.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
 import { createMetricsReader, type MeasuredComponents } from '../server/feed/reading.ts';
 import { attachTracers } from '../server/feed/tracers.ts';
@@ -149,6 +150,8 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     storeBytesMax: config.limits.storeBytesMax,
     readiness: readiness.current,
     diskSpace: () => diskSpace(directory),
+    capacityProblems: watchCapacity(assembly),
+    warnings: secrets.reloadWarnings,
   });
   const feed = new ClusterFeed({
     clock: systemClock,
@@ -187,6 +190,25 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     closers.push(() => probes.close());
   }
   return { admin, feed };
+}
+
+function watchCapacity(assembly: NodeAssembly): () => CapacityProblem[] {
+  const { config, node, context, components, closers } = assembly;
+  const check = createCapacityCheck({
+    nodeId: node.id,
+    clock: systemClock,
+    logger: context.logger,
+    limits: config.limits,
+    readUsage() {
+      const { replica: opened, clients } = components;
+      if (opened === null || clients === null || !assembly.readiness.current().ready) return null;
+      const { isFull, rejectedWhileFull, counters } = clients;
+      const rejections = { store: counters.store_no_memory, connections: rejectedWhileFull };
+      return { storeBytes: opened.replica.status().storeBytes, isAtConnectionLimit: isFull, rejections };
+    },
+  });
+  closers.push(repeat(systemClock, CAPACITY_CHECK_INTERVAL_MS, async () => void check()));
+  return check;
 }
 
 /** Locks the data directory, and starts the replica and its peer connections. */

@@ -5,6 +5,7 @@ import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
+import type { Resource } from '../../server/feed/capacity.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
@@ -48,8 +49,10 @@ interface ClusterOverview {
   readonly unlisted: readonly number[];
   /** The leader that a majority of the voters agrees on for the same term; 0 if there is none. */
   readonly leader: number;
-  /** Whether the cluster rejects writes because too many disks are full. */
+  /** Whether the cluster rejects writes because the store, too many disks, or all connection tables are full. */
   readonly refusesWrites: boolean;
+  /** Whether any node's connection table is full. Such a node is ready, so load balancers keep sending it clients. */
+  readonly refusesConnections: boolean;
   /** The cluster level, which is its feature version (docs/internals/formats.md); null if no node reported it. */
   readonly level: number | null;
   /** A description of the upgrade in progress; empty if there is none. */
@@ -59,16 +62,17 @@ interface ClusterOverview {
 }
 
 /**
- * Returns the exit code: success if the cluster accepts reads and writes and, with `strict`, has no health problems.
+ * Returns the exit code: success if the cluster accepts connections, reads and writes and, with `strict`, has no health
+ * problems.
  */
 export async function statusCommand(options: StatusOptions): Promise<number> {
   const config = loadClientConfig(options.config);
   const overview = await collectOverview(config, await loadOperatorAccess(config));
   if (!options.json) requireStatusAccess(overview.reports);
   print(options.json ? describeAsJson(overview) : describeAsTable(overview));
-  const { leader, refusesWrites, healthProblems } = overview;
+  const { leader, refusesWrites, refusesConnections, healthProblems } = overview;
   const isDegraded = options.strict && healthProblems.length > 0;
-  return leader === 0 || refusesWrites || isDegraded ? EXIT_FAILURE : EXIT_OK;
+  return leader === 0 || refusesWrites || refusesConnections || isDegraded ? EXIT_FAILURE : EXIT_OK;
 }
 
 async function collectOverview(config: Config, access: OperatorAccess): Promise<ClusterOverview> {
@@ -81,13 +85,12 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const reports = newest === null ? found : await waitForCatchUp(found, newest, access);
   const voters = newest?.voters.length ? newest.voters : config.nodes.map(({ id }) => id);
   const leader = agreedLeader(filterByClusterId(reports, clusterId), voters);
-  // The leader makes this decision and propagates it to the followers.
-  const refusesWrites = reports.some(({ node, response }) => node.id === leader && response?.replica?.refusesWrites);
+  const rejections = findRejections(filterByClusterId(reports, clusterId), leader);
   const versions = filterByClusterId(reports, clusterId).flatMap(({ node, response }) =>
     response === null ? [] : [{ ...response, ...response.replica, id: node.id }],
   );
   const upgrade = describeUpgrade(versions);
-  const state = { voters, members, unlisted, leader, refusesWrites, level: newest?.level ?? null, upgrade };
+  const state = { voters, members, unlisted, leader, ...rejections, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, ...state };
   return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
 }
@@ -112,6 +115,19 @@ async function waitForCatchUp(
     const nodes = lagging.map(({ node }) => node);
     known = mergeReports(known, await fetchAllStatuses(access, nodes));
   }
+}
+
+function findRejections(reports: readonly NodeReport[], leader: number) {
+  // The leader decides whether too many disks are full, and propagates that to the followers.
+  const isLeaderRefusing = reports.some(({ node, response }) => node.id === leader && response?.replica?.refusesWrites);
+  const refusesConnections = reports.some(hasFull('connections'));
+  const isLockedOut =
+    refusesConnections && reports.filter(({ response }) => response?.ready).every(hasFull('connections'));
+  return { refusesWrites: isLeaderRefusing || reports.some(hasFull('store')) || isLockedOut, refusesConnections };
+}
+
+function hasFull(resource: Resource): (report: NodeReport) => boolean {
+  return ({ response }) => response?.replica?.full?.includes(resource) === true;
 }
 
 function agreedLeader(reports: readonly NodeReport[], voters: readonly number[]): number {
@@ -146,7 +162,8 @@ function healthProblemsOf(
     problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
   }
   if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
-  problems.push(...findStoreProblems(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
+  if (!reports.some(hasFull('store')))
+    problems.push(...findStoreProblems(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
   const connected = reports.flatMap(({ node, response }) =>
     members?.includes(node.id) && response?.replica?.clusterId === clusterId
       ? [{ id: node.id, ...response.replica }]
@@ -203,7 +220,8 @@ function describeAsJson(overview: ClusterOverview): string {
   });
   const serves = leader !== 0;
   const acceptsWrites = serves && !refusesWrites;
-  const state = { leader: serves ? leader : null, serves, acceptsWrites, healthProblems, upgrade };
+  const acceptsConnections = serves && !overview.refusesConnections;
+  const state = { leader: serves ? leader : null, serves, acceptsWrites, acceptsConnections, healthProblems, upgrade };
   const accessDifferences = findAccessDifferences(reports);
   return jsonText({ cluster, clusterId, ...state, accessDifferences, voters, nodes });
 }
@@ -226,11 +244,12 @@ const UNKNOWN_CELLS = ['-', '-', '-', '-', '-', '-', '-'];
 function describeAsTable(overview: ClusterOverview): string {
   const { cluster, clusterId, reports, leader, voters, refusesWrites, level, upgrade } = overview;
   const rows = reports.map((report) => nodeTableRow(report, overview.members));
+  const rejected = overview.refusesConnections ? 'new clients' : refusesWrites ? 'writes' : '';
   const lines = [
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
     leader === 0
       ? `Cluster ${cluster} has no leader that a majority of its ${voters.length} voters follows.`
-      : `Cluster ${cluster}: node ${leader} leads${refusesWrites ? ', but writes are rejected' : ''}.`,
+      : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...findAccessDifferences(reports).map((difference) => `Warning: ${difference}.`),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),

@@ -14,6 +14,7 @@ export function addStatusCommand(program: Command): void {
   $ raftkv status --json | jq .leader
   $ raftkv status --strict || echo "the cluster needs attention"
 
-Exits with 0 if the cluster accepts reads and writes, otherwise 1. With --strict, any health problem also exits with 1.`)
+Exits with 0 if the cluster accepts connections, reads and writes, otherwise 1.
+With --strict, any health problem also exits with 1.`)
     .action(lazyAction(async () => (await import('../commands/status.ts')).statusCommand));
 }

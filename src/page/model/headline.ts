@@ -8,7 +8,7 @@ import { findLeader } from './history.ts';
 export interface Headline {
   readonly title: string;
   readonly detail: string;
-  /** `degraded`: a node is starting or is not serving requests. `down`: the cluster has no leader. */
+  /** `degraded`: a node is starting or not serving. `down`: there is no leader, or requests are being rejected. */
   readonly tone: 'healthy' | 'degraded' | 'down';
 }
 
@@ -24,11 +24,17 @@ export function buildHeadline(view: ClusterView): Headline {
   const leader = findLeader(view);
   if (leader === null) return leaderlessHeadline(view);
   const failuresTolerated = serving.length - quorumSizeOf(view);
-  return {
-    title: `Node ${leader.id} is the leader.`,
-    detail: describeFaultTolerance(serving.length, all, failuresTolerated),
-    tone: serving.length === all ? 'healthy' : 'degraded',
-  };
+  const title = `Node ${leader.id} is the leader.`;
+  const detail = describeFaultTolerance(serving.length, all, failuresTolerated);
+  const rejections = describeRejections(view);
+  if (rejections !== '') return { title: rejections, detail: `${title} ${detail}`, tone: 'down' };
+  return { title, detail, tone: serving.length === all ? 'healthy' : 'degraded' };
+}
+
+function describeRejections({ nodes }: ClusterView): string {
+  const full = nodes.flatMap(({ reachable, sample }) => (reachable ? (sample?.full ?? []) : []));
+  if (full.includes('store')) return 'The store is full.';
+  return full.includes('connections') ? 'New clients are being rejected.' : '';
 }
 
 const findNode = ({ nodes }: ClusterView, id: number): NodeView | undefined => nodes.find((node) => node.id === id);

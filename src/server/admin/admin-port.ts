@@ -12,13 +12,13 @@ import {
   type PortTlsOptions,
   secureServer,
 } from '../../base/tls.ts';
-import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
+import type { Replica } from '../../replica/replica.ts';
 import type { LogExport } from '../../replica/snapshots/log-export.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
-import type { NodeMetricsReading } from '../feed/reading.ts';
+import type { NodeMetricsReading, NodeStatus } from '../feed/reading.ts';
 import {
   type AdminPermission,
   type Caller,
@@ -136,7 +136,7 @@ export interface StatusBody extends NodeIdentity {
    * `passwords` also unless the caller has full admin access.
    */
   readonly access?: Readonly<Record<'users' | 'passwords' | 'permissions', string | null>>;
-  readonly replica: ReplicaStatus | null;
+  readonly replica: NodeStatus | null;
 }
 
 type Handler = (request: IncomingMessage, response: ServerResponse, caller: Caller) => void | Promise<void>;

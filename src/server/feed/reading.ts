@@ -4,6 +4,13 @@ import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { TcpTransport } from '../../transport/transport.ts';
 import type { ClientPort } from '../clients/client-port.ts';
+import type { CapacityProblem, Resource } from './capacity.ts';
+
+/** The replica's status, extended with the problems of the node's other components. */
+export interface NodeStatus extends ReplicaStatus {
+  /** The resources whose exhaustion makes this node reject requests; absent before version 0.4.0. */
+  readonly full?: readonly Resource[];
+}
 
 /**
  * A point-in-time view of a node's status and statistics, from which the Prometheus metrics and the feed's samples are
@@ -19,7 +26,7 @@ export interface NodeMetricsReading {
   readonly reason: string;
   readonly storeBytesMax: number;
   /** Null while the node is recovering its log, like the other fields that come from its components. */
-  readonly status: ReplicaStatus | null;
+  readonly status: NodeStatus | null;
   readonly replica: ReplicaMetrics | null;
   /** Null if this node is not the leader. */
   readonly members: MembersView | null;
@@ -54,13 +61,15 @@ export interface ReadingSources extends Pick<NodeMetricsReading, 'version' | 'bu
   readonly clock: Clock;
   readonly readiness: () => Pick<NodeMetricsReading, 'ready' | 'reason'>;
   readonly diskSpace: () => Promise<DiskSpace>;
+  readonly capacityProblems?: () => readonly CapacityProblem[];
+  readonly warnings?: () => readonly string[];
 }
 
 export function createMetricsReader(
   parts: Readonly<MeasuredComponents>,
   sources: ReadingSources,
 ): () => NodeMetricsReading {
-  const { clock, readiness, diskSpace, ...constants } = sources;
+  const { clock, readiness, diskSpace, capacityProblems = () => [], warnings = () => [], ...constants } = sources;
   const startedAtMs = clock.monotonicMs();
   let disk: DiskSpace | null = null;
   let isQueryPending = false;
@@ -77,7 +86,7 @@ export function createMetricsReader(
   void refreshDiskSpace();
   return () => {
     const { transport, clients, identity } = parts;
-    const status = parts.replica?.replica.status() ?? null;
+    const status = parts.replica && extendStatus(parts.replica.replica.status(), capacityProblems(), warnings());
     return {
       ...constants,
       uptimeSeconds: Math.floor((clock.monotonicMs() - startedAtMs) / 1000),
@@ -94,5 +103,22 @@ export function createMetricsReader(
         return disk;
       },
     };
+  };
+}
+
+/** Reports the problems in the replica's own fields, where older commands and peers also look for them. */
+function extendStatus(
+  status: ReplicaStatus,
+  problems: readonly CapacityProblem[],
+  warnings: readonly string[],
+): NodeStatus {
+  const full = problems.map(({ resource }) => resource);
+  const messages = [status.healthProblem, ...problems.map(({ message }) => message)];
+  return {
+    ...status,
+    full,
+    refusesWrites: status.refusesWrites || full.includes('store'),
+    healthProblem: messages.filter((message) => message !== '').join('; '),
+    warnings: [...status.warnings, ...warnings],
   };
 }

@@ -75,6 +75,8 @@ export const nodeSampleSchema = z.object({
   reason: textSchema,
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: textSchema,
+  /** What is full, so that the node rejects requests: `store` or `connections`. Added in version 0.4.0. */
+  full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
   /**

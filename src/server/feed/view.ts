@@ -152,10 +152,11 @@ function collectHealthProblems(nodes: readonly NodeView[], inputs: ViewInputs): 
   // Uninitialized and recovering nodes do not know the members yet, so they do not report their peer connections.
   const settled = responding.filter(({ role }) => role !== 'uninitialized' && role !== 'recovering');
   const { own } = inputs;
+  const isStoreFull = responding.some(({ full }) => full?.includes('store'));
   return [
     ...responding.map(({ healthProblem }) => healthProblem),
     ...nodes.flatMap((node) => collectNodeProblems(node, commitIndex, inputs)),
-    ...(own === null ? [] : findStoreProblems(own.storeBytes, own.storeBytesMax)),
+    ...(own === null || isStoreFull ? [] : findStoreProblems(own.storeBytes, own.storeBytesMax)),
     ...findMissingConnections(settled),
   ];
 }

@@ -31,6 +31,15 @@ it('a node that is restoring its data counts toward the total', () => {
   expect(tone).toBe('degraded');
 });
 
+it.each([
+  ['store', 'The store is full.'],
+  ['connections', 'New clients are being rejected.'],
+])('a node with full %s takes over the headline while it is reachable', (resource, title) => {
+  const sample = sampleWith({ full: [resource] });
+  expect(buildHeadline(viewWith({}, [leader, follower, { sample }]))).toMatchObject({ title, tone: 'down' });
+  expect(buildHeadline(viewWith({}, [leader, follower, { sample, reachable: false }])).tone).toBe('degraded');
+});
+
 describe('without a leader', () => {
   it('an election is reported if a majority is reachable', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, follower, down]));
