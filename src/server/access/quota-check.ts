@@ -20,7 +20,7 @@ export interface FailedSync {
 
 interface QuotaClient extends Writer {
   readonly replica: Pick<Replica, 'view' | 'propose'>;
-  readonly session: { isRetry(number: number): boolean };
+  readonly session: { isRetry(number: number): boolean; isAfterGap(number: number): boolean };
   readonly transaction: { readonly isOpen: boolean; toRequest(): TransactionRequest };
 }
 
@@ -52,6 +52,7 @@ export class QuotaCheck {
   #sync: 'none' | 'pending' | 'done' | FailedSync = 'none';
   /** How many syncs the current request has waited for. */
   #syncCount = 0;
+  #receivedBytes = 0;
 
   constructor(client: QuotaClient, quotas: Quotas, onSynced: () => void) {
     this.#client = client;
@@ -63,17 +64,24 @@ export class QuotaCheck {
     return this.#sync === 'pending';
   }
 
-  /** Consecutive rejections in one pass over the input share a sync. Later requests need their own. */
-  beginPass(): void {
-    if (this.#syncCount === 0) this.#sync = 'none';
+  /** Pipelined requests share a sync, until more input arrives or one of them may have freed space. */
+  beginPass(receivedBytes: number): void {
+    if (this.#syncCount === 0 && receivedBytes !== this.#receivedBytes) this.#sync = 'none';
+    this.#receivedBytes = receivedBytes;
   }
 
   admit(command: Command, request: Request, input: Buffer): QuotaVerdict {
     this.hasReserved = false;
     const verdict = this.#check(command, request, input);
     if (verdict !== 'mustWait') this.#syncCount = 0;
-    if (verdict === null) this.#sync = 'none';
+    if (verdict === null && this.#sync !== 'none' && this.#mayFreeSpace(command, request)) this.#sync = 'none';
     return verdict;
+  }
+
+  #mayFreeSpace(command: Command, { number }: Request): boolean {
+    const { session, transaction } = this.#client;
+    const isBuffered = transaction.isOpen && command !== Command.commit;
+    return commandSpecOf(command).kind === 'write' && !isBuffered && !session.isAfterGap(number);
   }
 
   #check(command: Command, request: Request, input: Buffer): QuotaVerdict {

@@ -19,6 +19,7 @@ interface PipelineOwner extends Job {
   /** The current time by the `RequestClock`, while the connection is being read or served. */
   readonly activeAtMs: number;
   readonly arrivals: Pick<ArrivalTimes, 'frontMs'>;
+  readonly traffic: { readonly receivedBytes: number };
   serveSoon(): void;
 }
 
@@ -71,7 +72,7 @@ export class Pipeline implements SlotOwner {
   /** Called before each pass over the input buffer. */
   beginPass(): void {
     this.#client.pendingReads.beginPass();
-    this.#client.quotaCheck.beginPass();
+    this.#client.quotaCheck.beginPass(this.#owner.traffic.receivedBytes);
   }
 
   /**

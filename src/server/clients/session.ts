@@ -41,6 +41,11 @@ export class ConnectionSession {
     return number > 0 && number <= this.#lastUsedNumber;
   }
 
+  /** Whether a write will be out of order, for example because the one before it was rejected. */
+  isAfterGap(number: number): boolean {
+    return number > this.#lastUsedNumber + 1;
+  }
+
   /**
    * Returns what proposes the next write, or null if the write has a sequence number but no session is open.
    * @param number the write's sequence number; 0 for none

@@ -210,6 +210,13 @@ describe('a session at its quota', () => {
     expect(replica.get('b:1')?.value).toBe('12');
   });
 
+  it('does not wait for the log again for each rejected write in a pipeline', async () => {
+    const { send, replica } = await serveOverQuota();
+    replica.proposals = [];
+    await send(`session\r\n${repeat(50, (i) => `${2 * i + 1} ${set('b:2')}${2 * i + 2} incr b:1 1\r\n`)}`);
+    expect(replica.proposals.filter((proposal) => proposal.startsWith('metaGet')).length).toBeLessThan(5);
+  });
+
   it('reports QUOTA_EXCEEDED in the client library, and applies each write in between once', async () => {
     const { port } = await serveOverQuota();
     const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
