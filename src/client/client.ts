@@ -35,7 +35,7 @@ export function assembleClient(
   options: ConnectOptions,
   clock: Clock,
   random: () => number,
-  network: Pick<ClientSettings, 'dial' | 'probeDelayMs'> = {},
+  network: Pick<ClientSettings, 'dial' | 'probeDelayMs' | 'isOperator'> = {},
 ): { readonly client: RaftkvClient; readonly base64Items: Base64Items } {
   const { observer, ...eventMethods } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };

@@ -96,7 +96,7 @@ export const Command = {
    * it always misses.
    */
   probe: 50,
-  /** `stats conns` and `stats detail dump`, which show the addresses and key prefixes of other clients. */
+  /** `stats conns`, `users` and `detail dump`, which show the addresses, names and key prefixes of other clients. */
   statsOfOthers: 51,
   /** `stats reset` and `stats detail on|off`, which affect all clients of the node. */
   statsControl: 52,

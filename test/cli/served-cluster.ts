@@ -60,7 +60,7 @@ export async function serveCluster(options: FakeReplicaOptions = {}, serverOptio
 /** Starts a server that identifies as a node of the cluster, and leaves all other requests to `script`. */
 export function serveScriptedNode(script: Script): Promise<number> {
   return serveScript((line, socket) => {
-    if (line === 'version') return 'VERSION 1.6.45\r\n';
+    if (line === 'mn operator') return 'MN\r\n';
     return line === 'stats raftkv' ? `STAT node_id 1\r\nSTAT cluster ${CLUSTER}\r\nEND\r\n` : script(line, socket);
   });
 }

@@ -27,6 +27,7 @@ export function connectNodes(nodes: readonly ServerAccess[], onSession?: (sessio
     hasSession: true,
     ...(onSession && { onSession }),
     dial: createVerifyingDial(nodes),
+    isOperator: true,
   });
 }
 

@@ -13,8 +13,9 @@ export function addUsageCommands(program: Command): void {
   withConfigOption(program.command('usage'))
     .summary('show what fills the store, and the busiest keys')
     .description(
-      'Shows the items and bytes by key prefix, how much of them never expires, the largest items, and the quotas. ' +
-        'Sizes include the overhead that counts against limits.storeBytesMax. No values are transferred.',
+      'Shows the items and bytes by key prefix, how much of them never expires, the largest items, the quotas, and ' +
+        "each user's connections. Sizes include the overhead that counts against limits.storeBytesMax. " +
+        'No values are transferred.',
     )
     .argument('[prefix]', 'look only at the keys that start with this prefix')
     .option(

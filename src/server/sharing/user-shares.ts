@@ -1,7 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { RateLimitedLog } from '../../base/logger.ts';
 import { printable } from '../../base/printable.ts';
-import { TOO_MANY_USER_CONNECTIONS_PREFIX } from '../../memcached/reply-texts.ts';
 import type { Credentials, User } from '../access/credentials.ts';
 import type { ClientLimits } from './limits.ts';
 
@@ -145,11 +144,11 @@ export class UserShares {
     return this.#credentials?.permissions?.users.get(name)?.connectionsMax ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Returns the message for the client. */
+  /** Returns the message for the client. The client library recognizes it by its first three words. */
   #recordExcess(share: UserShare, { remoteAddress }: LimitedConnection): string {
     share.excessConnections++;
     const limit = `user ${printable(share.name)} may have ${this.#connectionsMaxOf(share)} per node (connectionsMax)`;
-    const message = `${TOO_MANY_USER_CONNECTIONS_PREFIX}${limit}`;
+    const message = `too many connections: ${limit}`;
     this.#warn('connections', message, CONNECTIONS_REMEDY, { user: share.name, client: remoteAddress });
     return message;
   }

@@ -529,7 +529,7 @@ describe('access over HTTP', () => {
   });
 
   it('shares the connection limit of the client port', async () => {
-    const { port, clientPort } = await serveHttp({}, new FakeReplica(), { connectionsMax: 1 });
+    const { port, clientPort } = await serveHttp({}, new FakeReplica(), { connectionsMax: 1, reservedSilenceMsMax: 1 });
     const first = await newClient(clientPort);
     first.send('mn\r\n');
     await first.reply('\r\n');

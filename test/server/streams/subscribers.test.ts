@@ -49,6 +49,21 @@ describe('a position', () => {
 });
 
 describe('a subscription', () => {
+  it('is not visited again until it has reacted to a change', () => {
+    const { store, subscribers } = newSubscribers(1, 10);
+    const wake = vi.fn();
+    const stalled = subscribers.add({ ...ALL, position: null }, FORMATS.lines, wake);
+    onTestFinished(() => stalled.end());
+    for (const round of [1, 2]) {
+      while (!stalled.isCaughtUp) subscribers.next(stalled);
+      for (let cas = 2; cas < 10; cas++) {
+        for (const [, item] of store.entries()) store.setCas(item as ItemView, cas);
+        subscribers.scanToPosition();
+      }
+      expect(wake).toHaveBeenCalledTimes(round);
+    }
+  });
+
   it('does not retain the request that started it', async () => {
     const { subscribers } = newSubscribers(1, 10);
     const request = new WeakRef({ ...ALL, position: '01234567-1' });

@@ -69,6 +69,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS, discovery: false };
   const { client, base64Items } = assembleClient(settings, systemClock, systemRandom, {
     dial: createVerifyingDial(nodes),
+    isOperator: true,
   });
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { newClient } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
+import { textLogin } from '../../../support/users.ts';
 import { commandFor, serveCluster, serveScriptedNode } from '../../served-cluster.ts';
 
 const set = (key: string, bytes: number, ttl = 0) => `ms ${btoa(key)} ${bytes} b q T${ttl}\r\n${'x'.repeat(bytes)}`;
@@ -32,6 +33,27 @@ describe('raftkv usage', () => {
       { prefix: 'a:', bytes: 512, bytesMax: 1024, enforce: true },
       { prefix: '', bytes: 512, bytesMax: 2048, enforce: true },
     ]);
+  });
+
+  it("adds up each user's connections, and tells a user who has none left", async () => {
+    const cluster = await serveCluster();
+    const users = { ops: { read: [''] }, batch: { read: [''], connectionsMax: 1 } };
+    const ports = [await cluster.withUsers(users), await cluster.withUsers(users)];
+    for (const port of ports) {
+      const client = await newClient(port);
+      client.send(textLogin('batch'));
+      await client.reply('STORED\r\n');
+    }
+    const { stdout } = await commandFor([...ports, await closedPort()], 'ops')('usage', '--json');
+    expect(JSON.parse(stdout).users).toContainEqual({
+      user: 'batch',
+      connections: 2,
+      busiestNodeConnections: 1,
+      connectionsMax: 1,
+      subscriptions: 0,
+    });
+    const { stderr } = await commandFor(ports, 'batch')('usage');
+    expect(stderr).toMatch(/too many connections: user batch may have 1 per node.*raise connectionsMax/s);
   });
 
   it('shows the prefixes as a tree, and the largest items', async () => {
