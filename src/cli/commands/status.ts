@@ -10,6 +10,7 @@ import { findMissingConnections, findNodeProblems, findStoreProblems } from '../
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
+import { waitUntilReady } from '../admin/cluster-ready.ts';
 import { discoverMembers, memberIdsOf, mergeReports, newestStatus } from '../admin/members.ts';
 import {
   fetchAllStatuses,
@@ -34,6 +35,8 @@ export interface StatusOptions {
   readonly json: boolean;
   /** Fail on any health problem, even if the cluster is serving. */
   readonly strict: boolean;
+  /** How many seconds to wait for every member to be ready. */
+  readonly wait?: number | undefined;
 }
 
 interface ClusterOverview {
@@ -49,6 +52,7 @@ interface ClusterOverview {
   readonly unlisted: readonly number[];
   /** The leader that a majority of the voters agrees on for the same term; 0 if there is none. */
   readonly leader: number;
+  readonly commitIndex: number;
   /** Whether the cluster rejects writes because the store, too many disks, or all connection tables are full. */
   readonly refusesWrites: boolean;
   /** Whether any node's connection table is full. Such a node is ready, so load balancers keep sending it clients. */
@@ -61,18 +65,23 @@ interface ClusterOverview {
   readonly healthProblems: readonly string[];
 }
 
-/**
- * Returns the exit code: success if the cluster accepts connections, reads and writes and, with `strict`, has no health
- * problems.
- */
-export async function statusCommand(options: StatusOptions): Promise<number> {
-  const config = loadClientConfig(options.config);
-  const overview = await collectOverview(config, await loadOperatorAccess(config));
-  if (!options.json) requireStatusAccess(overview.reports);
-  print(options.json ? describeAsJson(overview) : describeAsTable(overview));
+/** Returns the exit code. */
+export async function statusCommand({ config: file, json, strict, wait }: StatusOptions): Promise<number> {
+  const config = loadClientConfig(file);
+  const access = await loadOperatorAccess(config);
+  const collect = () => collectOverview(config, access);
+  const { overview, isOk } =
+    wait === undefined ? assess(await collect(), strict) : await waitUntilReady(collect, wait, strict);
+  if (!json) requireStatusAccess(overview.reports);
+  print(json ? describeAsJson(overview) : describeAsTable(overview));
+  return isOk ? EXIT_OK : EXIT_FAILURE;
+}
+
+/** The cluster must accept connections, reads and writes and, if `isStrict`, have no health problems. */
+function assess(overview: ClusterOverview, isStrict: boolean) {
   const { leader, refusesWrites, refusesConnections, healthProblems } = overview;
-  const isDegraded = options.strict && healthProblems.length > 0;
-  return leader === 0 || refusesWrites || refusesConnections || isDegraded ? EXIT_FAILURE : EXIT_OK;
+  const isDegraded = isStrict && healthProblems.length > 0;
+  return { overview, isOk: leader !== 0 && !refusesWrites && !refusesConnections && !isDegraded };
 }
 
 async function collectOverview(config: Config, access: OperatorAccess): Promise<ClusterOverview> {
@@ -91,7 +100,7 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   );
   const upgrade = describeUpgrade(versions);
   const state = { voters, members, unlisted, leader, ...rejections, level: newest?.level ?? null, upgrade };
-  const overview = { cluster: config.cluster, clusterId, reports, ...state };
+  const overview = { cluster: config.cluster, clusterId, reports, commitIndex: newest?.commitIndex ?? 0, ...state };
   return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
 }
 

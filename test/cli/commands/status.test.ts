@@ -70,7 +70,7 @@ const replicaAnswer = (nodeId: number, changes: object): string =>
 /** Runs the command against one fake node per body or list of bodies. Null stands for a node that is down. */
 async function status(
   bodies: readonly (string | readonly string[] | null)[],
-  { json = false, strict = false }: { json?: boolean; strict?: boolean } = {},
+  { json = false, strict = false, wait }: { json?: boolean; strict?: boolean; wait?: number } = {},
 ): Promise<{ code: number; output: string }> {
   const adminPorts = await Promise.all(
     bodies.map((body, i) => (body === null ? closedPort(i) : serve(...[body].flat()))),
@@ -89,7 +89,7 @@ async function status(
     output += String(text);
     return true;
   });
-  const code = await statusCommand({ config, json, strict });
+  const code = await statusCommand({ config, json, strict, wait });
   return { code, output };
 }
 
@@ -316,5 +316,41 @@ describe('raftkv status --strict', () => {
   it('tolerates a certificate that is not about to expire', async () => {
     const bodies = [...healthy.slice(0, 2), answer(3, 3, 2, { certificateExpiryMs: inDays(15) })];
     expect((await status(bodies, { strict: true })).code).toBe(0);
+  });
+});
+
+describe('raftkv status --wait', () => {
+  const others = [answer(2, 3, 2), answer(3, 3, 2)];
+
+  async function expectTimeout(body: string | null, obstacle: string, strict = false): Promise<void> {
+    const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+    expect((await status([body, ...others], { wait: 0, strict })).code).toBe(1);
+    expect(stderr.mock.calls.join()).toContain(obstacle);
+  }
+
+  it('waits for a starting node, and prints only the final state', async () => {
+    const { code, output } = await status([[answer(1, 3, 0), answer(1, 3, 2)], ...others], { wait: 60, json: true });
+    expect([code, JSON.parse(output).healthProblems]).toEqual([0, []]);
+  });
+
+  it.each([
+    ['is unreachable', null],
+    ['is not ready', answer(1, 3, 0)],
+    ['cannot vote', replicaAnswer(1, { lifecycle: 'recovering' })],
+    ['not connected', replicaAnswer(1, { peersConnected: [2] })],
+    ['different cluster', replicaAnswer(1, { clusterId: 'f'.repeat(32) })],
+    ['membership change', replicaAnswer(1, { memberChange: 'adding node 4' })],
+    ['disk is full', replicaAnswer(1, { healthProblem: 'its disk is full; the store is full', full: ['store'] })],
+    ['has expired', answer(1, 3, 2, { certificateExpiryMs: 1 })],
+  ])('fails although a majority is serving: %s', (obstacle, body) => expectTimeout(body, obstacle));
+
+  it('fails while a node is behind', { tags: 'long' }, () =>
+    expectTimeout(replicaAnswer(1, { appliedIndex: 1 }), '40 log entries behind'),
+  );
+
+  it('allows restarting with a full store, except with --strict', async () => {
+    const full = replicaAnswer(1, { healthProblem: 'the store is full', full: ['store'] });
+    expect((await status([full, ...others], { wait: 0 })).code).toBe(0);
+    await expectTimeout(full, 'full', true);
   });
 });
