@@ -32,8 +32,8 @@ export interface ClusterConfig {
     /** The private key file for `cert`. `{id}` is replaced with the node id. */
     readonly key: string;
     /**
-     * The operator certificate that `raftkv` commands present to admin ports. If omitted, they use the certificate of
-     * any node whose files they can read.
+     * The operator certificate that `raftkv` commands present to admin ports. If omitted or missing, they use the
+     * certificate of any node whose files they can read.
      */
     readonly clientCert?: string;
     /** The private key file for `clientCert`. */
@@ -54,7 +54,7 @@ export interface ClusterConfig {
   /** Enables continuous backup by `raftkv archive run`, which `raftkv spawn` also starts. The nodes ignore it. */
   readonly archive?: {
     /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
-    readonly dir: string;
+    readonly dir?: string;
     /** How many days back the archive can restore. Older files are pruned. Default: 7. */
     readonly keepDays?: number;
     /**

@@ -91,7 +91,9 @@ function duplicateWarnings(text: string, file: string): string[] {
  * and environment variables do not override it.
  * @throws RaftkvError CONFIG_INVALID
  */
-export function validateConfigObject(settings: ClusterConfig): Pick<LoadedConfig, 'config' | 'warnings'> {
+export function validateConfigObject(
+  settings: ClusterConfig | Pick<Config, 'cluster' | 'nodes'>,
+): Pick<LoadedConfig, 'config' | 'warnings'> {
   const config = checkConfig(settings, 'the given configuration', new Map(), (_, value) => resolve(value));
   return { config, warnings: crossFieldWarnings(config) };
 }
@@ -125,7 +127,7 @@ function withAbsolutePaths(parsed: ParsedConfig, resolvePath: (field: string, va
     ...(authFile !== undefined && { authFile: resolvePath('authFile', authFile) }),
     ...(permissionsFile !== undefined && { permissionsFile: resolvePath('permissionsFile', permissionsFile) }),
     ...(tls !== undefined && { tls: { ...tls, ...tlsPaths } }),
-    ...(archive !== undefined && { archive: { ...archive, dir: resolvePath('archive.dir', archive.dir) } }),
+    ...(archive?.dir !== undefined && { archive: { ...archive, dir: resolvePath('archive.dir', archive.dir) } }),
   };
 }
 

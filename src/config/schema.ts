@@ -165,8 +165,8 @@ const tlsSchema = z.strictObject(
     /** The private key file for `cert`. `{id}` is replaced with the node id. */
     key: pathSchema('file'),
     /**
-     * The operator certificate that `raftkv` commands present to admin ports. If omitted, they use the certificate of
-     * any node whose files they can read.
+     * The operator certificate that `raftkv` commands present to admin ports. If omitted or missing, they use the
+     * certificate of any node whose files they can read.
      */
     clientCert: z.optional(pathSchema('file')),
     /** The private key file for `clientCert`. */
@@ -190,7 +190,7 @@ export const ARCHIVE_DEFAULTS = { keepDays: 7, bytesMax: 20 * GIB, metricsListen
 const archiveSchema = z.strictObject(
   {
     /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
-    dir: pathSchema('directory'),
+    dir: z.optional(pathSchema('directory')),
     /** How many days back the archive can restore. Older files are pruned. */
     keepDays: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.keepDays, 'a whole number of days', { min: 1, max: 36_500 }),
     /**
@@ -210,7 +210,7 @@ const archiveSchema = z.strictObject(
       ARCHIVE_DEFAULTS.metricsListenHost,
     ),
   },
-  { error: 'must be an object with dir' },
+  { error: 'must be an object' },
 );
 
 export const configSchema = z.strictObject(

@@ -29,8 +29,8 @@ export interface ArchiveOptions {
 }
 
 export const MISSING_ARCHIVE_REMEDY =
-  'Check that `raftkv archive run` is running. If it writes elsewhere, as the services in deploy/ do through ' +
-  'RAFTKV_ARCHIVE_DIR, set archive.dir to that directory or pass --archive.';
+  "Run this command on the archiver's machine, and check that `raftkv archive run` is running. If its log names " +
+  'another directory, such as /var/lib/raftkv-archive under systemd, set archive.dir to that or pass --archive.';
 
 /** The archiver prunes once per base, so a reader that is overtaken this often is too slow ever to finish. */
 export const PRUNED_ATTEMPTS_MAX = 3;

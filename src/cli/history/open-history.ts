@@ -172,7 +172,7 @@ async function connect(options: HistoryOptions, onNote: (note: string) => void):
   try {
     return await surveyCluster(config);
   } catch (error) {
-    if (requirePresent || (archive ?? config.archive) === undefined || !(error instanceof Error)) throw error;
+    if (requirePresent || (archive ?? config.archive?.dir) === undefined || !(error instanceof Error)) throw error;
     onNote(`Using only the archive, because ${error.message}.`);
     return null;
   }
@@ -185,7 +185,7 @@ async function readArchive(
 ): Promise<{ readonly folders: readonly ArchiveFolder[]; readonly current: ArchiveFolder | null }> {
   if (archive !== undefined || offline)
     return chooseFolder(requireArchiveDirectory(config, archive), config?.cluster, runningId);
-  if (config?.archive === undefined) return { folders: [], current: null };
+  if (config?.archive?.dir === undefined) return { folders: [], current: null };
   // The configured archive may be on another machine, or may not have this cluster id yet.
   const directory = resolve(config.archive.dir);
   const { folders } = await readFolders(directory, config.cluster, runningId);

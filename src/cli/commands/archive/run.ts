@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { Archiver } from '../../../archive/archiver.ts';
 import { isClusterId } from '../../../archive/names.ts';
 import { repeat, systemClock } from '../../../base/clock.ts';
-import { explainFileError } from '../../../base/file-errors.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { loadConfig } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config } from '../../../config/schema.ts';
@@ -12,11 +11,12 @@ import { fileDisk } from '../../../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../../../storage/lock/lock.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { createClusterSource } from '../../history/cluster-source.ts';
-import { type ArchiveOptions, requireArchiveDirectory } from '../../history/locate.ts';
+import type { ArchiveOptions } from '../../history/locate.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../../terminal/log.ts';
 import type { CommonOptions } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, rethrowWithRemedy, UsageError } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
+import { chooseDirectory, explainDirectoryError } from './directory.ts';
 import { openMetricsPort } from './metrics.ts';
 
 /**
@@ -37,12 +37,13 @@ const RELOAD_INTERVAL_MS = 60_000;
 export async function archiveRunCommand(options: ArchiveOptions & CommonOptions): Promise<void> {
   const load = () => loadConfig({ file: options.config, environment: process.env, flags: options });
   const { config, usageWarnings } = load();
-  const directory = requireArchiveDirectory(config, options.archive);
+  const { directory, warning: conflict } = await chooseDirectory(config, options, process.env);
   if (isClusterId(basename(directory)))
     throw new UsageError(`${directory} is the folder of one cluster id; pass the directory that contains it`);
   const output = process.stdout.isTTY ? createOutput(await createPretty(supportsColor(process.stdout))) : undefined;
   const logger = createLogger(config.logLevel, { process: 'archiver' }, output);
   for (const warning of usageWarnings) logger.warn({}, warning);
+  if (conflict !== undefined) logger.warn({}, conflict);
   const source = await createReloadingSource(config, () => load().config.nodes, logger);
   const lock = await lockArchive(directory, logger);
   try {
@@ -94,13 +95,14 @@ async function createReloadingSource(config: Config, loadNodes: () => Config['no
 }
 
 async function lockArchive(directory: string, logger: Logger) {
-  await fileDisk.makeDirectory(directory);
   const onLost = ({ code, message }: { readonly code: string; readonly message: string }) => {
     logger.error({ code }, message);
     process.exit(EXIT_FAILURE);
   };
-  return lockDataDir(directory, { clock: systemClock, logger, onLost })
-    .catch((error: unknown) => Promise.reject(explainFileError(error, directory) ?? error))
+  return fileDisk
+    .makeDirectory(directory)
+    .then(() => lockDataDir(directory, { clock: systemClock, logger, onLost }))
+    .catch((error: unknown) => Promise.reject(explainDirectoryError(error, directory, process.env)))
     .catch(rethrowWithRemedy('DISK_FULL', "Free some space, for example by moving the archive's oldest .log file."))
     .catch(
       rethrowWithRemedy(

@@ -47,9 +47,13 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
     const what = isNew ? 'created' : 'using';
     logger.info({}, `no cluster.json here: ${what} ${LOCAL_CONFIG_FILE}; data in ${config.dataDir}`);
   }
+  if (config.archive !== undefined && config.archive.dir === undefined) {
+    const remedy = 'Set it to the directory for continuous backup, or remove the other archive settings.';
+    throw new RaftkvError('CONFIG_INVALID', `${options.config}: archive.dir is missing`, remedy);
+  }
   await requireClusterStopped(config, systemClock, logger);
   ignoreInGit(config.dataDir);
-  if (config.archive !== undefined) ignoreInGit(config.archive.dir);
+  if (config.archive?.dir !== undefined) ignoreInGit(config.archive.dir);
 
   if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
   const spawner = startSpawner({

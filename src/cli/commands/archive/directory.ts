@@ -1,0 +1,60 @@
+import { RaftkvError } from '../../../base/errors.ts';
+import { explainFileError } from '../../../base/file-errors.ts';
+import { loadConfig } from '../../../config/load.ts';
+import type { Config } from '../../../config/schema.ts';
+import { type ArchiveOptions, listFolders, requireArchiveDirectory } from '../../history/locate.ts';
+
+/** Chooses the directory that the archiver writes to. */
+
+interface ChosenDirectory {
+  readonly directory: string;
+  /** Set if commands, which have only the configuration file, look for the archive somewhere else. */
+  readonly warning?: string;
+}
+
+/**
+ * Uses `--archive`, RAFTKV_ARCHIVE_DIR, `archive.dir` or systemd's state directory, in that order. But an archive in
+ * the state directory is never abandoned for an empty `archive.dir`: the unit of 0.3.0 wrote there regardless of the
+ * setting, and the operator's off-site copies depend on it.
+ * @throws UsageError if nothing names a directory
+ */
+export async function chooseDirectory(
+  config: Config,
+  options: ArchiveOptions,
+  environment: NodeJS.ProcessEnv,
+): Promise<ChosenDirectory> {
+  const { RAFTKV_ARCHIVE_DIR: override, ...others } = environment;
+  const inFile = loadConfig({ file: options.config, environment: others }).config.archive?.dir;
+  const state = stateDirectoryOf(environment);
+  const isExplicit = (options.archive ?? override) !== undefined;
+  const usesState =
+    !isExplicit &&
+    state !== undefined &&
+    (inFile === undefined || ((await hasArchive(state)) && !(await hasArchive(inFile))));
+  const directory = usesState ? state : requireArchiveDirectory(config, options.archive);
+  if (inFile === undefined || inFile === directory || options.archive !== undefined) return { directory };
+  const reason = usesState ? 'the existing archive is there' : 'RAFTKV_ARCHIVE_DIR is set';
+  return {
+    directory,
+    warning: `writing to ${directory} because ${reason}, but commands read archive.dir (${inFile}); change the setting, or move the archive`,
+  };
+}
+
+/** Under systemd, a read-only file system is usually the unit's sandbox and not a failed disk. */
+export function explainDirectoryError(error: unknown, directory: string, environment: NodeJS.ProcessEnv): unknown {
+  const explained = explainFileError(error, directory) ?? error;
+  const state = stateDirectoryOf(environment);
+  if (state === undefined || state === directory || !(explained instanceof RaftkvError)) return explained;
+  if (explained.code !== 'FILE_SYSTEM_READ_ONLY' && explained.code !== 'FILE_ACCESS_DENIED') return explained;
+  const remedy = `Set archive.dir to ${state}. Or create ${directory} for the service's user, run \`systemctl edit raftkv-archiver\`, and add it to ReadWritePaths.`;
+  return new RaftkvError(explained.code, explained.message, remedy, error);
+}
+
+function stateDirectoryOf(environment: NodeJS.ProcessEnv): string | undefined {
+  return environment['STATE_DIRECTORY']?.split(':')[0];
+}
+
+/** A directory that the sandbox hides, such as one in /home, counts as empty. */
+async function hasArchive(directory: string): Promise<boolean> {
+  return (await listFolders(directory).catch(() => [])).length > 0;
+}
