@@ -1,5 +1,6 @@
 import { addArchiveCommands } from './definitions/archive.ts';
 import { addBenchCommand } from './definitions/bench.ts';
+import { addBundleCommand } from './definitions/bundle.ts';
 import { addCertsCommand } from './definitions/certs.ts';
 import { addChangesCommand } from './definitions/changes.ts';
 import { addCheckCommand } from './definitions/check.ts';
@@ -45,6 +46,7 @@ Exit codes: 0 success, 1 failure, 2 usage error`);
   });
   addArchiveCommands(program);
   addBenchCommand(program);
+  addBundleCommand(program);
   addCertsCommand(program);
   addChangesCommand(program);
   addCheckCommand(program);

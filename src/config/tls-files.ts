@@ -1,4 +1,5 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
@@ -61,9 +62,14 @@ export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: 
   return files;
 }
 
-/** Loads the TLS identity for admin commands: `clientCert` if set, otherwise the first usable node certificate. */
+/**
+ * Loads the TLS identity for admin commands: `clientCert`, or else the first usable node certificate. All machines share
+ * one configuration, so a node's machine may lack the `clientCert` that it names.
+ */
 export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): TlsIdentity {
-  if (tls.clientCert !== undefined && tls.clientKey !== undefined) {
+  const localNodes = nodes.filter(({ id }) => existsSync(substituteNodeId(tls.key, id)));
+  const hasNodeKey = localNodes.length > 0;
+  if (tls.clientCert !== undefined && tls.clientKey !== undefined && (existsSync(tls.clientKey) || !hasNodeKey)) {
     const { identity } = readTls(tls.ca, tls.clientCert, tls.clientKey);
     if (isOperatorCertificate(new X509Certificate(identity.cert).subjectAltName, cluster)) return identity;
     const missing = `URI:${operatorUri(cluster)}`;
@@ -73,7 +79,7 @@ export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): Tls
     );
   }
   let failure: unknown;
-  for (const { id } of nodes) {
+  for (const { id } of hasNodeKey ? localNodes : nodes) {
     try {
       return readTls(...nodeTlsPaths(tls, id)).identity;
     } catch (error) {

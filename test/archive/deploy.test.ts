@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { ARCHIVE_METRICS } from '../../src/cli/commands/archive/metrics.ts';
+import { UNIT_ARCHIVE } from '../../src/cli/production/operator-directory.ts';
 import { loadConfig } from '../../src/config/load.ts';
 
 /** The archiver's files in `deploy` agree with the settings, the metrics and the guide. */
@@ -27,7 +28,8 @@ describe('the archiver is configured by', () => {
       Array.from(unit.matchAll(/^Environment=(\w+)=(.*)$/gm), ([, k, v]) => [k, v]),
     );
     const dir = `/var/lib/${/^StateDirectory=(.*)$/m.exec(unit)?.[1]}`;
-    expect(archiveSettings(environment)).toMatchObject({ dir, metricsPort: 16_211 });
+    expect({ dir, metricsPort: archiveSettings(environment)?.metricsPort }).toEqual(UNIT_ARCHIVE);
+    expect(archiveSettings(environment)?.dir).toBeUndefined();
   });
 
   it('the Compose file', () => {

@@ -126,6 +126,10 @@ const COMMANDS: Steps = {
     session.configure('all.json', [1, 2, 3, 4, 5, 6]);
     session.configure('restored.json', [6], { dataDir: 'restored' });
   },
+  async bundle(session) {
+    await session.run('raftkv init --production --hosts db-1,db-2,db-3', /Created production/);
+    await session.run('raftkv bundle --add db-4 --config production/cluster.json', /db-4 is node 4/);
+  },
   certs: (session) => session.run('raftkv certs --config all.json', /Created 9 certificates/),
   'permissions check': (session) => session.run('raftkv permissions check ops', /admin: +full/),
   spawn: (session) => session.spawn('raftkv spawn'),

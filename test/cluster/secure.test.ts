@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../src/base/node-names.ts';
-import { issueKeyPair } from '../../src/cli/commands/certs/certificate-authority.ts';
+import { issueKeyPair } from '../../src/cli/certificates/certificate-authority.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import { readOperatorTls } from '../../src/config/tls-files.ts';
 import type { ClusterView } from '../../src/server/feed/types.ts';

@@ -7,7 +7,7 @@ import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../src/base/node-names.ts';
 import { contextOptions, listenerOptions, type TlsIdentity } from '../../src/base/tls.ts';
-import { createCa, issueKeyPair, type KeyPair } from '../../src/cli/commands/certs/certificate-authority.ts';
+import { createCa, issueKeyPair, type KeyPair } from '../../src/cli/certificates/certificate-authority.ts';
 import { validateConfigObject } from '../../src/config/load.ts';
 import { readNodeTls, type TlsFiles } from '../../src/config/tls-files.ts';
 

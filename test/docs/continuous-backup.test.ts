@@ -14,9 +14,9 @@ const root = resolve(import.meta.dirname, '../..');
 const BIN = join(root, 'bin/raftkv.js');
 const withoutNumbers = (line: string) => line.replace(/\d[\d:.TZ+-]*/g, '#');
 
-it('the backup guide sets up continuous backup and passes its restore drill', async () => {
+it('the backup guide sets up continuous backup and verifies the archive', async () => {
   const cwd = mkdtempSync(join(tmpdir(), 'raftkv-guide-'));
-  const block = await reservePorts(13);
+  const block = await reservePorts(10);
   const ports = [...block.ports];
   const spawners: { readonly child: ChildProcess; log: string }[] = [];
   onTestFinished(async () => {
@@ -38,8 +38,7 @@ it('the backup guide sets up continuous backup and passes its restore drill', as
     const spawner = { child: spawn(process.execPath, [BIN, ...args], { cwd }), log: '' };
     spawner.child.stdout.on('data', (text) => (spawner.log += text));
     spawners.push(spawner);
-    const awaited = args.includes('--config') ? [] : ['archiving the log'];
-    const isUp = () => [...awaited, 'the cluster is serving'].every((text) => spawner.log.includes(text));
+    const isUp = () => ['archiving the log', 'the cluster is serving'].every((text) => spawner.log.includes(text));
     await until('the cluster', async () => isUp() || undefined);
   };
 
@@ -49,7 +48,7 @@ it('the backup guide sets up continuous backup and passes its restore drill', as
     const [command = '', ...shown] = step.trimEnd().split('\n');
     const args = command.split(' ');
     const printed = args[0] === 'spawn' ? await startSpawner(args) : await run(args);
-    if (args[0] === 'init') useTestPorts(args.includes('--out') ? 'drill.json' : 'cluster.json');
+    if (args[0] === 'init') useTestPorts('cluster.json');
     for (const line of shown) expect(printed?.split('\n').map(withoutNumbers), command).toContain(withoutNumbers(line));
   }
 

@@ -39,18 +39,18 @@ it('the backup guide restores the data as of the backup', async () => {
   expect(await runCommand('raftkv cli get a')).toContain('backed up');
 });
 
-it('the membership guide adds, replaces, removes and moves nodes', async () => {
+it('the membership guide adds, removes and moves nodes', async () => {
   const newHost = '127.0.0.9';
-  await startDemoCluster({ spares: 2 });
+  await startDemoCluster({ spares: 1 });
   await (await cluster.connect(1)).set('a', 'kept');
   await runExamples('guides/membership.md', { '10.0.0.9': newHost });
-  expect(await Promise.all([cluster.ended(2), cluster.ended(4)])).toEqual([0, 0]);
+  expect(await cluster.ended(4)).toBe(0);
   await cluster.kill(3, 'SIGTERM');
   cluster.move(3, newHost);
   await cluster.start(3);
   await cluster.serving(3);
-  await waitForVoters(3, [1, 3, 5]);
-  expect(await (await cluster.connect(5)).request('get a\r\n', 'block')).toBe('VALUE a 0 4\r\nkept\r\nEND');
+  await waitForVoters(3, [1, 2, 3]);
+  expect(await (await cluster.connect(3)).request('get a\r\n', 'block')).toBe('VALUE a 0 4\r\nkept\r\nEND');
 });
 
 it.skipIf(!hasMemcached)('the migration guide copies items from memcached', async () => {

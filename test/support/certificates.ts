@@ -5,7 +5,7 @@ import {
   createCa,
   issueKeyPair as issueCertificate,
   type Validity,
-} from '../../src/cli/commands/certs/certificate-authority.ts';
+} from '../../src/cli/certificates/certificate-authority.ts';
 
 /** Generates certificates for tests, both valid and invalid in various ways. */
 

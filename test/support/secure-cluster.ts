@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fetchStatus } from '../../src/cli/admin/node-status.ts';
-import { makeCertificates } from '../../src/cli/commands/certs/certs.ts';
+import { makeCertificates } from '../../src/cli/certificates/certificate-files.ts';
 import type { NodeConfig } from '../../src/config/schema.ts';
 import type { ReplicaStatus } from '../../src/replica/replica.ts';
 import { connect, type MemcachedClient } from './memcached-client.ts';

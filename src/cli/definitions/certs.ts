@@ -1,15 +1,10 @@
 import { Option } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { integerParser, withConfigOption } from '../terminal/options.ts';
-
-/**
- * Default certificate lifetime: long enough that renewal is rare, short enough that a leaked key eventually expires.
- */
-const CERTIFICATE_DAYS_DEFAULT = 365;
+import { CERTIFICATE_DAYS_DEFAULT, integerParser, withConfigOption } from '../terminal/options.ts';
 
 export function addCertsCommand(program: Command): void {
   withConfigOption(program.command('certs'))
-    .summary('create TLS certificates for development')
+    .summary('create and renew TLS certificates')
     .description(
       'Creates a certificate authority (CA) and certificates for each configured node, for operators and for clients.',
     )
@@ -37,5 +32,5 @@ export function addCertsCommand(program: Command): void {
   $ raftkv certs --renew                           before the certificates expire
 
 The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
-    .action(lazyAction(async () => (await import('../commands/certs/certs.ts')).certsCommand));
+    .action(lazyAction(async () => (await import('../commands/certs.ts')).certsCommand));
 }

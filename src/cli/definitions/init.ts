@@ -1,15 +1,19 @@
 import { Option } from 'commander';
-import type { InitOptions } from '../commands/init.ts';
+import type { InitOptions } from '../commands/init/init.ts';
 import type { Command } from '../terminal/command.ts';
-import { CLUSTER_NAME, CONFIG_FILE, parseId } from '../terminal/options.ts';
+import { CLUSTER_NAME, CONFIG_FILE, parseHost, parseId } from '../terminal/options.ts';
+import { UsageError } from '../terminal/output.ts';
+
+const PRODUCTION_CLUSTER_NAME = 'production';
 
 export function addInitCommand(program: Command): void {
   program
     .command('init')
-    .summary('create a cluster.json')
+    .summary('create the configuration of a new cluster')
     .description(
       'Creates the configuration of a new cluster, including commonly changed settings. For a cluster on this ' +
-        'machine, it picks other ports and another data directory if the defaults are taken.',
+        'machine, it picks other ports and another data directory if the defaults are taken. With --production, it creates a ' +
+        'directory named after the cluster (default: production), and contacts no host.',
     )
     .addOption(
       new Option('--nodes <number>', 'number of nodes, all on this machine (default: 3)')
@@ -21,11 +25,31 @@ export function addInitCommand(program: Command): void {
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients', false)
     .option('--archive', 'enable continuous backup to a directory next to the data', false)
-    .option('-o, --out <file>', 'output file; it must not exist', CONFIG_FILE)
+    .option('--production', 'prepare TLS, passwords, permissions, backup and systemd units for --hosts', false)
+    .option(
+      '--archiver <host>',
+      'with --production, the machine that stores backups (default: the last host)',
+      parseHost,
+    )
+    .option('-o, --out <file>', 'output file, or directory with --production; it must not exist', CONFIG_FILE)
     .examples(`
   $ raftkv init --nodes 5 && raftkv spawn
-  $ raftkv init --cluster shop --hosts db-1,db-2,db-3 --tls     one node per machine`)
-    .action(async (options: InitOptions) => (await import('../commands/init.ts')).initCommand(options));
+  $ raftkv init --production --cluster shop --hosts db-1,db-2,db-3`)
+    .action(runInit);
+}
+
+async function runInit(
+  options: InitOptions & { readonly production: boolean; readonly archiver?: string },
+  command: Command,
+): Promise<void> {
+  if (!options.production) {
+    if (options.archiver !== undefined) throw new UsageError('--archiver needs --production; did you mean --archive?');
+    return (await import('../commands/init/init.ts')).initCommand(options);
+  }
+  const isDefault = (name: string) => command.getOptionValueSource(name) === 'default';
+  const cluster = isDefault('cluster') ? PRODUCTION_CLUSTER_NAME : options.cluster;
+  const out = isDefault('out') ? cluster : options.out;
+  return (await import('../commands/init/production.ts')).initProductionCommand({ ...options, cluster, out });
 }
 
 function parseHosts(text: string): string[] {

@@ -16,6 +16,14 @@ export const NODES_DEFAULT = 3;
 
 /** The default ports of node 1; further nodes use the following ports. 11211 is memcached's port. */
 export const FIRST_PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
+export const FIRST_HTTP_PORT = 15_211;
+
+/** Commonly changed settings, written out with their default values as a starting point. */
+export const EXAMPLE_SETTINGS = {
+  logLevel: 'info',
+  requestTimeoutMs: 10_000,
+  limits: { itemBytesMax: 1_048_576, storeBytesMax: 1_073_741_824, connectionsMax: 16_384 },
+} as const;
 
 /** Limits the search for a free port, so that client ports do not run into the range of the peer ports. */
 const PORTS_TRIED_MAX = 300;

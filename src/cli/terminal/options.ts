@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { InvalidArgumentError, Option } from 'commander';
+import { isHost, isWildcard } from '../../base/addresses.ts';
 import { LOG_LEVELS } from '../../base/logger.ts';
 import type { Flags } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
@@ -14,6 +15,8 @@ export const LOCAL_CONFIG_FILE = 'raftkv-data/cluster.json';
 const CONFIG_FILE_DEFAULT = !existsSync(CONFIG_FILE) && existsSync(LOCAL_CONFIG_FILE) ? LOCAL_CONFIG_FILE : CONFIG_FILE;
 /** The default name of a new cluster. */
 export const CLUSTER_NAME = 'demo';
+/** Long enough that renewal is rare, short enough that a leaked key eventually expires. */
+export const CERTIFICATE_DAYS_DEFAULT = 365;
 
 /** The options of every command that runs nodes. */
 export interface CommonOptions extends Flags {
@@ -59,6 +62,11 @@ export function integerParser(min: number, max: number): (text: string) => numbe
 export function parseId(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a positive integer.');
   return Number(text);
+}
+
+export function parseHost(text: string): string {
+  if (isHost(text) && !isWildcard(text)) return text;
+  throw new InvalidArgumentError("It must be a machine's name or IP address, without a user or port.");
 }
 
 /** Creates the `--node` option, which selects the node that a command contacts. */

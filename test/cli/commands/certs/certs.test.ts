@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { isNodeCertificate, nodeUri } from '../../../../src/base/node-names.ts';
-import { certsCommand } from '../../../../src/cli/commands/certs/certs.ts';
+import { certsCommand } from '../../../../src/cli/commands/certs.ts';
 import { loadConfig } from '../../../../src/config/load.ts';
 import type { TlsConfig } from '../../../../src/config/schema.ts';
 import { readNodeTls, readOperatorTls } from '../../../../src/config/tls-files.ts';

@@ -1,12 +1,14 @@
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { shellQuote } from '../../base/errors.ts';
-import { loadConfig } from '../../config/load.ts';
-import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../config/schema.ts';
+import { shellQuote } from '../../../base/errors.ts';
+import { loadConfig } from '../../../config/load.ts';
+import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
 import {
   ARCHIVE_DIR,
   allocateLocalNodes,
   DATA_DIR,
+  EXAMPLE_SETTINGS,
+  FIRST_HTTP_PORT,
   FIRST_PORTS,
   formatConfig,
   LOOPBACK,
@@ -15,13 +17,11 @@ import {
   type Ports,
   relativeSchema,
   tlsSettingsFor,
-} from '../files/new-config.ts';
-import { LOCAL_CONFIG_FILE } from '../terminal/options.ts';
-import { formatTable, print, printError } from '../terminal/output.ts';
+} from '../../files/new-config.ts';
+import { LOCAL_CONFIG_FILE } from '../../terminal/options.ts';
+import { formatTable, print, printError } from '../../terminal/output.ts';
 
 /** `raftkv init`: creates cluster.json. */
-
-const FIRST_HTTP_PORT = 15_211;
 
 const portsOf = (node: Ports) => PORT_KINDS.flatMap((kind) => node[kind] ?? []);
 
@@ -62,13 +62,6 @@ export interface InitOptions {
   /** Enable continuous backup. */
   readonly archive?: boolean;
 }
-
-/** Commonly changed settings, written out with their default values as a starting point. */
-const EXAMPLE_SETTINGS = {
-  logLevel: 'info',
-  requestTimeoutMs: 10_000,
-  limits: { itemBytesMax: 1_048_576, storeBytesMax: 1_073_741_824, connectionsMax: 16_384 },
-};
 
 /** The directory gets the same suffix as the data directory, so that two clusters never share an archive. */
 function archiveSettingsFor(dataDir: string) {

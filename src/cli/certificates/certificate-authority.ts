@@ -16,7 +16,7 @@ import {
 } from 'pkijs';
 
 /**
- * A certificate authority (CA) for development and tests, which issues X.509 certificates with P-256 keys. It is
+ * A certificate authority (CA) for one cluster, which issues X.509 certificates with P-256 keys. It is
  * stateless: the CA key is returned to the caller like any other key.
  *
  * The certificates follow RFC 5280 wherever strict clients require it: OpenSSL with X509_V_FLAG_X509_STRICT (Python's

@@ -1,0 +1,49 @@
+#!/bin/sh
+# Installs or updates this machine's files, and makes running services reload their credentials. Run it as root, from
+# a copy of the machine's directory that `raftkv init --production` created:
+#
+#   sh install.sh [--start | --restart]
+#
+# If the directory contains raftkv.tgz, that package is installed first.
+set -eu
+umask 022
+cd "$(dirname "$0")"
+
+fail() { echo "install.sh: $1" >&2; exit 1; }
+
+case "$*" in '' | --start | --restart) ;; *) fail 'usage: sh install.sh [--start | --restart]' ;; esac
+[ -f units ] || fail 'run the copy in a directory under machines/; see docs/guides/production.md'
+[ "$(id -u)" = 0 ] || fail 'run this as root'
+if [ -e /etc/raftkv/cluster.json ] && [ "$(cat /etc/raftkv/bundle-id 2>/dev/null)" != "$(cat etc/bundle-id)" ]; then
+  fail "/etc/raftkv did not come from this operator's directory, so nothing was changed. To reuse the machine, stop its raftkv services, and move /etc/raftkv and /var/lib/raftkv away."
+fi
+
+if [ -f raftkv.tgz ]; then
+  command -v npm >/dev/null || fail 'npm is missing: install Node.js 20.19 or later for all users'
+  npm install --global --offline --engine-strict --no-audit --no-fund --no-update-notifier ./raftkv.tgz
+fi
+command -v raftkv >/dev/null || fail "raftkv is not in root's PATH: pass its tarball to push.sh with --package"
+
+id raftkv >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/raftkv --shell /usr/sbin/nologin raftkv
+install -d -m 0750 -g raftkv /etc/raftkv /etc/raftkv/certs
+# A restore needs this directory before systemd has created it.
+install -d -m 0700 -o raftkv -g raftkv /var/lib/raftkv
+for file in etc/* etc/certs/*; do
+  [ -f "$file" ] || continue
+  target=/etc/raftkv/${file#etc/}
+  # Renaming keeps a running node from reading a partial file.
+  install -m 0640 -g raftkv "$file" "$target.new"
+  mv "$target.new" "$target"
+done
+install -m 0644 ./*.service /etc/systemd/system/
+systemctl daemon-reload
+
+for unit in $(cat units); do
+  if [ "$*" = --restart ]; then
+    systemctl restart "$unit"
+  elif systemctl is-active --quiet "$unit"; then
+    systemctl reload "$unit"
+  fi
+  [ "$*" != --start ] || systemctl enable --quiet --now "$unit"
+  echo "$unit is $(systemctl is-active "$unit")"
+done

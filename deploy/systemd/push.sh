@@ -1,0 +1,65 @@
+#!/bin/sh
+# `raftkv init --production` copies this script to the operator's directory. See docs/guides/production.md.
+set -eu
+
+usage='usage: ./push.sh [--package TARBALL] [--start | --restart] [HOST...]
+
+Runs `raftkv bundle`, and installs machines/HOST on each host (default: all),
+using ssh and sudo. Running services reload their credentials and permissions.
+
+  --package TARBALL  also install this raftkv package
+  --start            enable and start the services
+  --restart          restart one machine at a time, waiting for the cluster
+                     before and after each, and stop at the first failure'
+
+fail() { echo "push.sh: $1" >&2; exit "${2:-1}"; }
+
+here=$(dirname "$0") package= action= hosts= failed=
+while [ $# -gt 0 ]; do
+  case $1 in
+    --package)
+      [ -f "${2:-}" ] || fail "--package needs the tarball from \`npm pack\`, but '${2:-}' is not a file" 2
+      case $2 in /*) package=$2 ;; *) package=$PWD/$2 ;; esac
+      shift ;;
+    --start | --restart) [ -z "$action" ] || fail "$usage" 2; action=$1 ;;
+    -h | --help) echo "$usage"; exit ;;
+    -* | '') fail "$usage" 2 ;;
+    *) hosts="$hosts $1" ;;
+  esac
+  shift
+done
+
+cd "$here"
+export RAFTKV_CONFIG=cluster.json
+raftkv bundle >/dev/null
+for host in ${hosts:=$(ls machines)}; do
+  [ -f "machines/$host/units" ] || fail "$host is not in machines/; to add a node, run: raftkv bundle --add $host" 2
+done
+
+# A terminal lets sudo prompt for a password.
+if [ -t 0 ]; then terminal=-t; else terminal=-T; fi
+
+# The staging directory holds secrets, so it is private, and is removed even if the installation fails.
+push() {
+  staging=.raftkv-push-$$
+  tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging" || return
+  if [ -n "$package" ]; then
+    ssh "$1" "cat > $staging/raftkv.tgz || { rm -rf $staging; exit 1; }" <"$package" || return
+  fi
+  ssh "$terminal" -o LogLevel=error "$1" "trap 'rm -rf $staging' EXIT HUP INT; sudo sh $staging/install.sh $action"
+}
+
+wait_for_cluster() { raftkv status --wait >/dev/null || fail "stopped $1, because the cluster is not ready"; }
+
+[ "$action" != --restart ] || wait_for_cluster 'before the first restart'
+for host in $hosts; do
+  echo "== $host"
+  if [ "$action" = --restart ]; then
+    push "$host" || fail "stopped, because $host failed"
+    wait_for_cluster "after $host"
+  else
+    # One dead machine must not keep a revoked password valid on the others.
+    push "$host" || failed="$failed $host"
+  fi
+done
+[ -z "$failed" ] || fail "failed on$failed; fix the cause, and run this command again"

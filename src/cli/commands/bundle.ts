@@ -1,0 +1,116 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { validateConfigObject } from '../../config/load.ts';
+import type { NodeConfig } from '../../config/schema.ts';
+import type { Login } from '../admin/admin-client.ts';
+import { issueMissing } from '../certificates/certificate-files.ts';
+import { FIRST_PORTS, formatConfig, PORT_KINDS, type Ports } from '../files/new-config.ts';
+import { replaceFile } from '../files/replace-file.ts';
+import {
+  CERTS_DIRECTORY,
+  nodeOn,
+  type OperatorDirectory,
+  PERMISSIONS_FILE,
+  PRIVATE_FILE_MODE,
+  readOperatorDirectory,
+  USERS_FILE,
+} from '../production/operator-directory.ts';
+import { formatLogins, generateLogin, newestLogins } from '../production/passwords.ts';
+import { writeBundles } from '../production/write.ts';
+import { CERTIFICATE_DAYS_DEFAULT } from '../terminal/options.ts';
+import { print, UsageError } from '../terminal/output.ts';
+
+/** `raftkv bundle`: makes at most one change to the operator's directory, and regenerates the bundles from it. */
+
+export interface BundleOptions {
+  readonly config: string;
+  readonly add?: string;
+  readonly remove?: string;
+  readonly newPassword?: string;
+  readonly dropOldPasswords?: string;
+}
+
+/** @throws UsageError, or any error of `writeBundles` */
+export async function bundleCommand(options: BundleOptions): Promise<void> {
+  const nextSteps = await applyChange(readOperatorDirectory(options.config), options);
+  print(`Wrote ${writeBundles(options.config).join(', ')}.\n${nextSteps}`);
+}
+
+/** Returns what the operator has to do next. */
+async function applyChange(operator: OperatorDirectory, options: BundleOptions): Promise<string> {
+  if (options.add !== undefined) return addNode(operator, options.add);
+  if (options.remove !== undefined) return removeNode(operator, options.remove);
+  if (options.newPassword !== undefined) return addPassword(operator, options.newPassword);
+  if (options.dropOldPasswords !== undefined) return dropOldPasswords(operator, options.dropOldPasswords);
+  return '';
+}
+
+async function addNode(operator: OperatorDirectory, host: string): Promise<string> {
+  const { cluster, nodes: existing } = operator.config;
+  const listed = existing.find((node) => node.host === host);
+  if (listed !== undefined)
+    throw new UsageError(`${host} already has node ${listed.id}; to set it up again, run ./push.sh --start ${host}`);
+  const certs = join(operator.path, CERTS_DIRECTORY);
+  // A removed node's id is not reused, because its machine still has a valid certificate for that id. Only the lowest
+  // id can bootstrap a cluster, so the new node needs no --join.
+  const certifiedIds = readdirSync(certs).map((name) => Number(/^node-(\d+)\.crt$/.exec(name)?.[1] ?? 0));
+  const id = Math.max(...existing.map((node) => node.id), ...certifiedIds) + 1;
+  const nodes = [...existing, nodeOn(host, id, portsOf(existing[0] ?? FIRST_PORTS))];
+  const { config } = validateConfigObject({ cluster, nodes });
+  await issueMissing(config, certs, { days: CERTIFICATE_DAYS_DEFAULT });
+  saveNodes(operator, nodes);
+  return `${host} is node ${id}. Start it, and make it a member:
+
+  ./push.sh --package TARBALL --start ${host}
+  raftkv member add ${id}     or: raftkv member replace OLD ${id}
+`;
+}
+
+function portsOf(node: Ports): Ports {
+  const kinds = [...PORT_KINDS, 'probePort'] as const;
+  return { ...FIRST_PORTS, ...Object.fromEntries(kinds.map((kind) => [kind, node[kind]])) };
+}
+
+function removeNode(operator: OperatorDirectory, host: string): string {
+  const { config, manifest } = operator;
+  const nodes = config.nodes.filter((node) => node.host !== host);
+  if (nodes.length === config.nodes.length)
+    throw new UsageError(`no node is on ${host}; the hosts are ${nodes.map((node) => node.host).join(', ')}`);
+  if (nodes.length === 0) throw new UsageError(`${host} has the only node; add another one first`);
+  saveNodes(operator, nodes);
+  const note = `${host} still runs the archiver. To move it, see docs/guides/production.md, "Change the cluster".\n`;
+  return `Run ./push.sh, and copy the directories in clients again.\n${host === manifest.archiver ? note : ''}`;
+}
+
+function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly NodeConfig[]): void {
+  replaceFile(configFile, formatConfig({ ...settings, nodes: undefined }, nodes), PRIVATE_FILE_MODE);
+}
+
+function addPassword(operator: OperatorDirectory, user: string): string {
+  const isNew = !operator.logins.some((login) => login.user === user);
+  saveLogins(operator, [...operator.logins, generateLogin(user)]);
+  return isNew
+    ? `${user} is a new user. Grant it access in ${PERMISSIONS_FILE}, and run ./push.sh.\n`
+    : `Run ./push.sh, give the user's clients their new directory, and then use --drop-old-passwords.\n`;
+}
+
+function dropOldPasswords(operator: OperatorDirectory, user: string): string {
+  const { logins } = operator;
+  const newest = newestLogins(logins).find((login) => login.user === user);
+  if (newest === undefined) throw new UsageError(`${USERS_FILE} has no user ${user}`);
+  // The newest password takes the place of the oldest, so that the operator remains the first user.
+  saveLogins(operator, [...new Set(logins.map((login) => (login.user === user ? newest : login)))]);
+  return 'Run ./push.sh to revoke the old passwords.\n';
+}
+
+/** Puts the previous logins back if the new ones are invalid, as with a reserved name or too many users. */
+function saveLogins({ path, configFile, logins: previous }: OperatorDirectory, logins: readonly Login[]): void {
+  const file = join(path, USERS_FILE);
+  replaceFile(file, formatLogins(logins), PRIVATE_FILE_MODE);
+  try {
+    readOperatorDirectory(configFile);
+  } catch (error) {
+    replaceFile(file, formatLogins(previous), PRIVATE_FILE_MODE);
+    throw error;
+  }
+}

@@ -1,0 +1,118 @@
+import { X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { join, relative, resolve } from 'node:path';
+import { RaftkvError } from '../../base/errors.ts';
+import { parseCertificates, readPem } from '../../config/pem.ts';
+import type { Config } from '../../config/schema.ts';
+import { withTlsFileError } from '../../config/tls-files.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { issueKeyPair, type KeyPair } from '../certificates/certificate-authority.ts';
+import {
+  CA_LIFETIME_FACTOR,
+  CERT_MODE,
+  caExpiryWarning,
+  certificateRequestsFor,
+  createCertificates,
+  issueMissing,
+  KEY_MODE,
+  newAuthority,
+  readCa,
+  validityPeriodOf,
+  writeKeyPair,
+} from '../certificates/certificate-files.ts';
+import { tlsSettingsFor } from '../files/new-config.ts';
+import { replaceFile } from '../files/replace-file.ts';
+import { print } from '../terminal/output.ts';
+
+/**
+ * `raftkv certs`: creates a CA and certificates for each node, for operators and for clients.
+ *
+ *   ca.crt ca.key    node-1.crt node-1.key …    admin.crt admin.key    client.crt client.key
+ */
+
+export interface CertsOptions {
+  readonly config: string;
+  readonly out: string;
+  readonly days: number;
+  /** Issue only the missing certificates, for newly added nodes, using the existing CA. */
+  readonly missing?: boolean;
+  /** Reissue all certificates using the existing CA. */
+  readonly renew?: boolean;
+  /** Create a new CA and replace `ca.key`. `ca.crt` then contains both the new CA and the old one. */
+  readonly newAuthority?: boolean;
+  /** Remove every CA from `ca.crt` except the one that matches `ca.key`. */
+  readonly dropOldAuthority?: boolean;
+}
+
+/** @throws RaftkvError CERTIFICATES_EXIST, TLS_INVALID, or any error of `loadConfig` */
+export async function certsCommand(options: CertsOptions): Promise<void> {
+  const config = loadClientConfig(options.config);
+  const directory = resolve(options.out);
+  if (options.missing) return issueMissing(config, directory, options);
+  if (options.renew) return renew(config, directory, options);
+  if (options.newAuthority) return addNewCa(config, directory, options);
+  if (options.dropOldAuthority) return dropOldAuthority(config, directory);
+  const names = await createCertificates(config, directory, options);
+  const isListed = config.tls?.ca === join(directory, 'ca.crt');
+  print(isListed ? `${summarizeCreated(directory, names, options)}\n` : describeNextSteps(directory, names, options));
+}
+
+async function renew(config: Config, directory: string, options: CertsOptions): Promise<void> {
+  const { authority } = readCa(directory);
+  const pairs: [name: string, pair: KeyPair][] = [];
+  for (const [name, request] of certificateRequestsFor(config))
+    pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
+  for (const [name, pair] of pairs) writeKeyPair(directory, name, pair);
+  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
+Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
+${caExpiryWarning(authority, options)}`);
+}
+
+async function addNewCa(config: Config, directory: string, options: CertsOptions): Promise<void> {
+  const { trusted } = readCa(directory);
+  const { cert, key } = await newAuthority(config.cluster, validityPeriodOf(options));
+  // Write `ca.crt` first, so that it always contains the CA that matches `ca.key`. The new CA comes first in the file
+  // for applications that read only one certificate.
+  replaceFile(join(directory, 'ca.crt'), [cert, ...trusted].join(''), CERT_MODE);
+  replaceFile(join(directory, 'ca.key'), key, KEY_MODE);
+  print(`${join(directory, 'ca.crt')} now contains a new CA and the old one. Next:
+
+  1. Copy it to every node and every client, and wait until each node has logged "reloaded certificate and authority".
+  2. raftkv certs --renew, and copy the certificates. Wait again.
+  3. raftkv certs --drop-old-authority, and copy ca.crt. Then restart the nodes one at a time.
+`);
+}
+
+function dropOldAuthority(config: Config, directory: string): void {
+  const { authority, trusted } = readCa(directory);
+  const { publicKey } = new X509Certificate(authority.cert);
+  const files = [...certificateRequestsFor(config).keys()]
+    .map((name) => join(directory, `${name}.crt`))
+    .filter(existsSync);
+  const old = files.find(
+    (file) => !withTlsFileError(file, () => parseCertificates(readPem(file))[0]?.verify(publicKey)),
+  );
+  if (old !== undefined) {
+    const remedy = 'Run `raftkv certs --renew`, and copy the certificates to the nodes first.';
+    throw new RaftkvError('TLS_INVALID', `${old} is signed by a CA that would be dropped`, remedy);
+  }
+  replaceFile(join(directory, 'ca.crt'), authority.cert, CERT_MODE);
+  print(`${join(directory, 'ca.crt')} now contains one CA; ${trusted.length - 1} dropped.
+Copy it to every node and every client.
+Then restart the nodes one at a time, because established connections are not checked again.
+`);
+}
+
+function summarizeCreated(directory: string, names: readonly string[], { days }: CertsOptions): string {
+  return `Created ${names.length} certificates in ${directory}, good for ${days} days,
+that of the authority for ${CA_LIFETIME_FACTOR * days}. Keep ca.key off the nodes: anyone who has it can issue more.`;
+}
+
+function describeNextSteps(directory: string, names: readonly string[], options: CertsOptions): string {
+  const { config } = options;
+  const tls = tlsSettingsFor(relative(resolve(config, '..'), directory));
+  return `${summarizeCreated(directory, names, options)} Add this to ${config}, and restart the nodes:
+
+  "tls": ${JSON.stringify(tls, null, 2).replaceAll('\n', '\n  ')}
+`;
+}

@@ -1,0 +1,125 @@
+import { randomUUID } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { RaftkvError, shellQuote } from '../../../base/errors.ts';
+import { packageFile, readVersion } from '../../../base/package.ts';
+import { validateConfigObject } from '../../../config/load.ts';
+import { ARCHIVE_DEFAULTS } from '../../../config/schema.ts';
+import { createCertificates } from '../../certificates/certificate-files.ts';
+import {
+  EXAMPLE_SETTINGS,
+  FIRST_HTTP_PORT,
+  FIRST_PORTS,
+  formatConfig,
+  tlsSettingsFor,
+} from '../../files/new-config.ts';
+import {
+  CERTS_DIRECTORY,
+  listenHostFor,
+  MANIFEST_FILE,
+  nodeOn,
+  PERMISSIONS_FILE,
+  PRIVATE_DIRECTORY_MODE,
+  PRIVATE_FILE_MODE,
+  UNIT_ARCHIVE,
+  UNIT_DATA_DIR,
+  USERS_FILE,
+} from '../../production/operator-directory.ts';
+import { formatLogins, generateLogin } from '../../production/passwords.ts';
+import { writeBundles } from '../../production/write.ts';
+import { CERTIFICATE_DAYS_DEFAULT, CONFIG_FILE } from '../../terminal/options.ts';
+import { formatTable, jsonText, print, UsageError } from '../../terminal/output.ts';
+
+/** `raftkv init --production`: creates the operator's directory, with a bundle for each machine and client. */
+
+export interface ProductionOptions {
+  readonly out: string;
+  readonly cluster: string;
+  readonly hosts?: readonly string[];
+  /** The machine that runs the archiver. Defaults to the last of `hosts`. */
+  readonly archiver?: string;
+  readonly http?: boolean;
+}
+
+/** The operator comes first, because commands log in as the first user. */
+const USERS = {
+  ops: { write: [''], admin: 'full' },
+  app: { write: ['app:'] },
+  prometheus: { admin: 'monitor' },
+};
+const SCRIPT_MODE = 0o700;
+
+/** Leaves nothing behind if it fails. @throws UsageError; RaftkvError CONFIG_INVALID, FILE_IN_THE_WAY */
+export async function initProductionCommand(options: ProductionOptions): Promise<void> {
+  const { out, cluster, hosts, archiver = hosts?.at(-1), http } = options;
+  if (hosts === undefined || archiver === undefined)
+    throw new UsageError('--production needs the names of the machines, as in --hosts db-1,db-2,db-3');
+  const ports = { ...FIRST_PORTS, ...(http === true && { httpPort: FIRST_HTTP_PORT }) };
+  const nodes = hosts.map((host, i) => nodeOn(host, i + 1, ports));
+  const settings = productionSettings(cluster, archiver);
+  const { config } = validateConfigObject({ ...settings, nodes });
+  createDirectory(out);
+  try {
+    const write = (name: string, text: string, mode = PRIVATE_FILE_MODE) =>
+      writeFileSync(join(out, name), text, { mode });
+    write('.gitignore', '*\n');
+    write(CONFIG_FILE, formatConfig(settings, nodes));
+    write(USERS_FILE, formatLogins(Object.keys(USERS).map(generateLogin)));
+    write(PERMISSIONS_FILE, jsonText({ users: USERS }));
+    write(MANIFEST_FILE, jsonText({ id: randomUUID(), archiver }));
+    write('push.sh', readFileSync(packageFile('deploy/systemd/push.sh'), 'utf8'), SCRIPT_MODE);
+    await createCertificates(config, join(out, CERTS_DIRECTORY), { days: CERTIFICATE_DAYS_DEFAULT });
+    writeBundles(join(out, CONFIG_FILE));
+  } catch (error) {
+    rmSync(out, { recursive: true });
+    throw error;
+  }
+  print(describeNextSteps(out, hosts, archiver));
+}
+
+function productionSettings(cluster: string, archiver: string) {
+  return {
+    cluster,
+    dataDir: UNIT_DATA_DIR,
+    ...EXAMPLE_SETTINGS,
+    flushEnabled: false,
+    authFile: USERS_FILE,
+    permissionsFile: PERMISSIONS_FILE,
+    // With `mutual`, Prometheus would need an operator certificate, which can also download all data.
+    tls: { ...tlsSettingsFor(CERTS_DIRECTORY), admin: 'encrypted' as const },
+    archive: { ...UNIT_ARCHIVE, ...ARCHIVE_DEFAULTS, metricsListenHost: listenHostFor(archiver) },
+  };
+}
+
+function createDirectory(path: string): void {
+  if (existsSync(path)) {
+    const remedy = 'To change an existing cluster, use `raftkv bundle`. For a new one, choose a directory with --out.';
+    throw new RaftkvError('FILE_IN_THE_WAY', `${path} already exists; nothing was written`, remedy);
+  }
+  mkdirSync(dirname(path), { recursive: true });
+  mkdirSync(path, { mode: PRIVATE_DIRECTORY_MODE });
+}
+
+function describeNextSteps(out: string, hosts: readonly string[], archiver: string): string {
+  const sharesMachine = hosts.includes(archiver);
+  const table = formatTable([
+    ...hosts.map((host, i) => [`machines/${host}`, `node ${i + 1}${host === archiver ? ' and the archiver' : ''}`]),
+    ...(sharesMachine ? [] : [[`machines/${archiver}`, 'the archiver']]),
+    ['clients/app', 'for your application, whose keys start with "app:"'],
+    ['clients/prometheus', 'scrape jobs and alert rules'],
+  ]);
+  const warning = `The archive shares ${archiver} with a node, so copy it elsewhere regularly.\n`;
+  return `Created ${out}, the operator's directory.
+It has every secret, so keep it private and back it up.
+
+${table.replaceAll(/^/gm, '  ')}
+
+${sharesMachine ? warning : ''}Next, install and start the cluster over SSH:
+
+  cd ${shellQuote(out)}
+  ./push.sh --package /path/to/raftkv-${readVersion()}.tgz --start
+  raftkv status --wait
+
+Then continue with ${packageFile('docs/guides/production.md')}
+`;
+}

@@ -1,0 +1,119 @@
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { loadOperatorAccess } from '../../../src/cli/admin/admin-client.ts';
+import { loadConfig } from '../../../src/config/load.ts';
+import { runCommandInProcess } from '../../support/command-in-process.ts';
+
+let folder: string;
+const pathOf = (name: string) => join(folder, 'shop', name);
+const read = (name: string) => readFileSync(pathOf(name), 'utf8');
+const configOf = (host: string) =>
+  loadConfig({ file: pathOf(`machines/${host}/etc/cluster.json`), environment: {} }).config;
+const init = (out: string, ...args: string[]) =>
+  runCommandInProcess(['init', '--production', '--out', join(folder, out), ...args]);
+const bundle = (...args: string[]) => runCommandInProcess(['bundle', '--config', pathOf('cluster.json'), ...args]);
+const allPaths = () => readdirSync(pathOf('.'), { recursive: true, encoding: 'utf8' }).sort();
+const allFiles = () => allPaths().filter((name) => statSync(pathOf(name)).isFile());
+const contents = () => allFiles().map((name) => [name, read(name)]);
+
+/** Returns the machines and clients that get this secret. */
+function holdersOf(secret: string): string[] {
+  const files = allFiles().filter((name) => read(name).includes(secret.trim()));
+  return files.flatMap((name) => /^(?:machines|clients)\/([^/]+)/.exec(name)?.[1] ?? []);
+}
+
+beforeEach(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'raftkv-bundle-'));
+  expect(await init('shop', '--hosts', 'a,b,c', '--archiver', 'vault')).toMatchObject({ code: 0, stderr: '' });
+});
+afterEach(() => rmSync(folder, { recursive: true }));
+
+describe('raftkv init --production', () => {
+  it('gives each secret only to those who need it', () => {
+    const keys = ['ca', 'node-2', 'admin', 'client'].map((name) => holdersOf(read(`certs/${name}.key`)));
+    expect(keys).toEqual([[], ['b'], ['vault'], ['app']]);
+    expect(
+      read('users.txt')
+        .match(/(?<=:).+/g)
+        ?.map(holdersOf),
+    ).toEqual([
+      ['a', 'b', 'c', 'vault'],
+      ['app', 'a', 'b', 'c'],
+      ['prometheus', 'a', 'b', 'c'],
+    ]);
+    const shared = ['.', ...allPaths()].filter((name) => !name.endsWith('.crt') && statSync(pathOf(name)).mode & 0o077);
+    expect(shared).toEqual([]);
+  });
+
+  it('lets commands run on every machine, and disables flush_all', async () => {
+    for (const host of ['b', 'vault']) expect((await loadOperatorAccess(configOf(host))).login?.user).toBe('ops');
+    expect(configOf('b').flushEnabled).toBe(false);
+  });
+
+  it('puts the archiver on the last node by default, and says so', async () => {
+    expect((await init('three', '--hosts', 'a,b,c')).stdout).toContain('The archive shares c with a node');
+    expect(read('../three/machines/c/units')).toBe('raftkv@3\nraftkv-archiver\n');
+  });
+
+  it('overwrites nothing, and writes nothing for invalid hosts', async () => {
+    const before = contents();
+    expect((await init('shop', '--hosts', 'x,y,z')).stderr).toContain('FILE_IN_THE_WAY');
+    expect(contents()).toEqual(before);
+    for (const args of [[], ['--hosts', 'a,a,b'], ['--hosts', '../a,b'], ['--hosts', 'a', '--archiver', 'me@b']])
+      expect((await init('other', ...args)).code).not.toBe(0);
+    expect(readdirSync(folder)).toEqual(['shop']);
+  });
+});
+
+describe('raftkv bundle', () => {
+  it("adds and removes machines, and never reuses a removed node's id", async () => {
+    await bundle('--remove', 'c');
+    expect((await bundle('--add', 'd')).stdout).toContain('d is node 4');
+    expect(configOf('a').nodes.map(({ id, host }) => `${id} ${host}`)).toEqual(['1 a', '2 b', '4 d']);
+    expect(existsSync(pathOf('machines/c'))).toBe(false);
+    expect(read('clients/app/options.mjs')).toContain('d:11211');
+  });
+
+  it("drops only the named user's old passwords, and keeps the operator first", async () => {
+    const old = read('clients/app/password');
+    for (const user of ['app', 'ops']) await bundle('--new-password', user);
+    const newest = read('users.txt').trimEnd().split('\n').at(-1);
+    await bundle('--drop-old-passwords', 'ops');
+    expect(read('machines/vault/etc/users.txt')).toBe(`${newest}\n`);
+    expect(holdersOf(old)).toEqual(['a', 'b', 'c']);
+    await bundle('--drop-old-passwords', 'app');
+    expect(holdersOf(old)).toEqual([]);
+  });
+
+  it('keeps a user whose name is a path inside the clients directory', async () => {
+    for (const user of ['..', 'a/b']) await bundle('--new-password', user);
+    expect(readdirSync(pathOf('clients')).sort()).toEqual(['%2E.', 'a%2Fb', 'app', 'prometheus']);
+  });
+
+  it('changes nothing if the request is invalid, or needs the missing CA key', async () => {
+    rmSync(pathOf('certs/ca.key'));
+    const before = contents();
+    const requests = ['--add a', '--add d', '--remove d', '--drop-old-passwords no', '--remove a --new-password app'];
+    for (const request of [...requests, '--new-password a:b', `--new-password ${'x'.repeat(300)}`])
+      expect((await bundle(...request.split(' '))).code, request).not.toBe(0);
+    expect((await bundle()).code).toBe(0);
+    expect(contents()).toEqual(before);
+  });
+
+  it('does not distribute a file that would not work on a node', async () => {
+    const mistakes = {
+      'permissions.json': '{ "users": {} }',
+      'certs/node-1.key': read('certs/node-2.key'),
+      'cluster.json': read('cluster.json').replace('"/var/lib/raftkv"', '"/data"'),
+    };
+    for (const [name, mistake] of Object.entries(mistakes)) {
+      const original = read(name);
+      writeFileSync(pathOf(name), mistake);
+      expect(await bundle()).toMatchObject({ code: 1, stderr: expect.stringContaining(name) });
+      expect(read(`machines/a/etc/${name}`)).toBe(original);
+      writeFileSync(pathOf(name), original);
+    }
+  });
+});
