@@ -26,7 +26,6 @@ export const OUTCOME_UNKNOWN_SUFFIX = ': outcome unknown';
 export const PERMISSION_DENIED_PREFIX = 'permission denied: ';
 /** Starts the message of the `SERVER_ERROR` for a write that does not fit a quota, and has changed nothing. */
 export const QUOTA_EXCEEDED_PREFIX = 'quota exceeded: ';
-export const QUOTA_REMEDY = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
 
 /** The reply to a command that needs a higher cluster level. */
 export function upgradeRequired(action: string): string {

@@ -67,8 +67,9 @@ export function permissionDeniedError(line: string): RaftkvError {
 /** @param line a response that `classifyReply` calls `refused` */
 export function refusedError(line: string): RaftkvError {
   const message = line.replace('SERVER_ERROR ', '');
+  const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
   return message.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
-    ? new RaftkvError('QUOTA_EXCEEDED', message, texts.QUOTA_REMEDY)
+    ? new RaftkvError('QUOTA_EXCEEDED', message, remedy)
     : new RaftkvError('REQUEST_REFUSED', describeReply(line));
 }
 

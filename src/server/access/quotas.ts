@@ -2,7 +2,6 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { RateLimitedLog } from '../../base/logger.ts';
 import { PrefixIndex } from '../../kv/items/prefix-index.ts';
 import { PrefixSize, PrefixSizes } from '../../kv/items/prefix-sizes.ts';
-import { QUOTA_EXCEEDED_PREFIX, QUOTA_REMEDY } from '../../memcached/reply-texts.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { quoteKey } from './authorization.ts';
 import type { User } from './credentials.ts';
@@ -12,6 +11,8 @@ import type { Permissions } from './grants.ts';
 
 /** About a millisecond of work. A smaller store is counted in one step, so its quotas apply immediately. */
 const ITEMS_PER_COUNTING_STEP = 4096;
+
+export const QUOTA_REMEDY = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
 
 export class Quota extends PrefixSize {
   bytesMax = 0;
@@ -31,7 +32,10 @@ export class Quota extends PrefixSize {
 
 export interface QuotaRejection {
   readonly kind: 'quotaExceeded';
-  /** One line of ASCII. It omits the current size, which may include the data of other users. */
+  /**
+   * One line of ASCII, which the client library recognizes by its first two words. It omits the current size, which may
+   * include the data of other users.
+   */
   readonly message: string;
 }
 
@@ -84,7 +88,7 @@ export class Quotas {
   recordExceeded(quota: Quota, { user, remoteAddress }: Writer): QuotaRejection {
     quota[quota.isEnforced ? 'rejectedWrites' : 'unenforcedWrites']++;
     const prefix = quoteKey(quota.prefix);
-    const heading = quota.isEnforced ? QUOTA_EXCEEDED_PREFIX : 'quota not enforced: ';
+    const heading = quota.isEnforced ? 'quota exceeded: ' : 'quota not enforced: ';
     const message = `${heading}prefix ${prefix} is limited to ${quota.bytesMax} bytes`;
     const fields = { user: user?.name, client: remoteAddress, usedBytes: quota.bytes };
     this.#log.warn(`quota ${prefix}`, new RaftkvError('QUOTA_EXCEEDED', message, QUOTA_REMEDY), fields);

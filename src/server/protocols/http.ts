@@ -16,11 +16,11 @@ import {
 } from '../../http/replies.ts';
 import { matchesEtagCondition } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
-import { QUOTA_REMEDY } from '../../memcached/reply-texts.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { DENIAL_REMEDY } from '../access/denials.ts';
+import { QUOTA_REMEDY } from '../access/quotas.ts';
 import { itemReadBySlot, recordFetch } from '../requests/fetches.ts';
 import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
 import { totalChunkBytes } from '../requests/page.ts';
