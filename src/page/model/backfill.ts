@@ -1,12 +1,11 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { sumHistograms } from './histogram.ts';
-import { gapPoint, HISTORY_WINDOW_MS, type History, type HistoryPoint, quantilesOf } from './history.ts';
+import { gapPoint, HISTORY_WINDOW_MS, type History, type HistoryPoint, type Outage, quantilesOf } from './history.ts';
 
 /**
  * Backfills the charts from each node's recorded past, for the time before the page was opened or while it was
  * disconnected. Each node records only itself, and the nodes' steps are not aligned. The page therefore uses its own
- * steps and takes each node's values at the midpoint of each. Outages can be short, so they are searched for across the
- * whole step.
+ * steps and takes each node's values at the midpoint of each. Outages can be short, so they keep their own times.
  */
 
 type ReportedHistory = NonNullable<NodeSample['past']>;
@@ -23,6 +22,8 @@ interface NodeHistory {
   readonly stepMs: number;
   /** Oldest first. */
   readonly steps: readonly HistoryStep[];
+  /** When this node was disconnected from its peers. */
+  readonly outages: readonly Outage[];
   readonly boundsMs: readonly number[];
 }
 
@@ -37,7 +38,8 @@ export function recordNodeHistories(known: HistoriesByNode, { nodes, atMs }: Clu
     const past = sample?.past;
     if (!past || past.points.length === 0) return [];
     const { boundsMs } = sample.requestDurations;
-    return [[id, { stepMs: past.stepMs, steps: toHistorySteps(past, atMs - silentMs), boundsMs }]];
+    const steps = toHistorySteps(past, atMs - silentMs);
+    return [[id, { stepMs: past.stepMs, steps, outages: toOutages(past, steps, atMs - silentMs), boundsMs }]];
   });
   return reported.length === 0 ? known : new Map([...known, ...reported]);
 }
@@ -48,6 +50,17 @@ function toHistorySteps({ stepMs, newestMs, points }: ReportedHistory, reportedA
     const startMs = reportedAtMs - newestMs - later * stepMs;
     return { point, startMs, endMs: later === 0 ? reportedAtMs : startMs + stepMs };
   });
+}
+
+/** If a node does not report the times of its outages, each covers the whole of its step. */
+function toOutages({ outages }: ReportedHistory, steps: readonly HistoryStep[], reportedAtMs: number): Outage[] {
+  if (outages === undefined)
+    return steps.map(({ point, startMs, endMs }) => ({ fromMs: startMs, toMs: endMs, nodes: point?.away ?? [] }));
+  return outages.map(({ id, ageMs, durationMs }) => ({
+    fromMs: reportedAtMs - ageMs,
+    toMs: reportedAtMs - (ageMs - durationMs),
+    nodes: [id],
+  }));
 }
 
 /** Adds points for the periods that the page did not observe live. */
@@ -63,7 +76,14 @@ export function backfillHistory(history: History, pasts: HistoriesByNode): Histo
     else if (backfilled.length > 0) backfilled.push({ ...gapPoint(atMs), isBackfilled: true });
   }
   if (backfilled.length === 0) return history;
-  return { ...history, points: [...observed, ...backfilled].sort((a, b) => a.atMs - b.atMs) };
+  const points = [...observed, ...backfilled]
+    .sort((a, b) => a.atMs - b.atMs)
+    .map((point, i, all) => {
+      const previous = all[i - 1];
+      if (!point.isBackfilled && !previous?.isBackfilled) return point;
+      return { ...point, recordedOutages: outagesBetween(pasts, previous?.atMs ?? point.atMs - stepMs, point.atMs) };
+    });
+  return { ...history, points };
 }
 
 interface MatchedPoint {
@@ -94,7 +114,7 @@ function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode
     writesPerSecond: rate((point) => point.writes),
     ...{ readMs: quantilesOf(boundsMs, reads), writeMs: quantilesOf(boundsMs, writes) },
     lagEntries: lags.length === 0 ? null : Math.max(...lags),
-    away: unreachableBetween(pasts, atMs - stepMs, atMs),
+    away: [],
   };
 }
 
@@ -112,16 +132,28 @@ function findNodePointAt(id: number, { steps, boundsMs }: NodeHistory, momentMs:
   return step?.point ? [{ id, point: step.point, boundsMs, durationSeconds: (step.endMs - step.startMs) / 1000 }] : [];
 }
 
+/** Splits the interval wherever a node lost or regained a connection, and returns the parts with unreachable nodes. */
+function outagesBetween(pasts: HistoriesByNode, startMs: number, endMs: number): Outage[] {
+  const changes = [...pasts.values()]
+    .flatMap(({ outages }) => outages.flatMap(({ fromMs, toMs }) => [fromMs, toMs]))
+    .filter((atMs) => startMs < atMs && atMs < endMs);
+  const starts = [startMs, ...new Set(changes)].sort((a, b) => a - b);
+  return starts.flatMap((fromMs, i) => {
+    const toMs = starts[i + 1] ?? endMs;
+    const nodes = unreachableBetween(pasts, fromMs, toMs);
+    return nodes.length === 0 ? [] : [{ fromMs, toMs, nodes }];
+  });
+}
+
 /**
  * Returns the nodes that every other node reported as disconnected at some point in the interval. A node that lost all
  * of its connections is thus reported itself, instead of its peers.
  */
 function unreachableBetween(pasts: HistoriesByNode, fromMs: number, toMs: number): number[] {
-  const missed = [...pasts].flatMap(([id, { steps }]) => {
-    const overlapping = steps.filter(({ point, startMs, endMs }) => point !== null && startMs < toMs && endMs > fromMs);
-    return overlapping.length === 0
-      ? []
-      : [{ id, ids: new Set(overlapping.flatMap(({ point }) => point?.away ?? [])) }];
+  const missed = [...pasts].flatMap(([id, { steps, outages }]) => {
+    const wasRunning = steps.some(({ point, startMs, endMs }) => point !== null && startMs < toMs && endMs > fromMs);
+    const overlapping = outages.filter((outage) => outage.fromMs < toMs && outage.toMs > fromMs);
+    return wasRunning ? [{ id, ids: new Set(overlapping.flatMap(({ nodes }) => nodes)) }] : [];
   });
   return [...new Set(missed.flatMap(({ ids }) => [...ids]))].filter((id) => {
     const others = missed.filter((other) => other.id !== id);

@@ -33,11 +33,20 @@ export interface HistoryPoint {
   /** The size of the store. Null in gaps, and in the recorded past of nodes older than version 0.3.0. */
   readonly items: number | null;
   readonly storeBytes: number | null;
-  /** Nodes that were unreachable at any time since the previous point. */
+  /** Nodes that this page saw as unreachable at any time since the previous point. */
   readonly away: readonly number[];
+  /** The outages that the nodes recorded since the previous point, if the page did not observe that period. */
+  readonly recordedOutages?: readonly Outage[];
   /** Whether the point comes from the nodes' recorded past instead of from views that this page received live. */
   readonly isBackfilled: boolean;
   readonly durations: LatencyHistograms;
+}
+
+export interface Outage {
+  readonly fromMs: number;
+  readonly toMs: number;
+  /** The unreachable nodes. */
+  readonly nodes: readonly number[];
 }
 
 export interface Quantiles {

@@ -1,6 +1,6 @@
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 
-import type { HistoryPoint } from './history.ts';
+import type { HistoryPoint, Outage } from './history.ts';
 
 /** Computes the leadership periods and node outages shown on the live page's timeline. */
 
@@ -35,25 +35,20 @@ export function recordElections(known: readonly Election[], view: ClusterView, s
 const UPTIME_MARGIN_SECONDS = 5;
 const uptimeSecondsOf = (node: NodeView | undefined): number => node?.sample?.uptimeSeconds ?? 0;
 
-export interface Outage {
-  readonly fromMs: number;
-  readonly toMs: number;
-  /** The unreachable nodes, in ascending order. */
-  readonly nodes: readonly number[];
-}
-
 /** Returns the periods during which nodes were unreachable. Each point covers the time since the previous point. */
 export function findOutages(points: readonly HistoryPoint[]): Outage[] {
   const outages: Outage[] = [];
-  points.forEach(({ atMs, away }, i) => {
+  const periods = points.flatMap(({ atMs, away, recordedOutages = [] }, i) => {
+    const fromMs = recordedOutages.at(-1)?.toMs ?? points[i - 1]?.atMs ?? atMs;
+    return [...recordedOutages, { fromMs, toMs: atMs, nodes: away }];
+  });
+  for (const { fromMs, toMs, nodes: away } of periods) {
     const nodes = away.toSorted((a, b) => a - b);
     const last = outages.at(-1);
-    const fromMs = points[i - 1]?.atMs ?? atMs;
-    if (nodes.length === 0) return;
-    if (last?.toMs === fromMs && last.nodes.join() === nodes.join())
-      outages[outages.length - 1] = { ...last, toMs: atMs };
-    else outages.push({ fromMs, toMs: atMs, nodes });
-  });
+    if (nodes.length === 0) continue;
+    if (last?.toMs === fromMs && last.nodes.join() === nodes.join()) outages[outages.length - 1] = { ...last, toMs };
+    else outages.push({ fromMs, toMs, nodes });
+  }
   return outages;
 }
 

@@ -1,5 +1,6 @@
 import { capitalize, nodesText } from '../../base/format.ts';
-import type { LeadershipPeriod, Outage } from '../model/leadership.ts';
+import type { Outage } from '../model/history.ts';
+import type { LeadershipPeriod } from '../model/leadership.ts';
 import { createElement, setText } from './elements.ts';
 
 /**
@@ -41,7 +42,10 @@ export function createTimelineStrip(container: HTMLElement, title: string, shows
     band,
   );
   container.append(strip);
-  return (segments: readonly TimelineStripSegment[], fromMs: number, toMs: number) => {
+  return (all: readonly TimelineStripSegment[], fromMs: number, toMs: number) => {
+    const segments = all
+      .filter((segment) => segment.toMs >= fromMs)
+      .map((segment) => ({ ...segment, fromMs: Math.max(segment.fromMs, fromMs) }));
     strip.hidden = segments.length === 0;
     if (showsLegend) setText(names, [...new Set(segments.map(({ text }) => text))].join(', '));
     band.replaceChildren(

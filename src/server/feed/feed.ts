@@ -168,7 +168,8 @@ export class ClusterFeed implements SampleHandler {
       this.#elections = [...this.#elections, election].slice(-ELECTIONS_REPORTED_MAX);
     }
     // Ignore connectivity until the first leader is known, because peers connect and reconnect during startup.
-    if (this.#elections.length > 0) this.#historyRecorder.onConnectivityChanged(this.#peerConnectivity());
+    if (this.#elections.length > 0)
+      this.#historyRecorder.onConnectivityChanged(this.#peerConnectivity(), this.#options.clock.monotonicMs());
     if (this.#watchers.size > 0) this.#scheduleViewAfterChange();
   }
 

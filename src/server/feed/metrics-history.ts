@@ -1,6 +1,6 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import { counterDelta, counterDeltas } from './counts.ts';
-import { HISTORY_POINTS_MAX, HISTORY_STEP_MS, type NodeSample } from './types.ts';
+import { HISTORY_OUTAGES_MAX, HISTORY_POINTS_MAX, HISTORY_STEP_MS, type NodeSample } from './types.ts';
 
 /**
  * Keeps a summary of this node's last ten minutes, so that a live page opened after an incident can still show it.
@@ -24,15 +24,32 @@ export class MetricsHistoryRecorder {
   #stepStartMs = 0;
   readonly #connectedPeers = new Set<NodeId>();
   readonly #disconnectedInStep = new Set<NodeId>();
+  readonly #disconnectedSinceMs = new Map<NodeId, number>();
+  /** Holds one outage more than a report may have, so that the report can tell when it would be incomplete. */
+  #endedOutages: { readonly id: NodeId; readonly fromMs: number; readonly toMs: number }[] = [];
 
   /**
    * Call when peer connectivity may have changed. `connectivity` says for every other member whether it is connected.
    */
-  onConnectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>): void {
+  onConnectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>, nowMs: number): void {
     for (const [id, isUp] of connectivity) {
       if (isUp) this.#connectedPeers.add(id);
       // A peer that has never been connected is still starting up, so it does not count as disconnected.
-      else if (this.#connectedPeers.delete(id)) this.#disconnectedInStep.add(id);
+      else if (this.#connectedPeers.delete(id)) this.#markDisconnected(id, nowMs);
+    }
+    this.#endOutages((id) => connectivity.get(id) !== false, nowMs);
+  }
+
+  #markDisconnected(id: NodeId, sinceMs: number): void {
+    this.#disconnectedInStep.add(id);
+    if (!this.#disconnectedSinceMs.has(id)) this.#disconnectedSinceMs.set(id, sinceMs);
+  }
+
+  #endOutages(hasEnded: (id: NodeId) => boolean, toMs: number): void {
+    for (const [id, fromMs] of this.#disconnectedSinceMs) {
+      if (!hasEnded(id)) continue;
+      this.#disconnectedSinceMs.delete(id);
+      this.#endedOutages = [...this.#endedOutages.slice(-HISTORY_OUTAGES_MAX), { id, fromMs, toMs }];
     }
   }
 
@@ -48,9 +65,10 @@ export class MetricsHistoryRecorder {
       this.#points.splice(0, this.#points.length - HISTORY_POINTS_MAX);
     }
     this.#disconnectedInStep.clear();
+    const missing = (sample?.peersMissing ?? []).map(({ id }) => id);
+    this.#endOutages((id) => !missing.includes(id), nowMs);
     // Skip this on the first step, because a node that has just started has no peer connections yet.
-    if (this.#stepStartSample !== null)
-      for (const { id } of sample?.peersMissing ?? []) this.#disconnectedInStep.add(id);
+    if (this.#stepStartSample !== null) for (const id of missing) this.#markDisconnected(id, this.#stepStartMs);
     this.#stepStartSample = sample;
     this.#stepStartMs = nowMs;
   }
@@ -63,7 +81,24 @@ export class MetricsHistoryRecorder {
       stepMs: HISTORY_STEP_MS,
       newestMs,
       points: [...this.#points, this.#buildPoint(this.#stepStartSample, sample)],
+      outages: this.#reportOutages(sample, nowMs),
     };
+  }
+
+  #reportOutages({ peersMissing = [] }: SampleCounters, nowMs: number): MetricsHistoryReport['outages'] {
+    const ongoing = peersMissing.map(({ id }) => ({
+      id,
+      fromMs: this.#disconnectedSinceMs.get(id) ?? this.#stepStartMs,
+      toMs: nowMs,
+    }));
+    const outages = [...this.#endedOutages, ...ongoing]
+      .filter(({ toMs }) => nowMs - toMs < HISTORY_POINTS_MAX * HISTORY_STEP_MS)
+      .map(({ id, fromMs, toMs }) => ({
+        id,
+        ageMs: Math.round(nowMs - fromMs),
+        durationMs: Math.round(toMs - fromMs),
+      }));
+    return outages.length > HISTORY_OUTAGES_MAX ? undefined : outages;
   }
 
   #buildPoint(first: SampleCounters, last: SampleCounters): Point {

@@ -15,6 +15,8 @@ export const ELECTIONS_REPORTED_MAX = 20;
 /** Resolution of a node's recorded past. Sixty such steps cover ten minutes at negligible cost. */
 export const HISTORY_STEP_MS = 10_000;
 export const HISTORY_POINTS_MAX = 60;
+/** Bounds the size of a sample while a connection flaps. */
+export const HISTORY_OUTAGES_MAX = 64;
 /** Far more than the number of buckets in a `DurationHistogram`. */
 const HISTOGRAM_BUCKETS_MAX = 64;
 /** Longer than any health problem message, which may list every member. */
@@ -176,6 +178,14 @@ export const nodeSampleSchema = z.object({
       stepMs: z.number().check(z.minimum(1)),
       newestMs: nonNegativeSchema,
       points: z.array(z.nullable(historyPointSchema)).check(z.maxLength(HISTORY_POINTS_MAX + 1)),
+      /** When each peer was disconnected: from `ageMs` ago, for `durationMs`. Omitted if there were too many. */
+      outages: z.optional(
+        boundedObjectArray(HISTORY_OUTAGES_MAX, {
+          id: nodeIdSchema,
+          ageMs: nonNegativeSchema,
+          durationMs: nonNegativeSchema,
+        }),
+      ),
     }),
   ),
   /**

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { backfillHistory, recordNodeHistories } from '../../../src/page/model/backfill.ts';
 import { EMPTY_HISTORY, recordView } from '../../../src/page/model/history.ts';
+import { findOutages } from '../../../src/page/model/leadership.ts';
+import { MetricsHistoryRecorder } from '../../../src/server/feed/metrics-history.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { type TestNode, viewWith } from '../views.ts';
@@ -32,7 +34,40 @@ function pointsOf(...views: readonly ClusterView[]) {
 
 const viewAt = (atMs: number, ...nodes: readonly TestNode[]) => viewWith({ atMs }, nodes);
 
+/** Returns the drawn outages, with their times relative to now. */
+const outagesOf = (nodes: readonly TestNode[]) =>
+  findOutages(pointsOf(viewAt(NOW_MS, ...nodes))).map(({ fromMs, toMs, nodes }) => [
+    fromMs - NOW_MS,
+    toMs - NOW_MS,
+    nodes,
+  ]);
+
+/** A node that has recorded its past from `startMs` until time 0, and lost node 3 whenever `isDown`. */
+function witness(startMs: number, isDown: (atMs: number) => boolean): TestNode {
+  const recorder = new MetricsHistoryRecorder();
+  const sampleAt = (atMs: number) =>
+    sampleWith({ peersMissing: isDown(atMs) ? [{ id: 3, refused: false, problem: '' }] : [] });
+  for (let atMs = startMs; atMs < 0; atMs += 100) {
+    recorder.onConnectivityChanged(new Map([[3, !isDown(atMs)]]), atMs);
+    if ((atMs - startMs) % 10_000 === 0) recorder.finishStep(sampleAt(atMs), atMs);
+  }
+  return { sample: sampleWith({ past: recorder.report(sampleAt(0), 0) }) };
+}
+
 describe('a newly opened page', () => {
+  it.each([
+    [-32_000, -27_000],
+    [-15_300, -15_100],
+    [-45_000, Infinity],
+  ])('draws an outage from %d to %d ms with its real duration', (fromMs, toMs) => {
+    const isDown = (atMs: number) => fromMs <= atMs && atMs < toMs;
+    expect(outagesOf([witness(-61_000, isDown), witness(-68_000, isDown)])).toEqual([[fromMs, Math.min(toMs, 0), [3]]]);
+  });
+
+  it('draws a flapping connection as one outage', () => {
+    expect(outagesOf([witness(-60_000, (atMs) => atMs > -40_000 && atMs % 200 === 0)])).toEqual([[-40_000, 0, [3]]]);
+  });
+
   it('combines the recorded pasts of all nodes', () => {
     const one = nodeWithPast(
       6_000,
@@ -82,14 +117,14 @@ describe('a newly opened page', () => {
       nodeWithPast(10_000, lost(3), lost(1), lost()),
       nodeWithPast(10_000, lost(), lost()),
     ];
-    expect(pointsOf(viewAt(NOW_MS, ...nodes)).map(({ away }) => away)).toEqual([[3], [], []]);
+    expect(outagesOf(nodes)).toEqual([[-30_000, -20_000, [3]]]);
   });
 
   it("marks a brief outage even if the nodes' steps are not aligned", () => {
     const [lost, healthy] = [pointWith({ away: [3] }), pointWith({})];
     // The outage was three seconds ago, when node 1's step had just started and node 2's was about to end.
     const nodes = [nodeWithPast(4_000, healthy, healthy, lost), nodeWithPast(2_000, healthy, lost, healthy)];
-    expect(pointsOf(viewAt(NOW_MS, ...nodes)).at(-1)?.away).toEqual([3]);
+    expect(outagesOf(nodes)).toEqual([[-4_000, -2_000, [3]]]);
   });
 
   it('takes the store size from the leader, or else from any node whose version records it', () => {

@@ -55,16 +55,16 @@ describe("a node's recorded past", () => {
     const missing = (...ids: number[]) =>
       sampleWithCounts(0, 0, { peersMissing: ids.map((id) => ({ id, refused: false, problem: '' })) });
     const step = (i: number, ...ids: number[]) => past.finishStep(missing(...ids), i * HISTORY_STEP_MS);
-    past.onConnectivityChanged(connectivity());
+    past.onConnectivityChanged(connectivity(), 0);
     step(0, 2, 3);
-    past.onConnectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(2, 3), 0);
     step(1);
-    past.onConnectivityChanged(connectivity(3));
-    past.onConnectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(3), 0);
+    past.onConnectivityChanged(connectivity(2, 3), 0);
     step(2);
-    past.onConnectivityChanged(connectivity(2));
+    past.onConnectivityChanged(connectivity(2), 0);
     step(3, 3);
-    past.onConnectivityChanged(connectivity(2, 3));
+    past.onConnectivityChanged(connectivity(2, 3), 0);
     step(4);
     const { points } = past.report(missing(2), 4 * HISTORY_STEP_MS + 1);
     expect(points.map((point) => point?.away)).toEqual([[], [2], [3], [3], [2]]);
