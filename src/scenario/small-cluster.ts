@@ -30,23 +30,26 @@ export function tick(cluster: CoreCluster, id: NodeId, times = 1): void {
   for (let i = 0; i < times; i++) cluster.step(id, { kind: 'tick' });
 }
 
-/** Completes disk writes (where `diskWorks`) and delivers messages in order, until nothing is pending. */
+/** Completes disk writes (where `diskWorks`) and delivers messages in order, until every node that `runs` is idle. */
 export function stabilize(
   cluster: CoreCluster,
   isLost: (message: Message) => boolean = () => false,
   diskWorks: (id: NodeId) => boolean = () => true,
+  runs: (id: NodeId) => boolean = () => true,
 ): void {
+  const ids = [...cluster.nodes.keys()].filter(runs);
+  const arrives = ({ to }: Message) => runs(to);
   let rounds = 0;
   for (let moved = true; moved; ) {
     moved = false;
     if (rounds++ > STABILIZE_ROUNDS_MAX) throw new Error('the cluster does not stabilize');
-    for (const id of cluster.nodes.keys()) {
+    for (const id of ids) {
       if (diskWorks(id) && cluster.flushDisk(id)) moved = true;
       while (cluster.serveReadBack(id) || cluster.advanceTransfer(id) || cluster.advanceRecovery(id)) moved = true;
     }
     cluster.wire = cluster.wire.filter((message) => !isLost(message));
-    if (cluster.wire.length > 0) moved = true;
-    while (cluster.wire.length > 0) cluster.deliver(0);
+    if (cluster.wire.some(arrives)) moved = true;
+    while (cluster.wire.some(arrives)) cluster.deliver(cluster.wire.findIndex(arrives));
   }
-  for (const id of cluster.nodes.keys()) cluster.apply(id);
+  for (const id of ids) cluster.apply(id);
 }

@@ -44,7 +44,7 @@ const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
  *   snapshot N [UP-TO]                       take a snapshot, and compact the log up to an index
  *   fetch N                                  advance the node's snapshot transfer: start, store, then install
  *   stalled N PEER                           report that the snapshot transfer to PEER has stalled
- *   stabilize                                run until nothing is pending, printing only state changes
+ *   stabilize [N...]                         run these nodes, or all, until idle, printing only state changes
  *   state         log N           wire       print all nodes; one node's log; the messages in flight
  *
  * An output line that starts with `!!` reports a violated Raft invariant, which only happens if the code is modified.
@@ -169,7 +169,11 @@ export class Transcript {
     },
     stalled: ([id, peer]) =>
       void this.cluster.step(parseNumber(id), { kind: 'snapshotStalled', peer: parseNumber(peer) }),
-    stabilize: () => stabilize(this.cluster, undefined, (id) => !this.stalled.has(id)),
+    stabilize: (args) => {
+      const ids = args.map((id) => this.cluster.node(parseNumber(id)).id);
+      const runs = (id: NodeId) => ids.length === 0 || ids.includes(id);
+      stabilize(this.cluster, undefined, (id) => !this.stalled.has(id), runs);
+    },
     state: () => {
       for (const node of this.cluster.nodes.values()) this.print(describeNodeState(node));
     },

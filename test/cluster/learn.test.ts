@@ -49,7 +49,10 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     const next = page.getByRole('button', { name: 'What happens next?' });
     await next.press('Enter');
     await page.getByText('1 persisted term 1').first().waitFor();
-    expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual(['1 ▸ vote', '3 ▸ vote']);
+    expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual([
+      '1 ▸ vote request',
+      '3 ▸ vote request',
+    ]);
     await page.keyboard.press('ArrowLeft');
     await next.waitFor();
     expect(await page.locator('#board .chip').allTextContents()).toEqual(['disk: term 1', 'disk: term 1']);
@@ -60,9 +63,23 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await open('#7');
     const label = () => page.evaluate('getComputedStyle(document.getElementById("answer"), "::after").content');
     expect(await label()).toContain('Answer hidden');
+    expect(await page.locator('#steps').textContent()).toBe('');
     await page.locator('#answer').click();
     expect(await label()).toBe('none');
     expect(await page.locator('#board .read').textContent()).toBe('read #1: waiting');
+  });
+
+  it('draw a partition between two nodes', async () => {
+    await open('#1');
+    expect(await page.locator('#board .partition').allTextContents()).toEqual(['× cannot reach 3', '× cannot reach 1']);
+  });
+
+  it('give each term of Figure 7 its own color', async () => {
+    await open('#2.2');
+    const colors = await page.evaluate<Record<string, string>>(`Object.fromEntries(
+      [...document.querySelectorAll('.log .entry')].map((box) => [box.firstChild.data, getComputedStyle(box).borderColor]))`);
+    expect(Object.keys(colors)).toEqual(expect.arrayContaining(['2', '8']));
+    expect(new Set(Object.values(colors)).size).toBe(Object.keys(colors).length);
   });
 
   it('keep their position when the reader skips to the question', async () => {

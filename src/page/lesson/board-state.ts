@@ -40,6 +40,10 @@ export interface NodeRow {
   /** Whether the node is partitioned from all other nodes in both directions. */
   readonly isCutOff: boolean;
   readonly otherNodeIds: readonly number[];
+  /** The nodes that a partition keeps this node's messages from reaching. */
+  readonly unreachableIds: readonly number[];
+  /** Labels for the snapshot on the node's disk and the one that it is fetching. */
+  readonly snapshots: readonly string[];
   /** A summary of the node's pending disk writes; null if there are none. */
   readonly pendingWrites: string | null;
   /** Messages in flight to this node, oldest first. */
@@ -89,7 +93,9 @@ export function buildBoardState(transcript: Transcript): BoardState {
       otherNodeIds: othersOf(node.id),
       isCutOff,
       role: node.core?.role ?? 'down',
-      details: [...nodeDetailLines(node), isCutOff ? 'isolated' : ''].filter((text) => text !== ''),
+      unreachableIds: othersOf(node.id).filter((other) => cluster.partitions.has(`${node.id}->${other}`)),
+      snapshots: describeSnapshots(node),
+      details: nodeDetailLines(node).filter((text) => text !== ''),
       state: describeNodeState(node),
       entryBoxes: buildEntryBoxes(node, from),
       isStalled: stalled.has(node.id),
@@ -116,6 +122,12 @@ function nodeDetailLines({ id, core, disk }: ClusterNode): string[] {
       .filter((text) => text !== '')
       .join(', '),
   ];
+}
+
+function describeSnapshots({ disk: { snapshot }, transfer }: ClusterNode): string[] {
+  const stored = snapshot === null ? [] : [`snapshot ${snapshot.index}@${snapshot.term}`];
+  if (transfer === null || transfer.index === snapshot?.index) return stored;
+  return [...stored, `fetching snapshot ${transfer.index}@${transfer.term}`];
 }
 
 function describeMembership(core: Core, id: number): string {
@@ -202,13 +214,15 @@ function shortLabel(message: Message): string {
       return `append ${formatEntryRange(message.entries)}`.trim();
     case 'appendReply':
       return `${message.success ? 'accept' : 'reject'} ${message.index}`;
+    case 'vote':
+      return 'vote request';
     case 'preVoteReply':
     case 'voteReply':
       return `${message.kind === 'voteReply' ? 'vote' : 'preVote'}: ${message.granted ? 'yes' : 'no'}`;
     case 'commit':
       return `commit ${message.commitIndex}`;
     case 'snapshotOffer':
-      return `snapshot ${message.snapshotIndex}@${message.snapshotTerm}`;
+      return `offer ${message.snapshotIndex}@${message.snapshotTerm}`;
     case 'heartbeat':
       return `heartbeat ${message.round}`;
     case 'heartbeatReply':

@@ -51,7 +51,8 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
     (node, to) => `Node ${node} takes a snapshot${to === '' ? '' : ` and compacts its log up to ${to}`}.`,
   ],
   ['fetch 3', (node) => `Node ${node} continues fetching its snapshot.`],
-  ['stabilize', () => 'All messages arrive and all disk writes complete, until the cluster is idle.'],
+  ['stabilize', (_, __, nodes) => describeStabilize(nodes)],
+  ['stabilize 2 3', (_, __, nodes) => describeStabilize(nodes)],
   ['state', () => 'Show the state of each node.'],
   ['wire', () => 'Show the messages in flight.'],
   ['log 1', (node) => `Show node ${node}'s log.`],
@@ -68,9 +69,23 @@ export function describeCommand(command: string): string {
 
 const describeSubject = (node: string) => (node === '*' ? 'Every other node' : `Node ${node}`);
 
+const describeStabilize = (nodes: readonly string[]) =>
+  nodes.length === 0
+    ? 'The cluster runs until it is idle.'
+    : `Only these nodes run, until they are idle: ${nodes.join(', ')}.`;
+
+/** Message kinds whose names would mislead in a sentence: a `vote` asks for a vote, and does not cast one. */
+const MESSAGE_NAMES = new Map([
+  ['vote', 'vote request'],
+  ['voteReply', 'vote response'],
+  ['preVote', 'pre-vote request'],
+  ['preVoteReply', 'pre-vote response'],
+]);
+
 function describeMessages(args: readonly string[]): string {
   const direction = args.find((arg) => arg.includes('->'));
-  const kind = args.find((arg) => /^[a-z]/i.test(arg)) ?? 'all';
+  const word = args.find((arg) => /^[a-z]/i.test(arg)) ?? 'all';
+  const kind = MESSAGE_NAMES.get(word) ?? word;
   const nth = args.find((arg) => /^\d+$/.test(arg));
   if (direction === undefined) return kind === 'all' ? 'Every message in flight' : `Each ${kind}`;
   const [from = '*', to = '*'] = direction.split('->');

@@ -9,6 +9,9 @@ import { createElement, prefersReducedMotion } from '../view/elements.ts';
 /** Duration of the animation for a new message. */
 const MESSAGE_ANIMATION_MS = 450;
 
+/** The number of term colors in learn.css: enough to give each term of a lesson its own. */
+const TERM_COLORS = 9;
+
 type RunCommand = (command: string) => void;
 
 export function createBoard(container: HTMLElement): (board: BoardState, runCommand: RunCommand | null) => void {
@@ -43,7 +46,7 @@ function restoreFocus(container: HTMLElement, key: string): void {
 function renderIndexRow({ from, committed }: BoardState): HTMLElement {
   const cells = committed.map(({ term, isLost }, i) => {
     if (term < 0) return createElement('span', {}, String(from + i));
-    const attributes = { class: 'entry', 'data-is': isLost ? 'lost' : 'committed', 'data-color': term % 6 };
+    const attributes = { class: 'entry', 'data-is': isLost ? 'lost' : 'committed', 'data-color': term % TERM_COLORS };
     const text = isLost ? 'committed, then lost' : 'committed';
     return createElement(
       'span',
@@ -56,13 +59,18 @@ function renderIndexRow({ from, committed }: BoardState): HTMLElement {
 }
 
 function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const { id, role, details, state, entryBoxes, inbox, reads, pendingWrites, isStalled } = node;
+  const { id, role, details, state, entryBoxes, inbox, reads, pendingWrites, isStalled, unreachableIds, snapshots } =
+    node;
   const name = createElement('h2', {}, `Node ${id} `, ...details.map((text) => createElement('small', {}, text)));
   const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...entryBoxes.map(renderEntry));
   const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
   const pending = createElement(
     'div',
     { class: 'pending' },
+    ...(unreachableIds.length === 0
+      ? []
+      : [createElement('span', { class: 'partition' }, `× cannot reach ${unreachableIds.join(', ')}`)]),
+    ...snapshots.map((label) => createElement('span', { class: 'chip snapshot' }, label)),
     ...reads.map(({ status, label }) => createElement('span', { class: 'chip read', 'data-status': status }, label)),
     ...disk,
     ...inbox.map((message) => messageChip(message, id, runCommand)),
@@ -78,7 +86,7 @@ function renderEntry({ term, payload, isOnDisk, isCommitted }: EntryBox): HTMLEl
     class: 'entry',
     'data-is': is,
     'data-disk': String(isOnDisk),
-    'data-color': Math.max(term, 0) % 6,
+    'data-color': Math.max(term, 0) % TERM_COLORS,
   };
   return createElement(
     'span',
@@ -100,7 +108,7 @@ function messageChip(
   to: number,
   runCommand: RunCommand | null,
 ): HTMLElement {
-  const attributes = { class: 'chip', title: text, 'data-from': from, 'data-color': term % 6 };
+  const attributes = { class: 'chip', title: text, 'data-from': from, 'data-color': term % TERM_COLORS };
   const caption = `${from} ▸ ${label}`;
   if (runCommand === null) return createElement('span', attributes, caption);
   const dropButton = createCommandButton('×', `drop ${name}`, to, runCommand, {

@@ -1,18 +1,13 @@
 import { commandExamples, describeCommand } from '../lesson/command-text.ts';
 import { type CommandResult, hasDiff, type OutputLine, type SimulationRun } from '../lesson/play.ts';
-import { type LessonPosition, lastSteps, nextScene } from '../lesson/position.ts';
+import { type LessonPosition, lastSteps } from '../lesson/position.ts';
 import { createElement } from '../view/elements.ts';
 
 /** Renders a list of commands, each with its description and its transcript output. */
 
-/**
- * Renders the current scene's steps. Commands that have not run yet are listed in advance, so the page only grows
- * during playback.
- */
+/** Renders the steps of the current scene that have run. The upcoming ones would give away the answer. */
 export function renderSteps(position: LessonPosition, run: SimulationRun): HTMLElement[] {
   const steps = lastSteps(position, run);
-  const commands = position.userCommands === null && position.isAtQuestion ? (nextScene(position)?.commands ?? []) : [];
-  const upcoming = commands.slice(steps.length).map((command) => ({ command, isRejected: false, lines: null }));
   const violations = steps.flatMap(({ lines }) => lines.flatMap(({ text }) => (text.startsWith('!!') ? [text] : [])));
   // `state` commands are normally hidden because the board shows the state, but keep one if it is the first to show a
   // difference from the unmodified code.
@@ -21,13 +16,11 @@ export function renderSteps(position: LessonPosition, run: SimulationRun): HTMLE
   const list = violations.map((text) => createElement('li', {}, `Violation: ${text.slice(3)}`));
   return [
     ...(list.length === 0 ? [] : [createElement('ul', { class: 'broken' }, ...list)]),
-    renderStepList([...steps, ...upcoming].filter((step) => step.command !== 'state' || step === firstDivergent)),
+    renderStepList(steps.filter((step) => step.command !== 'state' || step === firstDivergent)),
   ];
 }
 
-type DisplayedStep = Omit<CommandResult, 'lines'> & { readonly lines: readonly OutputLine[] | null };
-
-export function renderStepList(steps: readonly DisplayedStep[]): HTMLElement {
+export function renderStepList(steps: readonly CommandResult[]): HTMLElement {
   const lines = steps.flatMap(({ command, isRejected, lines }) => [
     createElement(
       'li',
@@ -35,7 +28,7 @@ export function renderStepList(steps: readonly DisplayedStep[]): HTMLElement {
       isRejected ? '' : `${describeCommand(command)} `,
       createElement('code', {}, command),
     ),
-    ...(lines?.length === 0 ? [createElement('li', { class: 'quiet' }, 'ok')] : (lines ?? []).map(renderLine)),
+    ...(lines.length === 0 ? [createElement('li', { class: 'quiet' }, 'ok')] : lines.map(renderLine)),
   ]);
   return createElement('ol', { class: 'step-list' }, ...lines);
 }

@@ -90,6 +90,14 @@ describe('the lessons', () => {
     expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);
   });
 
+  it('show a second snapshot transfer when the line of lesson 9 is deleted', () => {
+    const snapshotsAt = (hash: string) => nodesAt(player.fromUrlHash(hash)).map(({ snapshots }) => snapshots);
+    expect(snapshotsAt('#9.4')).toEqual([['snapshot 4@1'], [], ['fetching snapshot 4@1']]);
+    expect(snapshotsAt('#9.9')[2]).toEqual(['snapshot 4@1']);
+    expect(snapshotsAt('#9.7.9')[2]).toEqual(['snapshot 4@1']);
+    expect(snapshotsAt('#9.9.9')[2]).toEqual(['snapshot 5@1']);
+  });
+
   it('show a stale read when the line of lesson 7 is deleted', () => {
     const position = player.withLineDeleted(player.fromUrlHash('#7'));
     expect(nodesAt(position)[0]?.reads).toEqual([{ status: 'stale', label: 'read #2: returns x (stale)' }]);
