@@ -133,7 +133,7 @@ export interface ClusterConfig {
      * Default: 1073741824.
      */
     readonly storeBytesMax?: number;
-    /** The maximum number of client connections. Each uses a file descriptor and about 10 KiB. Default: 16384. */
+    /** The maximum number of client connections. Each uses a file descriptor. Default: 16384. */
     readonly connectionsMax?: number;
     /**
      * The maximum size of writes accepted but not yet applied. At the limit, the node stops reading from clients.

@@ -99,7 +99,7 @@ const limitsSchema = z.strictObject(
       max: 32 * GIB,
       reason: 'the store is held in memory',
     }),
-    /** The maximum number of client connections. Each uses a file descriptor and about 10 KiB. */
+    /** The maximum number of client connections. Each uses a file descriptor. */
     connectionsMax: boundedIntegerWithDefault(16_384, 'a whole number of connections', {
       min: 1,
       max: 1_000_000,
