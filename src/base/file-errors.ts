@@ -65,7 +65,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
       );
     default:
       return path === ''
-        ? null
+        ? explainOpenFileError(code, cause, directory)
         : explainErrorByCode({ code: underlyingErrorCode(code, syscall, path), path, syscall, cause }, directory);
   }
 }
@@ -107,6 +107,19 @@ function accessErrorCode(path: string, mode: number): string | undefined {
   } catch (error) {
     return (error as NodeJS.ErrnoException).code;
   }
+}
+
+/**
+ * Explains a failed operation on an open file, for which Node.js reports no path. Only the message tells it from a
+ * socket error, and still names the system call if closing failed too: "EPERM: operation not permitted, write".
+ */
+function explainOpenFileError(code: string, cause: Error, directory: string): RaftkvError | null {
+  const syscall = /^E[A-Z]+: [^,]+, (\w+)$/.exec(cause.message)?.[1];
+  if (syscall === undefined || directory === '') return null;
+  return operationFailedError(
+    { code, path: directory, syscall, cause },
+    'Check that its file system is mounted and writable. If it is a mounted object store, use a disk instead.',
+  );
 }
 
 function explainErrorByCode(failure: FileErrorDetails, directory: string): RaftkvError {

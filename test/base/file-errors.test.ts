@@ -167,6 +167,20 @@ describe('a file system error', () => {
     expect(explainFileError(systemError('EPERM', 'open', at('file')))?.remedy).toMatch(/lsattr/);
   });
 
+  it('on an open file names the directory, also if closing the file failed too', () => {
+    const readOnly = fs.openSync(at('file'), 'r');
+    const single = errorOf(() => fs.writeSync(readOnly, 'x'));
+    fs.closeSync(readOnly);
+    // What `writeFile` throws on an rclone mount.
+    const double = Object.assign(new AggregateError([], 'EPERM: operation not permitted, write'), { code: 'EPERM' });
+    const socket = Object.assign(new Error('write EPERM'), { code: 'EPERM', syscall: 'write' });
+    expect([single, double, socket].map((error) => explainFileError(error, '/archive'))).toMatchObject([
+      { code: 'FILE_SYSTEM_FAILED', message: 'write of /archive failed with EBADF' },
+      { message: 'write of /archive failed with EPERM', remedy: expect.stringContaining('object store') },
+      null,
+    ]);
+  });
+
   it('is distinguished from all other errors', () => {
     const others = [
       new Error('a bug'),
