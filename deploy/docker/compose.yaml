@@ -20,7 +20,7 @@ x-node: &node
   security_opt: ['no-new-privileges:true']
   healthcheck:
     # Checks readiness, so that `up --wait` waits for the cluster. Compose does not restart unhealthy containers.
-    test: [CMD, node, -e, "fetch('http://127.0.0.1:13211/readyz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
+    test: [CMD, node, /opt/raftkv/health.js, /readyz]
     interval: 5s
     timeout: 3s
     start_period: 30s
