@@ -1,7 +1,8 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer, type RequestListener } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
@@ -9,6 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { loadConfig, readEnvironment } from '../src/config/load.ts';
+import { newAuthority } from './support/certificates.ts';
 
 /**
  * Checks that the files in `deploy` agree with each other and with the configuration (names, ports, probes, variables
@@ -31,6 +33,17 @@ it.each(['docker/Dockerfile', 'docker/health.js', 'docker/compose.yaml', UNIT, T
     expect(readEnvironment(Object.fromEntries(names.map((name) => [name, 'x']))).warnings).toEqual([]);
   },
 );
+
+/** Returns the exit code of the image's health check in the container of node 2. */
+async function runHealthCheck(config: object, variables: object = {}, args: string[] = []): Promise<number> {
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-health-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'cluster.json');
+  writeFileSync(file, JSON.stringify(config));
+  const env = { ...variables, RAFTKV_CONFIG: file, RAFTKV_ID: '2' };
+  const [code] = await once(spawn(process.execPath, [join(deploy, 'docker/health.js'), ...args], { env }), 'exit');
+  return code;
+}
 
 describe('the image', () => {
   const dockerfile = readText('docker/Dockerfile');
@@ -62,20 +75,28 @@ describe('the image', () => {
     }).listen(0, at);
     onTestFinished(() => void server.close());
     await once(server, 'listening');
-    const folder = mkdtempSync(join(tmpdir(), 'raftkv-health-'));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = join(folder, 'cluster.json');
     const { port } = server.address() as AddressInfo;
-    writeFileSync(file, JSON.stringify({ nodes: [{ id: 1 }, { id: 2, ...place, adminPort: port }] }));
-    const env = { RAFTKV_CONFIG: file, RAFTKV_ID: '2' };
-    const check = async () => {
-      const [code] = await once(spawn(process.execPath, [join(deploy, 'docker/health.js')], { env }), 'exit');
-      return code;
-    };
+    const check = () => runHealthCheck({ nodes: [{ id: 1 }, { id: 2, ...place, adminPort: port }] });
     expect([await check(), await check(), asked]).toEqual([0, 1, ['/livez', '/livez']]);
     server.close();
     await once(server, 'close');
     expect(await check()).toBe(1);
+  });
+
+  const files = { ca: 'ca.crt', cert: 'node.crt', key: 'node.key' };
+  it.each([
+    ['in the file', files, {}, true],
+    ['in variables', undefined, { RAFTKV_TLS_CA: 'a', RAFTKV_TLS_CERT: 'b', RAFTKV_TLS_KEY: 'c' }, true],
+    ['except on the admin port', { ...files, admin: 'plain' }, {}, false],
+    ['that a variable turns off for the admin port', files, { RAFTKV_TLS_ADMIN: 'plain' }, false],
+  ])('has a working readiness check with TLS %s', async (_, tls, variables, isSecure) => {
+    const respond: RequestListener = ({ url }, response) => response.writeHead(url === '/readyz' ? 200 : 404).end();
+    const authority = await newAuthority();
+    const server = isSecure ? createSecureServer(await authority.node(2), respond) : createServer(respond);
+    onTestFinished(() => void server.close());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const nodes = [{ id: 2, host: '127.0.0.1', adminPort: (server.address() as AddressInfo).port }];
+    expect(await runHealthCheck({ nodes, tls }, variables, ['/readyz'])).toBe(0);
   });
 
   it('runs on a release of Node.js that raftkv is tested on', () => {
@@ -94,7 +115,7 @@ describe('the image', () => {
         volumes: expect.arrayContaining(['/tmp']),
         environment: { RAFTKV_ID: `${id}`, RAFTKV_FLUSH_ENABLED: 'false' },
         ports: [`127.0.0.1:${clientPort + id - 1}:${clientPort}`],
-        healthcheck: { test: ['CMD', 'node', '-e', expect.stringContaining(`http://127.0.0.1:${adminPort}/readyz`)] },
+        healthcheck: { test: ['CMD', 'node', '/opt/raftkv/health.js', '/readyz'] },
       });
     }
   });
@@ -156,6 +177,24 @@ describe('the manifests for Kubernetes', () => {
     const { containers, volumes } = find('StatefulSet').spec.template.spec;
     expect(containers[0].volumeMounts).toContainEqual({ name: 'tmp', mountPath: '/tmp' });
     expect(volumes).toContainEqual({ name: 'tmp', emptyDir: {} });
+  });
+
+  it('have a restore variant that starts no node, and whose pod no probe can restart or hold up', () => {
+    const [node] = find('StatefulSet').spec.template.spec.containers;
+    const { replicas, template } = parse(readText('kubernetes/restore/statefulset.yaml')).spec;
+    const [idle] = template.spec.containers;
+    expect([replicas, idle.name, ...idle.command, ...idle.args]).toEqual([1, node.name, 'sleep', 'infinity']);
+    for (const field of Object.keys(node).filter((name) => /Probe$|^lifecycle$/.test(name)))
+      expect(idle[field], field).toBeNull();
+  });
+
+  it('keep the released volume claims, because Kubernetes rejects an update that changes them', () => {
+    const archiver = parseAllDocuments(readText('kubernetes/archiver/archiver.yaml')).at(-1)?.toJS();
+    const claims = (name: string, storage: string) => [
+      { metadata: { name }, spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage } } } },
+    ];
+    expect(find('StatefulSet').spec.volumeClaimTemplates).toEqual(claims('data', '10Gi'));
+    expect(archiver.spec.volumeClaimTemplates).toEqual(claims('archive', '30Gi'));
   });
 
   it('select the pods of the StatefulSet', () => {

@@ -85,5 +85,6 @@ spec:
     - metadata: { name: archive }
       spec:
         accessModes: [ReadWriteOnce]
-        # The default archive.bytesMax of 20 GiB, plus space for a new base and for temporary files.
+        # The default archive.bytesMax of 20 GiB, plus space for a new base and for temporary files. A restore
+        # starts a second archive: see docs/guides/deployment.md, "Restore on Kubernetes".
         resources: { requests: { storage: 30Gi } }

@@ -65,7 +65,8 @@ spec:
   # Node ids start at 1, and each node takes its id from its pod name: raftkv-1, raftkv-2, raftkv-3.
   ordinals: { start: 1 }
   serviceName: raftkv-nodes
-  # Start all pods at once, because none becomes ready until a majority is up.
+  # Start all pods at once, because none becomes ready until a majority is up. With this policy, a rollout does not wait
+  # for a lower-numbered pod that is already down, so run `raftkv status --strict` before each one.
   podManagementPolicy: Parallel
   selector: { matchLabels: *labels }
   template:

@@ -1,5 +1,6 @@
 # Enables TLS on every port except the probe port.
-# To create the certificate secret, see docs/guides/deployment.md, "TLS on Kubernetes".
+# It needs a certificate secret, and a running cluster must be stopped first.
+# See docs/guides/deployment.md, "TLS on Kubernetes".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
