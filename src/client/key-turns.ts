@@ -6,6 +6,7 @@
  * transaction that is queued after it, all turns that depend on it can safely start at once.
  */
 import type { Clock } from '../base/clock.ts';
+import { ConflictBackoff, type RetrySettings } from './backoff.ts';
 
 /** The keys that a transaction read, each with whether it also wrote the key. */
 export type ReadSet = ReadonlyMap<string, boolean>;
@@ -16,11 +17,18 @@ export class Turn {
   readonly started: Promise<unknown>;
   /** Never resolves before `started`, so that a turn that is abandoned early keeps the others in order. */
   readonly finished: Promise<Ending>;
+  /** Passed on from turn to turn. */
+  readonly backoff: ConflictBackoff;
+  readonly #clock: Clock;
   #hasSuccessor = false;
   #isOver = false;
+  #deadlineMs = 0;
+  #cancelTimer = () => {};
   #resolveEnding: (ending: Ending) => void = () => {};
 
-  constructor(predecessors: readonly Turn[], limitMs: number, clock: Clock) {
+  constructor(predecessors: readonly Turn[], limitMs: number, settings: RetrySettings) {
+    this.backoff = predecessors[0]?.backoff ?? new ConflictBackoff(settings);
+    this.#clock = settings.clock;
     for (const turn of predecessors) turn.#hasSuccessor = true;
     const ending = new Promise<Ending>((resolve) => {
       this.#resolveEnding = resolve;
@@ -29,17 +37,29 @@ export class Turn {
     this.started = started;
     this.finished = started.then((endings) => {
       if (endings.includes('overran')) this.end('overran');
-      return ending.finally(clock.after(limitMs, () => this.end('overran'), { unref: true }));
+      this.endAfter(limitMs, 'overran');
+      return ending;
     });
   }
 
-  get isBlockingOthers(): boolean {
-    return this.#hasSuccessor && !this.#isOver;
+  /** Whether others wait for this turn, and would still do so after `ms`. */
+  blocksOthersFor(ms: number): boolean {
+    return this.#hasSuccessor && !this.#isOver && this.#clock.monotonicMs() + ms < this.#deadlineMs;
+  }
+
+  /** Replaces the turn's time limit. */
+  endAfter(ms: number, ending: Ending = 'ended'): void {
+    if (ms === 0) this.end(ending);
+    if (this.#isOver) return;
+    this.#cancelTimer();
+    this.#deadlineMs = this.#clock.monotonicMs() + ms;
+    this.#cancelTimer = this.#clock.after(ms, () => this.end(ending), { unref: true });
   }
 
   /** May be called at any time, and repeatedly. */
   end(ending: Ending = 'ended'): void {
     this.#isOver = true;
+    this.#cancelTimer();
     this.#resolveEnding(ending);
   }
 }
@@ -51,11 +71,11 @@ interface Tail {
 }
 
 export class KeyTurns {
-  readonly #clock: Clock;
+  readonly #settings: RetrySettings;
   readonly #tails = new Map<string, Tail>();
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor(settings: RetrySettings) {
+    this.#settings = settings;
   }
 
   /** Whether a commit would invalidate the reads of a transaction that has a turn or waits for one. */
@@ -70,7 +90,7 @@ export class KeyTurns {
       const { writer, readers = [] } = this.#tails.get(key) ?? {};
       return [...(writer ? [writer] : []), ...(isWritten ? readers : [])];
     });
-    const turn = new Turn(predecessors, limitMs, this.#clock);
+    const turn = new Turn(predecessors, limitMs, this.#settings);
     for (const [key, isWritten] of keys) {
       const tail = this.#tails.get(key) ?? { readers: new Set() };
       if (!isWritten) tail.readers.add(turn);

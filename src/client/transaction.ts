@@ -17,7 +17,7 @@ import {
   UPDATE_OPTION_RULES,
 } from './arguments.ts';
 import { TransactionAttempt } from './attempt.ts';
-import { backoffMs, conflictTimeoutError, type RetrySettings } from './backoff.ts';
+import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
@@ -45,7 +45,7 @@ export class Transactions {
     this.#commands = commands;
     this.#settings = settings;
     this.#closedSignal = closed;
-    this.#turns = new KeyTurns(settings.clock);
+    this.#turns = new KeyTurns(settings);
   }
 
   transact<Result>(
@@ -94,31 +94,38 @@ export class Transactions {
   }
 
   async #retryOnConflict<Result>(work: AttemptCallback<Result>, signal: AbortSignal | undefined): Promise<Result> {
-    const { clock, random, timeoutMs } = this.#settings;
+    const { clock, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
     // Without this, a steady stream of new transactions could starve those that wait.
     const mustYield = (attempt: TransactionAttempt) => turn === undefined && this.#turns.wouldOvertake(attempt.readSet);
     try {
-      for (let runs = 1; ; runs++) {
+      for (;;) {
         signal?.throwIfAborted();
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
         const attempt = new TransactionAttempt(this.#commands, clock);
         const outcome = await runAttempt(attempt, work, signal, mustYield);
-        if (outcome !== 'conflict') return outcome.result;
+        if (outcome !== 'conflict') {
+          turn?.endAfter(turn.backoff.recordCommit());
+          return outcome.result;
+        }
         const endMs = clock.monotonicMs();
         deadlineMs = Math.min(deadlineMs, endMs + timeoutMs);
-        // A backoff would stall the whole queue, and a new turn would put the oldest transaction last.
-        if (turn?.isBlockingOthers) continue;
-        turn?.end();
-        if (!mustYield(attempt)) await this.#pause(backoffMs(runs, random), signal);
-        const limitMs = Math.min(TURN_SLACK_MS + 2 * (endMs - startMs), TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
-        turn = this.#turns.take(attempt.readSet, limitMs);
-        await this.#waitForTurn(turn, deadlineMs, signal);
+        const attemptMs = endMs - startMs;
+        // Without a turn, the conflict may have been with this client's own transactions, which needs no backoff.
+        const delayMs = turn?.backoff.recordConflict(attemptMs) ?? 0;
+        // A new turn puts the oldest transaction last, but overrunning this one would start the whole queue at once.
+        if (!turn?.blocksOthersFor(delayMs + 2 * attemptMs)) {
+          const limitMs = Math.min(TURN_SLACK_MS + 2 * attemptMs, TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
+          turn?.endAfter(delayMs);
+          turn = this.#turns.take(attempt.readSet, limitMs);
+        }
+        await Promise.all([this.#waitForTurn(turn, deadlineMs, signal), delayMs > 0 && this.#pause(delayMs, signal)]);
       }
-    } finally {
+    } catch (error) {
       turn?.end();
+      throw error;
     }
   }
 

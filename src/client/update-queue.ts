@@ -7,7 +7,7 @@ import { pause } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Item, UpdateOptions } from './api.ts';
 import { buildReplacementWrite } from './attempt.ts';
-import { backoffMs, conflictTimeoutError, type RetrySettings } from './backoff.ts';
+import { ConflictBackoff, conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import type { Write } from './items.ts';
@@ -53,8 +53,9 @@ export class UpdateQueue {
   readonly #onIdle: () => void;
   /** All unsettled calls, in order. */
   readonly #calls = new Set<Call>();
-  /** The calls in flight, which cannot time out because their write may succeed. Empty only while the queue is idle. */
+  /** The calls in flight, which cannot time out because their write may succeed. */
   #batch: readonly Call[] = [];
+  #isDraining = false;
 
   constructor(key: string, commands: Commands, settings: RetrySettings, closed: AbortSignal, onIdle: () => void) {
     this.#key = key;
@@ -79,25 +80,29 @@ export class UpdateQueue {
         mustRunAlone: false,
       };
       this.#calls.add(call);
-      if (this.#batch.length === 0) void this.#drain();
-      else this.#restartTimeout(call);
+      if (this.#isDraining) this.#restartTimeout(call);
+      else void this.#drain();
     });
   }
 
   async #drain(): Promise<void> {
-    const { clock, random } = this.#settings;
-    let conflicts = 0;
-    // A batch is chosen before its read is sent. Otherwise a call could see a value from before it was made.
-    for (this.#batch = this.#nextBatch(); this.#batch.length > 0; this.#batch = this.#nextBatch()) {
-      try {
-        conflicts = (await this.#runBatch()) === 'conflict' ? conflicts + 1 : 0;
-      } catch (error) {
+    const { clock } = this.#settings;
+    const backoff = new ConflictBackoff(this.#settings);
+    this.#isDraining = true;
+    while (this.#calls.size > 0) {
+      // A batch is chosen before its read is sent. Otherwise a call could see a value from before it was made.
+      this.#batch = this.#nextBatch();
+      const startMs = clock.monotonicMs();
+      const outcome = await this.#runBatch().catch((error) => {
         for (const call of this.#batch) this.#reject(call, error);
-        conflicts = 0;
-      }
+      });
       for (const call of this.#batch) if (call.hasTimedOut) this.#rejectAsTimedOut(call);
-      if (conflicts > 0 && this.#calls.size > 0) await pause(backoffMs(conflicts, random), this.#closedSignal, clock);
+      this.#batch = [];
+      const attemptMs = clock.monotonicMs() - startMs;
+      const delayMs = outcome === 'conflict' ? backoff.recordConflict(attemptMs) : backoff.recordCommit();
+      if (delayMs > 0) await pause(delayMs, this.#closedSignal, clock);
     }
+    this.#isDraining = false;
     this.#onIdle();
   }
 

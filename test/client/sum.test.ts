@@ -94,6 +94,13 @@ describe('sum in a transaction', () => {
     expect(await store.get('n')).toBe(expected);
   });
 
+  it('nets an increase and a decrease before the counter can wrap around', async () => {
+    const { store } = await newStore();
+    await store.set('n', `${UINT64_MAX}`);
+    await store.transact(async ({ sum }) => [sum('n', 1), sum('n', -1)]);
+    expect(await store.get('n')).toBe(`${UINT64_MAX}`);
+  });
+
   it('can be aborted if the counter is created or deleted before every resend', async () => {
     const node = await fakeNode((socket, text) => {
       const reason = text.includes('incr') ? 'NOT_FOUND' : 'NOT_STORED';
