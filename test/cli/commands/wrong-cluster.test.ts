@@ -115,6 +115,7 @@ async function serveNode(...clusters: string[]) {
   const requests: string[] = [];
   let cluster = 'unchecked';
   const port = await serveScript((line) => {
+    if (line === 'version') return 'VERSION 1.6.45\r\n';
     if (line.startsWith('mn')) return 'MN\r\n';
     if (line === 'stats raftkv') {
       cluster = clusters.shift() ?? cluster;

@@ -1,5 +1,6 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import { reportsConnectionLimit } from '../../../client/nodes/outcomes.ts';
 import { holdUntilVerified } from '../../admin/cluster-check.ts';
 import {
   LOGIN_REQUIRED,
@@ -63,7 +64,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     // Any other error in reply to the probe is fine: a server that lacks this command may support the rest.
     isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
     if (isReady) return;
-    isLoginRejected = true;
+    isLoginRejected = !reportsConnectionLimit(line);
     reason = line;
     socket.destroy();
   });

@@ -4,6 +4,7 @@ import { systemClock, systemRandom } from '../../../base/clock.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { assembleClient } from '../../../client/client.ts';
+import { CONNECTION_LIMIT_REMEDY, reportsConnectionLimit } from '../../../client/nodes/outcomes.ts';
 import type { Config } from '../../../config/schema.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
@@ -138,7 +139,13 @@ async function runAndPrint(
     print(`${asJson ? JSON.stringify(json) : text}\n`);
   const result = await runStoreCommand(request, { ...context, show })
     .catch(rethrowWithoutLibraryRemedy)
-    .catch(rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'));
+    .catch((error: unknown) => {
+      // `raftkv status` does not show a user's connection limit.
+      const remedy = reportsConnectionLimit(String(error))
+        ? CONNECTION_LIMIT_REMEDY
+        : 'Run `raftkv status` to diagnose the problem.';
+      return rethrowWithRemedy('NOT_DONE', remedy)(error);
+    });
   const { text, value, isSuccess } = result;
   if (asJson) show(result);
   else if (value !== undefined && !process.stdout.isTTY) printBytes(Buffer.concat([value, Buffer.from(valueSuffix)]));
