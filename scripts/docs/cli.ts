@@ -1,6 +1,7 @@
 import type { Command, Option } from 'commander';
 import { describeCommands } from '../../src/cli/commands/cli/store-commands.ts';
 import { createProgram } from '../../src/cli/program.ts';
+import { TIME_FORMATS } from '../../src/replay/times.ts';
 import { code, escapeHtml, table } from './markdown.ts';
 
 /** Generates the sections of docs/reference/cli.md from the command definitions, which also produce `--help`. */
@@ -104,7 +105,9 @@ function helpEpilogue(command: Command): string[] {
   return epilogue === '' ? [] : epilogue.split(/\n{2,}/);
 }
 
-/** Turns references to pages of the manual into links. */
+/** Turns references to pages of the manual, and the list of time formats that several commands repeat, into links. */
 function formatParagraph(text: string): string {
-  return escapeHtml(text).replace(/\bdocs\/([\w/-]+\.md)/g, '[$&](../$1)');
+  return escapeHtml(text)
+    .replace(`A time is ${TIME_FORMATS}.`, 'Times have [several formats](../guides/undo.md#times).')
+    .replace(/\bdocs\/([\w/-]+\.md)/g, '[$&](../$1)');
 }
