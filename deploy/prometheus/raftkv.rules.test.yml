@@ -193,6 +193,8 @@ tests:
       - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
       - { series: 'raftkv_requests_refused_total{job="raftkv", instance="a", reason="store_full"}', values: '0x10 9x50' }
       - { series: 'raftkv_requests_refused_total{job="raftkv", instance="a", reason="login"}', values: '0+1x60' }
+      - { series: 'raftkv_health_problem{job="raftkv", instance="a"}', values: '0x10 1 0x50' }
+      - { series: 'raftkv_client_connections_rejected_total{job="raftkv", instance="b"}', values: '0+1x60' }
       - { series: 'raftkv_client_connections_rejected_total{job="raftkv", instance="a"}', values: '0x10 9x50' }
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 5m, exp_samples: [] }
@@ -241,3 +243,16 @@ tests:
       - { series: 'up{job="raftkv-archiver", instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 10m, exp_samples: [] }
+
+  - name: an application at its own limits raises only warnings
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'raftkv_quota_exceeded_total{job="raftkv", instance="a", prefix="batch:"}', values: '0+5x60' }
+      - { series: 'raftkv_user_connections_exceeded_total{job="raftkv", instance="a", user="batch"}', values: '0+5x60' }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity, job) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RaftkvQuotaReached", severity="warning", job="raftkv"}', value: 1 }
+          - { labels: '{alertname="RaftkvUserLimitReached", severity="warning", job="raftkv"}', value: 1 }

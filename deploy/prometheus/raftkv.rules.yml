@@ -105,19 +105,32 @@ groups:
           severity: warning
         annotations:
           summary: 'The p99 log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
-      # Unlike RaftkvHealthProblem, the next two also catch short bursts, and work with nodes before version 0.4.0.
+      # Unlike RaftkvHealthProblem, this also catches short bursts, and works with nodes before version 0.4.0.
       - alert: RaftkvStoreFull
         expr: sum by (job) (increase(raftkv_requests_refused_total{reason="store_full"}[2m])) > 0
         labels:
           severity: critical
         annotations:
           summary: 'Cluster {{ $labels.job }} is rejecting writes because its store is full.'
+      # The counter alone also includes evicted connections that never logged in, which lock nobody out.
       - alert: RaftkvConnectionsExhausted
-        expr: increase(raftkv_client_connections_rejected_total[2m]) > 0
+        expr: increase(raftkv_client_connections_rejected_total[2m]) > 0 and max_over_time(raftkv_health_problem[2m]) == 1
         labels:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} is rejecting clients because its connection table is full.'
+      - alert: RaftkvQuotaReached
+        expr: sum by (job, prefix) (increase(raftkv_quota_exceeded_total[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Writes to the prefix "{{ $labels.prefix }}" in {{ $labels.job }} exceed its quota.'
+      - alert: RaftkvUserLimitReached
+        expr: sum by (job, user) (increase(raftkv_user_connections_exceeded_total[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'User {{ $labels.user }} in {{ $labels.job }} exceeds its connection limit.'
       - alert: RaftkvStoreAlmostFull
         expr: raftkv_store_bytes / raftkv_store_limit_bytes > 0.9
         for: 5m
