@@ -9,7 +9,7 @@ import type { Logger } from '../../base/logger.ts';
 
 export type Resource = 'store' | 'connections';
 
-export interface CapacityUsage {
+interface CapacityUsage {
   readonly storeBytes: number;
   readonly isAtConnectionLimit: boolean;
   /** Cumulative counts, which `stats reset` may lower. */
