@@ -18,6 +18,7 @@ interface CapacityUsage {
 
 export interface CapacityProblem {
   readonly resource: Resource;
+  /** Must not contain "; ", which separates the problems in a status. */
   readonly message: string;
 }
 
