@@ -1,6 +1,5 @@
 import { CommanderError, Help, type Option } from 'commander';
 import { describeVersion } from '../base/package.ts';
-import { rejectWindows } from '../base/platform.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
@@ -30,7 +29,6 @@ function describeOption(option: Option): string {
  */
 export async function runCommandLine(program: Command, args: readonly string[]): Promise<number | null> {
   try {
-    rejectWindows(process.platform);
     const [name = ''] = args;
     const equivalent = suggestCommandFor(name);
     if (equivalent !== undefined)

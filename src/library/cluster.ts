@@ -12,7 +12,6 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { RaftkvError } from '../base/errors.ts';
-import { rejectWindows } from '../base/platform.ts';
 import { makeTemporaryDirectory } from '../base/temporary-files.ts';
 import type { RaftkvClient } from '../client/api.ts';
 import { connect } from '../client/main.ts';
@@ -30,9 +29,8 @@ const HOST = '127.0.0.1';
 /** The minimum segment size. A node preallocates part of a segment at startup, so this shortens the start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 
-/** @throws RaftkvError PLATFORM_UNSUPPORTED, CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
+/** @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
-  rejectWindows(process.platform);
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
   const folder = makeTemporaryDirectory('raftkv-');

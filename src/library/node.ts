@@ -7,7 +7,6 @@ import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import { silentLogger } from '../base/logger.ts';
-import { rejectWindows } from '../base/platform.ts';
 import { loadConfig, nodeDirectory, validateConfigObject } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
@@ -17,7 +16,6 @@ import type { LocalNode, NodeOptions } from './types.ts';
 const ABANDON_TIMEOUT_MS = 5_000;
 
 export async function embedNode(options: NodeOptions, runNode: RunNode, clock: Clock): Promise<LocalNode> {
-  rejectWindows(process.platform);
   const { id, join = false, logger = silentLogger, signal = new AbortController().signal } = options;
   const { config, warnings } = readConfig(options.config);
   for (const warning of [...warnings, ...resourceWarnings(config, readOpenFilesMax())]) logger.warn({}, warning);

@@ -87,6 +87,7 @@ function reservedDescriptors({ tls, nodes }: Config): number {
  * the hard limit at startup, and a child shell inherits the raised limit.
  */
 export function readOpenFilesMax({ openFilesLimitSource }: Platform = thisPlatform): number {
+  if (openFilesLimitSource === 'nothing') return Number.POSITIVE_INFINITY;
   try {
     const soft =
       openFilesLimitSource === 'proc'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { platformOf, rejectWindows } from '../../src/base/platform.ts';
+import { platformOf } from '../../src/base/platform.ts';
 
 describe('a platform', () => {
   it('uses O_DSYNC for durability only on Linux', () => {
@@ -14,10 +14,5 @@ describe('a platform', () => {
     expect(platformOf('darwin')).toMatchObject({ processInfoSource: 'sysctl', openFilesLimitSource: 'shell' });
     expect(platformOf('freebsd')).toMatchObject({ processInfoSource: 'nothing', openFilesLimitSource: 'shell' });
     for (const name of ['darwin', 'freebsd'] as const) expect(platformOf(name).hasDescriptorPaths).toBe(false);
-  });
-
-  it('is rejected if it is Windows', () => {
-    expect(() => rejectWindows('win32')).toThrow(expect.objectContaining({ code: 'PLATFORM_UNSUPPORTED' }));
-    for (const name of ['linux', 'darwin', 'freebsd'] as const) expect(() => rejectWindows(name)).not.toThrow();
   });
 });

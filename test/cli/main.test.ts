@@ -209,15 +209,6 @@ describe.concurrent('raftkv', () => {
     expect($schema).toBeUndefined();
   });
 
-  it('reports on Windows that it needs WSL', async () => {
-    const windows = "data:text/javascript,Object.defineProperty(process,'platform',{value:'win32'})";
-    const { code, stdout, stderr } = await raftkv(['spawn'], { NODE_OPTIONS: `--import "${windows}"` });
-    expect([code, stdout]).toEqual([1, '']);
-    expect(stderr).toBe(
-      'raftkv: on Windows it runs only in WSL, the Windows Subsystem for Linux\n(PLATFORM_UNSUPPORTED)\n',
-    );
-  });
-
   it.each(['spawn', 'status', 'node --id 1'])(
     '%s names the missing file and suggests a remedy',
     { tags: 'long' },

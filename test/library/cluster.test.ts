@@ -125,8 +125,3 @@ it('does not restart a node while the cluster is closing', async () => {
   const cluster = await startCluster({ nodes: 1 });
   await Promise.all([expect(cluster.restart(1)).rejects.toThrow('the cluster is closed'), cluster.close()]);
 });
-
-it('rejects on Windows, which has no signals to pause or stop a node', async () => {
-  vi.spyOn(process, 'platform', 'get').mockReturnValue('win32');
-  await expect(startCluster()).rejects.toMatchObject({ code: 'PLATFORM_UNSUPPORTED' });
-});

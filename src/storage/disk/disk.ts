@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, toNamespacedPath } from 'node:path';
 import { promisify } from 'node:util';
 import type { Clock } from '../../base/clock.ts';
 import { isError, RaftkvError } from '../../base/errors.ts';
@@ -118,7 +118,8 @@ const DIRECTORY_MODE = 0o700;
 /** The real file system. A durable write is one O_DSYNC write on Linux, and a write plus fdatasync elsewhere. */
 export const fileDisk = createFileDisk(thisPlatform);
 
-export function createFileDisk({ syncMethod }: Platform): Disk {
+export function createFileDisk(platform: Platform): Disk {
+  const { syncMethod, directorySyncFlags, unsyncableDirectoryErrors } = platform;
   return {
     async makeDirectory(path) {
       const topmost = await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE });
@@ -128,7 +129,9 @@ export function createFileDisk({ syncMethod }: Platform): Disk {
         return this.syncDirectory(dirname(path)).catch((error: NodeJS.ErrnoException) => {
           if (error.code !== 'EACCES') throw error;
         });
-      for (let created = path; created.length >= topmost.length; created = dirname(created))
+      // On Windows, `mkdir` may add a namespace prefix to the path.
+      const topmostLength = toNamespacedPath(topmost).length;
+      for (let created = path; toNamespacedPath(created).length >= topmostLength; created = dirname(created))
         await this.syncDirectory(dirname(created));
     },
 
@@ -154,11 +157,11 @@ export function createFileDisk({ syncMethod }: Platform): Disk {
     remove: (path) => fs.promises.rm(path),
 
     async syncDirectory(path) {
-      const handle = await fs.promises.open(path, 'r');
       try {
-        await handle.sync();
-      } finally {
-        await handle.close();
+        const handle = await fs.promises.open(path, directorySyncFlags);
+        await handle.sync().finally(() => handle.close());
+      } catch (error) {
+        if (!unsyncableDirectoryErrors.includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
       }
     },
   };
