@@ -55,6 +55,11 @@ const BENCHMARKS: readonly Benchmark[] = [
 /** These have options of their own, and run alone. */
 const TOOLS = [
   {
+    name: 'applications',
+    summary: 'common patterns through the Node.js client, beside Redis or Valkey',
+    run: () => import('./applications/main.ts'),
+  },
+  {
     name: 'compare',
     summary: 'throughput beside etcd, ZooKeeper, Redis and memcached',
     run: () => import('./compare/main.ts'),
@@ -64,9 +69,9 @@ const TOOLS = [
 
 const USAGE = [
   'Usage: npm run bench -- [--quick] [name...]',
-  '       npm run bench -- compare|profile [options]',
+  '       npm run bench -- applications|compare|profile [options]',
   '',
-  'Runs the named benchmarks, or all but the last two. --quick uses tiny sizes, as a smoke test.',
+  'Runs the named benchmarks, or all but the last three. --quick uses tiny sizes, as a smoke test.',
   '',
   ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, it } from 'vitest';
 
@@ -18,4 +19,14 @@ it('rejects an unknown name, and lists the benchmarks', () => {
   const { status, stderr } = run('bogus');
   expect(status).toBe(2);
   expect(stderr).toMatch(/no benchmark named bogus[\s\S]*\n {2}failover /);
+});
+
+it('prints the rows of the application table in the manual', () => {
+  const { status, stdout, stderr } = run('applications', '--quick');
+  expect(status, stderr).toBe(0);
+  const page = readFileSync(new URL('../../docs/reference/benchmarks.md', import.meta.url), 'utf8');
+  const section = page.split('\n## ').find((text) => text.startsWith('Applications')) ?? '';
+  const rowsWithFigures = (text: string) => [...text.matchAll(/^\| ([^|]+) \| \d/gm)].map(([, label]) => label);
+  expect(rowsWithFigures(stdout)).toContain('Orders, 64 callers');
+  expect(rowsWithFigures(stdout)).toEqual(rowsWithFigures(section));
 });

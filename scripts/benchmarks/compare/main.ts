@@ -7,7 +7,7 @@
  */
 import { parseArgs } from 'node:util';
 import { buildGenerator, measure, supports, warmUp } from './generator.ts';
-import { formatReport, type Row, type Settings } from './report.ts';
+import { formatRates, formatReport, type Settings } from './report.ts';
 import { SYSTEMS, type System } from './systems.ts';
 import { WORKLOADS, type Workload } from './workloads.ts';
 
@@ -43,7 +43,7 @@ function selectOption<T extends { readonly id: string }>(name: 'systems' | 'only
   return choices.filter(({ id }) => selected.includes(id));
 }
 
-async function measureRow(systems: readonly System[], workload: Workload, settings: Settings): Promise<Row> {
+async function measureRow(systems: readonly System[], workload: Workload, settings: Settings): Promise<string[]> {
   const results = systems.map((system) => ({ system, rates: [] as number[] }));
   for (let round = 0; round < settings.rounds; round++) {
     for (const { system, rates } of results) {
@@ -53,7 +53,7 @@ async function measureRow(systems: readonly System[], workload: Workload, settin
       rates.push(rate);
     }
   }
-  return { label: workload.label, rates: results.map(({ rates }) => rates) };
+  return [workload.label, ...results.map(({ rates }) => formatRates(rates))];
 }
 
 const settings: Settings = {
@@ -73,8 +73,8 @@ for (const { id, start } of starters) {
   await warmUp(system, warmUpSeconds, settings.valueBytes);
   systems.push(system);
 }
-const rows: Row[] = [];
+const rows: string[][] = [];
 for (const workload of workloads) rows.push(await measureRow(systems, workload, settings));
-console.log(formatReport(systems, rows, settings));
+console.log(formatReport('Operations per second', systems, rows, settings));
 // The servers would keep the event loop alive. Exiting stops them.
 process.exit();

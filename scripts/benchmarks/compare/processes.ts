@@ -20,16 +20,18 @@ process.on('exit', () => {
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 });
 
-/** Starts a server. If it exits, the comparison fails, because a degraded cluster would distort the results. */
-export function startServer(command: string, args: readonly string[]): void {
+/** Returns the server's process id. If it exits, the comparison fails: a degraded cluster would distort the results. */
+export function startServer(command: string, args: readonly string[]): number {
   const logFile = join(directory, `${basename(command)}-${children.size}.log`);
   const log = openSync(logFile, 'a');
   const child = spawn(command, args, { cwd: directory, stdio: ['ignore', log, log] });
+  if (child.pid === undefined) throw new Error(`Cannot start ${command}. Is it installed?`);
   children.add(child);
   child.on('exit', (code, signal) => {
     const tail = readFileSync(logFile, 'utf8').slice(-LOG_TAIL_CHARACTERS);
     throw new Error(`${command} exited with ${code ?? signal}:\n${tail}`);
   });
+  return child.pid;
 }
 
 /** Runs a command to completion and returns its standard output. */

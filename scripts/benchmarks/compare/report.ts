@@ -1,12 +1,6 @@
-/** Formats the results as the Markdown of docs/reference/benchmarks.md, "Results". */
+/** Formats the results as the Markdown of docs/reference/benchmarks.md. */
 import { availableParallelism, cpus, totalmem, type } from 'node:os';
 import type { System } from './systems.ts';
-
-export interface Row {
-  readonly label: string;
-  /** For each system, the operations per second of every round; empty if it does not support the workload. */
-  readonly rates: readonly (readonly number[])[];
-}
 
 export interface Settings {
   readonly rounds: number;
@@ -24,7 +18,8 @@ function median(numbers: readonly number[]): number | null {
 /** More digits would only show noise. */
 const RATE_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
 
-function formatRates(rates: readonly number[]): string {
+/** Formats the median of the rounds. There are none if a system does not support the workload. */
+export function formatRates(rates: readonly number[]): string {
   const rate = median(rates);
   return rate === null ? '–' : RATE_FORMAT.format(rate);
 }
@@ -34,17 +29,19 @@ function describeMachine(): string {
   return `${availableParallelism()} cores (${cpus()[0]?.model.trim()}), ${memoryGiB} GiB of memory, ${type()}`;
 }
 
-export function formatReport(systems: readonly System[], rows: readonly Row[], settings: Settings): string {
+/** Each row has a label, and then a cell for each system. */
+export function formatReport(
+  title: string,
+  systems: readonly Pick<System, 'name' | 'version'>[],
+  rows: readonly (readonly string[])[],
+  settings: Settings,
+): string {
   const { rounds, seconds, valueBytes } = settings;
-  const table = [
-    ['Operations per second', ...systems.map(({ name }) => name)],
-    ['---', ...systems.map(() => '---:')],
-    ...rows.map(({ label, rates }) => [label, ...rates.map(formatRates)]),
-  ];
+  const table = [[title, ...systems.map(({ name }) => name)], ['---', ...systems.map(() => '---:')], ...rows];
   return [
     ...table.map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    `- Method: median of ${rounds} rounds of ${seconds} seconds, with ${valueBytes}-byte values.`,
+    `- Method: median of ${rounds} rounds of ${seconds} s, with ${valueBytes}-byte values.`,
     `- Hardware: ${describeMachine()}.`,
     `- Versions: ${systems.map(({ name, version }) => `${name} ${version}`).join(', ')}.`,
   ].join('\n');

@@ -1,5 +1,5 @@
 /** Starts the compared systems. Each uses its default settings, except where durability or the ports require others. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { directory, freePorts, HOST, run, startServer } from './processes.ts';
 import type { Feature } from './workloads.ts';
@@ -35,13 +35,15 @@ async function planCluster<Name extends string>(portNames: readonly Name[]): Pro
   return NODE_IDS.map((id) => Object.fromEntries([['id', id], ...portNames.map((name) => [name, ports.pop()])]));
 }
 
-async function startRaftkv(): Promise<System> {
+export async function startRaftkv(): Promise<System & { readonly pids: readonly number[] }> {
   const version = await versionOf(process.execPath, [RAFTKV, '--version']);
   const ports = await planCluster(['clientPort', 'peerPort', 'adminPort', 'httpPort']);
   const nodes = ports.map((node) => ({ ...node, host: HOST }));
   const config = join(directory, 'cluster.json');
   writeFileSync(config, JSON.stringify({ cluster: 'compare', dataDir: './raftkv', nodes }));
-  for (const { id } of nodes) startServer(process.execPath, [RAFTKV, 'node', '--id', `${id}`, '--config', config]);
+  const pids = nodes.map(({ id }) =>
+    startServer(process.execPath, [RAFTKV, 'node', '--id', `${id}`, '--config', config]),
+  );
   return {
     name: 'raftkv',
     version: `${version} on Node.js ${process.versions.node}`,
@@ -49,6 +51,7 @@ async function startRaftkv(): Promise<System> {
     native: { protocol: 'memcached', ports: nodes.map(({ clientPort }) => clientPort) },
     http: { protocol: 'raftkv-http', ports: nodes.map(({ httpPort }) => httpPort) },
     warmUpShare: 0.2,
+    pids,
   };
 }
 
@@ -114,11 +117,17 @@ async function startZooKeeper(): Promise<System> {
   };
 }
 
+/** Starts a Redis or Valkey process that syncs every write, and returns its process id. */
+export function startRedisServer(command: string, port: number, args: readonly string[] = []): number {
+  const dataDir = mkdtempSync(join(directory, 'redis-'));
+  const syncEveryWrite = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''];
+  return startServer(command, ['--bind', HOST, '--port', `${port}`, '--dir', dataDir, ...syncEveryWrite, ...args]);
+}
+
 async function startRedis(): Promise<System> {
   const version = await versionOf('redis-server', ['--version']);
   const ports = await freePorts(1);
-  const syncEveryWrite = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''];
-  startServer('redis-server', ['--bind', HOST, '--port', `${ports[0]}`, ...syncEveryWrite]);
+  for (const port of ports) startRedisServer('redis-server', port);
   return { name: 'Redis', version, features: ['pipelining'], native: { protocol: 'redis', ports }, warmUpShare: 0 };
 }
 

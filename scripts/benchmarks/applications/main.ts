@@ -1,0 +1,77 @@
+/**
+ * Measures what a Node.js application gets through each store's client, and prints the table of
+ * docs/reference/benchmarks.md, "Applications". Progress goes to stderr.
+ */
+import { equal, ok } from 'node:assert/strict';
+import { parseArgs } from 'node:util';
+import { percentile, residentBytes } from '../../../test/support/stored-data.ts';
+import { MIB } from '../benchmark.ts';
+import { formatRates, formatReport, type Settings } from '../compare/report.ts';
+import { COUNTER, type Operations, PATTERNS, type Pattern, type Store, VALUE } from './patterns.ts';
+import { startRaftkvStore } from './raftkv.ts';
+import { startRedisStores } from './redis.ts';
+
+interface Round {
+  readonly perSecond: number;
+  readonly latenciesMs: readonly number[];
+}
+
+const LATENCY_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
+
+const { quick } = parseArgs({ args: process.argv.slice(3), options: { quick: { type: 'boolean' } } }).values;
+const settings: Settings = { rounds: quick ? 1 : 5, seconds: quick ? 0.02 : 1, valueBytes: VALUE.length };
+
+function clientAt({ clients }: Store, index: number): Operations {
+  const client = clients[index % clients.length];
+  ok(client);
+  return client;
+}
+
+/** `round` selects the first caller's client, so that a single caller does not depend on where the leader is. */
+async function measure(store: Store, pattern: Pattern, round: number): Promise<Round> {
+  await clientAt(store, round).set(COUNTER, '0');
+  const latenciesMs: number[] = [];
+  const startMs = performance.now();
+  const endMs = startMs + settings.seconds * 1000;
+  const runCaller = async (client: Operations, key: string) => {
+    do {
+      const calledMs = performance.now();
+      await pattern.call(client, key);
+      latenciesMs.push(performance.now() - calledMs);
+    } while (performance.now() < endMs);
+  };
+  await Promise.all(
+    Array.from({ length: pattern.callers }, (_, i) => runCaller(clientAt(store, round + i), `item:${i}`)),
+  );
+  const perSecond = (1000 * latenciesMs.length) / (performance.now() - startMs);
+  const count = Number(await clientAt(store, round).get(COUNTER));
+  if (pattern.counts) equal(count, latenciesMs.length, `${store.name} counted ${count} of ${latenciesMs.length} calls`);
+  return { perSecond, latenciesMs };
+}
+
+function formatCell(rounds: readonly Round[]): string {
+  const p99sMs = rounds.map(({ latenciesMs }) => percentile(latenciesMs, 0.99));
+  return `${formatRates(rounds.map(({ perSecond }) => perSecond))} (${LATENCY_FORMAT.format(percentile(p99sMs, 0.5))})`;
+}
+
+/** The stores take turns, so that a temporary slowdown of the machine affects them alike. */
+async function measureRow(stores: readonly Store[], pattern: Pattern): Promise<string[]> {
+  const label = `${pattern.label}, ${pattern.callers} ${pattern.callers === 1 ? 'caller' : 'callers'}`;
+  const results = stores.map((store) => ({ store, rounds: [] as Round[] }));
+  console.error(`Measuring ${label}`);
+  for (let round = 0; round < settings.rounds; round++) {
+    for (const { store, rounds } of results) rounds.push(await measure(store, pattern, round));
+  }
+  return [label, ...results.map(({ rounds }) => formatCell(rounds))];
+}
+
+const stores = [await startRaftkvStore(), ...(await startRedisStores())];
+console.error('Warming up');
+for (const store of stores) for (const pattern of PATTERNS) await measure(store, pattern, 0);
+const rows: string[][] = [];
+for (const pattern of PATTERNS) rows.push(await measureRow(stores, pattern));
+const memory = stores.map(({ pids }) => `${Math.round(Math.max(...pids.map(residentBytes)) / MIB)} MiB`);
+rows.push(['Resident memory of the largest node, at the end', ...memory]);
+console.log(formatReport('Operations per second (p99 in ms)', stores, rows, settings));
+// The servers would keep the event loop alive. Exiting stops them.
+process.exit();
