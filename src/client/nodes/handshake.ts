@@ -122,6 +122,7 @@ export class Handshake {
     this.#window.session = session;
     channel.sessionRetryAtMs = session === '' ? this.#clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
     channel.enter('ready');
+    this.#window.closeGaps(lastApplied);
     for (const call of this.#window.values()) {
       if (call.number > lastApplied) call.endAttempt('fenced');
       call.startAttempt(channel);

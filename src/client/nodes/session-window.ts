@@ -86,6 +86,20 @@ export class SessionWindow<Call extends SequencedCall> {
     return this.lastSequenceNumber + 1;
   }
 
+  /**
+   * Renumbers the unapplied writes consecutively. Each write that a node rejects before the log leaves a gap, and
+   * resuming skips only the first. Call this right after resuming, when no earlier attempt can take effect anymore.
+   *
+   * The oldest of these writes keeps its number, because a delayed `session` command may still abandon all lower ones.
+   */
+  closeGaps(lastApplied: number): void {
+    const [oldest, ...later] = [...this.#unsettledCalls].filter(({ number }) => number > lastApplied);
+    if (oldest === undefined) return;
+    for (const number of this.#settledOutOfOrder) if (number > oldest.number) this.#settledOutOfOrder.delete(number);
+    this.lastSequenceNumber = oldest.number;
+    for (const call of later) call.number = ++this.lastSequenceNumber;
+  }
+
   /** Whether the call would be resent after a failure. */
   has(call: Call): boolean {
     return this.#unsettledCalls.has(call);

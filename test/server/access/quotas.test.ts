@@ -217,6 +217,18 @@ describe('a session at its quota', () => {
     expect(replica.proposals.filter((proposal) => proposal.startsWith('metaGet')).length).toBeLessThan(5);
   });
 
+  it('is resumed by the client library once for many rejected writes, and keeps the others in order', async () => {
+    const { port, replica } = await serveOverQuota();
+    const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
+    onTestFinished(() => store.close());
+    replica.proposals = [];
+    const pairs = Array.from({ length: 50 }, () => Promise.allSettled([store.set('b:2', '1'), store.incr('b:1')]));
+    expect(await Promise.all(pairs)).toMatchObject(
+      pairs.map((_, i) => [{ status: 'rejected' }, { value: BigInt(100 + i) }]),
+    );
+    expect(replica.proposals.filter((proposal) => proposal === 'resumeSession').length).toBeLessThan(10);
+  });
+
   it('reports QUOTA_EXCEEDED in the client library, and applies each write in between once', async () => {
     const { port } = await serveOverQuota();
     const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
