@@ -129,12 +129,7 @@ function shapeOf(output: string): string {
 
 async function runProgram(text: string): Promise<void> {
   const addresses = JSON.stringify(cluster.addresses);
-  const surroundings = `
-    const store = (await import('raftkv')).connect({ nodes: ${addresses} });
-    const stop = new AbortController();
-    const { signal } = stop;
-    const writeReport = async () => {};
-    const runNextJob = async () => stop.abort();`;
+  const surroundings = `const store = (await import('raftkv')).connect({ nodes: ${addresses} });`;
   const checked = text
     .replace(/^await (.+); \/\/ (.+)$/gm, 'assert.deepEqual(await $1, $2);')
     .replace(/^console\.log\((.+)\); \/\/ (.+)$/gm, "assert.equal($1, '$2');");
