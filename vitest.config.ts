@@ -1,4 +1,4 @@
-import { accessSync, constants, readFileSync, statfsSync } from 'node:fs';
+import { accessSync, constants, readFileSync, realpathSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
@@ -6,6 +6,9 @@ import { defineConfig } from 'vitest/config';
 // Only npm may need it, to reach its registry: see test/support/install-packages.ts.
 process.env['EXTRA_CA_CERTS_FOR_NPM'] ??= process.env['NODE_EXTRA_CA_CERTS'] ?? '';
 delete process.env['NODE_EXTRA_CA_CERTS'];
+
+// On macOS, TMPDIR is behind a symlink, so a process that runs there would report other paths than its test expects.
+if (process.env['TMPDIR']) process.env['TMPDIR'] = realpathSync(process.env['TMPDIR']);
 
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, sep } from 'node:path';
 
 /**
  * Builds `dist/` unless it is up to date. Running nodes may load files from it lazily during the build, so each file is
@@ -87,10 +87,12 @@ function readCommit() {
   return status === 0 ? stdout.trim() : '';
 }
 
+/** Returns relative paths, with slashes on every platform. */
 function filesIn(folder) {
   return readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath, entry.name).slice(folder.length + 1));
+    .map((entry) => join(entry.parentPath, entry.name).slice(folder.length + 1))
+    .map((file) => file.replaceAll(sep, '/'));
 }
 
 function hashOf(sources) {

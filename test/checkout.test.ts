@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync, execSync, spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -6,7 +6,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 const root = resolve(import.meta.dirname, '..');
 const readText = (path: string) => readFileSync(join(root, path), 'utf8');
-const hasTools = ['git', 'npm'].every((program) => spawnSync(program, ['--version']).error === undefined);
+// On Windows, npm is a batch file, which only a shell can run.
+const hasTools = ['git', 'npm'].every((program) => spawnSync(`${program} --version`, { shell: true }).status === 0);
 if (!hasTools) console.warn('skipped: no git or npm on this machine');
 
 /** `npm test` exports its own configuration, and a Git hook exports the path of its repository. */
@@ -22,7 +23,7 @@ function copyOf(paths: readonly string[]): string {
 function packagesInProduction(flags: readonly string[]): string[] {
   const cwd = copyOf(['package.json', 'package-lock.json', '.npmrc']);
   const argv = ['ls', '--package-lock-only', '--json', '--no-update-notifier', '--logs-max=0', ...flags];
-  const tree = execFileSync('npm', argv, { cwd, env: { ...env, NODE_ENV: 'production' }, encoding: 'utf8' });
+  const tree = execSync(`npm ${argv.join(' ')}`, { cwd, env: { ...env, NODE_ENV: 'production' }, encoding: 'utf8' });
   return Object.keys(JSON.parse(tree).dependencies ?? {});
 }
 

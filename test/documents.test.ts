@@ -4,6 +4,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createProgram } from '../src/cli/program.ts';
 import { allMutants } from './sim/mutants/all-mutants.ts';
+import { withSlashes } from './support/platform.ts';
 
 /**
  * Checks the Markdown documents: links, anchors, paths and commands exist, in the repository and in the package; the
@@ -16,7 +17,7 @@ const readText = (path: string) => readFileSync(join(root, path), 'utf8');
 function filesUnder(folder: string): string[] {
   return readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
-    .map((entry) => relative(root, join(entry.parentPath, entry.name)));
+    .map((entry) => withSlashes(relative(root, join(entry.parentPath, entry.name))));
 }
 
 const markdownUnder = (folder: string) => filesUnder(folder).filter((path) => path.endsWith('.md'));
@@ -55,7 +56,7 @@ function relativeLinks(text: string): string[] {
 /** Returns the file or directory that a link points to, relative to the repository. */
 function linkedPath(from: string, target: string): string {
   const [path = ''] = target.split('#');
-  return path === '' ? from : join(dirname(from), decodeURIComponent(path));
+  return path === '' ? from : withSlashes(join(dirname(from), decodeURIComponent(path)));
 }
 
 /** Describes why a link is broken, or returns null if it resolves. */

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { withSlashes } from './support/platform.ts';
 
 /**
  * Enforces the architecture (docs/internals/architecture.md). Each top-level directory of `src` is a module in a layer,
@@ -56,6 +57,7 @@ const SLOW_IMPORTS = ['node:http'];
 
 const root = resolve(import.meta.dirname, '..');
 const src = join(root, 'src');
+const nameOf = (path: string) => withSlashes(relative(src, path));
 
 interface SourceFile {
   /** From `src`, as in `kv/items/store.ts`. */
@@ -83,7 +85,7 @@ function importsOf(text: string): string[] {
 function loadedWith({ name, code }: SourceFile): string[] {
   const statements = /(?:^|\n)(?:import|export)\s(?!type\s)(?:[^;'"]*?\sfrom\s)?\s*'([^']+)'/g;
   const loaded = [...code.matchAll(statements)].map((match) => match[1] ?? '');
-  return loaded.map((to) => (to.startsWith('.') ? relative(src, resolve(src, dirname(name), to)) : to));
+  return loaded.map((to) => (to.startsWith('.') ? nameOf(resolve(src, dirname(name), to)) : to));
 }
 
 const withoutComments = (text: string) => text.replace(/\/\*[\s\S]*?\*\//g, '').replace(/(^|\s)\/\/.*$/gm, '');
@@ -92,8 +94,8 @@ function readSource(path: string): SourceFile {
   const text = readFileSync(path, 'utf8');
   const code = withoutComments(text);
   const imports = importsOf(code);
-  const uses = imports.filter((s) => s.startsWith('.')).map((s) => relative(src, resolve(dirname(path), s)));
-  return { name: relative(src, path), code, imports, uses };
+  const uses = imports.filter((s) => s.startsWith('.')).map((s) => nameOf(resolve(dirname(path), s)));
+  return { name: nameOf(path), code, imports, uses };
 }
 
 const files = filesUnder(src)
@@ -235,7 +237,7 @@ describe('tidy', () => {
   // file is the exception: it runs for every test file.
   it('has no test helper that registers hooks when it is loaded', () => {
     const modules = filesUnder(join(root, 'test')).filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'));
-    const texts = modules.map((path) => [relative(root, path), readFileSync(path, 'utf8')] as const);
+    const texts = modules.map((path) => [withSlashes(relative(root, path)), readFileSync(path, 'utf8')] as const);
     expect(texts.filter(([, text]) => /^(before|after)(Each|All)\(/m.test(text)).map(([path]) => path)).toEqual([
       'test/setup.ts',
     ]);

@@ -30,14 +30,18 @@ jobs:
       - run: npm run check
 
   test:
-    name: Test on Node.js ${{ matrix.node }}
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
+    name: Test on Node.js ${{ matrix.node }}, ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
+        os: [ubuntu-latest]
         # Keep in sync with NODE_MAJORS in .ci/run.
         node: [20, 22, 24, 26]
+        include:
+          - { os: macos-latest, node: 24 }
+          - { os: windows-latest, node: 24 }
     steps:
       - uses: actions/checkout@v5
         with:

@@ -4,6 +4,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, it, vi } from 'vitest';
 import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
 import { createManualClock } from '../support/manual-clock.ts';
+import { platformHas } from '../support/platform.ts';
 
 describe('an address', () => {
   it('puts an IPv6 address in brackets', () => {
@@ -60,7 +61,7 @@ describe('listening', () => {
   };
   const greetingAt = async (host: string, port: number) => text(connect({ host, port }));
 
-  it.skipIf(process.platform !== 'linux')(
+  it.runIf(platformHas('loopback addresses besides 127.0.0.1'))(
     'accepts connections on both addresses of localhost until it is closed',
     async () => {
       const server = createServer((socket) => socket.end('hello'));
@@ -76,7 +77,7 @@ describe('listening', () => {
     },
   );
 
-  it.skipIf(process.platform !== 'linux')(
+  it.runIf(platformHas('loopback addresses besides 127.0.0.1'))(
     'finishes closing only when the connections on both addresses are closed',
     async () => {
       const server = createServer();
@@ -92,21 +93,24 @@ describe('listening', () => {
     },
   );
 
-  it.skipIf(process.platform !== 'linux')('serves both addresses of localhost in the same way', async () => {
-    const server = createServer((socket) => socket.end('hello', () => socket.destroy()));
-    const listenSpy = vi.spyOn(Server.prototype, 'listen');
-    await listen(server, { ...options(both), host: 'localhost' });
-    const { port } = server.address() as AddressInfo;
-    const greetings = await Promise.all(['127.0.0.2', '127.0.0.3'].map((host) => greetingAt(host, port)));
-    expect(greetings).toEqual(['hello', 'hello']);
-    const failed = once(server, 'error');
-    const twin = listenSpy.mock.contexts.findLast((each) => each !== server) as Server;
-    twin.emit('error', failure('EMFILE'));
-    expect(await failed).toMatchObject([{ code: 'EMFILE' }]);
-    await new Promise((resolve) => server.close(resolve));
-  });
+  it.runIf(platformHas('loopback addresses besides 127.0.0.1'))(
+    'serves both addresses of localhost in the same way',
+    async () => {
+      const server = createServer((socket) => socket.end('hello', () => socket.destroy()));
+      const listenSpy = vi.spyOn(Server.prototype, 'listen');
+      await listen(server, { ...options(both), host: 'localhost' });
+      const { port } = server.address() as AddressInfo;
+      const greetings = await Promise.all(['127.0.0.2', '127.0.0.3'].map((host) => greetingAt(host, port)));
+      expect(greetings).toEqual(['hello', 'hello']);
+      const failed = once(server, 'error');
+      const twin = listenSpy.mock.contexts.findLast((each) => each !== server) as Server;
+      twin.emit('error', failure('EMFILE'));
+      expect(await failed).toMatchObject([{ code: 'EMFILE' }]);
+      await new Promise((resolve) => server.close(resolve));
+    },
+  );
 
-  it.skipIf(process.platform !== 'linux')(
+  it.runIf(platformHas('loopback addresses besides 127.0.0.1'))(
     'fails if another process owns one of the addresses of localhost',
     async () => {
       const other = createServer().listen(0, '127.0.0.3');

@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { explainFileError } from '../../src/base/file-errors.ts';
+import { platformHas } from '../support/platform.ts';
 
 const directory = fs.mkdtempSync(join(tmpdir(), 'raftkv-file-errors-'));
 const at = (name: string) => join(directory, name);
 beforeEach(() => {
   fs.writeFileSync(at('file'), 'x');
   fs.mkdirSync(at('full/inner'), { recursive: true });
-  fs.symlinkSync(at('nowhere'), at('dangling'));
 });
 afterEach(() => {
   for (const name of fs.readdirSync(directory)) fs.rmSync(at(name), { recursive: true });
@@ -24,6 +24,13 @@ function errorOf(operation: () => unknown): unknown {
     return error;
   }
   throw new Error('the operation succeeded');
+}
+
+function expectExplanation(operation: () => unknown, code: string, message: string): void {
+  const cause = errorOf(operation);
+  const explained = explainFileError(cause);
+  expect(explained).toMatchObject({ code, message, remedy: expect.stringMatching(/\.$/) });
+  expect(explained?.cause).toBe(cause);
 }
 
 /** Builds an error like those from Node.js, for failures that a test cannot provoke. */
@@ -92,17 +99,12 @@ describe('a file system error', () => {
       'FILE_MISSING',
       () => `the directory ${at('none')} does not exist`,
     ],
-    [
-      'a dangling symbolic link',
-      () => fs.mkdirSync(at('dangling/a'), { recursive: true }),
-      'FILE_MISSING',
-      () => `${at('dangling')} is a link to a path that does not exist`,
-    ],
-  ])('names %s', (_, operation, code, message) => {
-    const cause = errorOf(operation);
-    const explained = explainFileError(cause);
-    expect(explained).toMatchObject({ code, message: message(), remedy: expect.stringMatching(/\.$/) });
-    expect(explained?.cause).toBe(cause);
+  ])('names %s', (_, operation, code, message) => expectExplanation(operation, code, message()));
+
+  it.runIf(platformHas('unprivileged symlinks'))('names a dangling symbolic link', () => {
+    fs.symlinkSync(at('nowhere'), at('dangling'));
+    const message = `${at('dangling')} is a link to a path that does not exist`;
+    expectExplanation(() => fs.mkdirSync(at('dangling/a'), { recursive: true }), 'FILE_MISSING', message);
   });
 
   it.each<[code: string, syscall: string, path: string | undefined, explained: string, message: RegExp]>([
@@ -137,34 +139,36 @@ describe('a file system error', () => {
     });
   });
 
-  it('names the directory that denies access, its owner and the user of this process', () => {
-    asUser(OTHER_USER);
-    const { uid } = fs.statSync(directory);
-    fs.chmodSync(at('full'), 0o750);
-    const explained = explainFileError(systemError('EACCES', 'mkdir', at('full/a/b')));
-    expect(explained).toMatchObject({
-      code: 'FILE_ACCESS_DENIED',
-      message: `${at('full/a/b')} cannot be accessed (EACCES); ${at('full')} belongs to user ${uid} and has mode 750; this process runs as user ${OTHER_USER}`,
-      remedy: `Run raftkv as user ${uid}, or give user ${OTHER_USER} access to ${at('full')}, or choose another path.`,
+  describe.runIf(platformHas('user ids'))('about access', () => {
+    it('names the directory that denies access, its owner and the user of this process', () => {
+      asUser(OTHER_USER);
+      const { uid } = fs.statSync(directory);
+      fs.chmodSync(at('full'), 0o750);
+      const explained = explainFileError(systemError('EACCES', 'mkdir', at('full/a/b')));
+      expect(explained).toMatchObject({
+        code: 'FILE_ACCESS_DENIED',
+        message: `${at('full/a/b')} cannot be accessed (EACCES); ${at('full')} belongs to user ${uid} and has mode 750; this process runs as user ${OTHER_USER}`,
+        remedy: `Run raftkv as user ${uid}, or give user ${OTHER_USER} access to ${at('full')}, or choose another path.`,
+      });
     });
-  });
 
-  it('suggests changing the owner of a data directory, but never of a parent directory', () => {
-    asUser(OTHER_USER);
-    const remedyFor = (path: string, dataDirectory: string) =>
-      explainFileError(systemError('EACCES', 'open', path), dataDirectory)?.remedy;
-    expect(remedyFor(at('full/inner/meta'), at('full'))).toContain(`chown -R ${OTHER_USER} ${at('full')}`);
-    const missing = at('data/node-1');
-    expect(remedyFor(missing, missing)).toContain(`mkdir -p ${missing} && chown -R ${OTHER_USER} ${missing}`);
-    // A copied command must not affect a different directory.
-    const spaced = at('data old/node-1');
-    expect(remedyFor(spaced, spaced)).toContain(`chown -R ${OTHER_USER} '${spaced}'`);
-    expect(remedyFor('/raftkv-data/node-1', '/raftkv-data/node-1')).not.toMatch(/chown -R \d+ \/($|[ .])/);
-  });
+    it('suggests changing the owner of a data directory, but never of a parent directory', () => {
+      asUser(OTHER_USER);
+      const remedyFor = (path: string, dataDirectory: string) =>
+        explainFileError(systemError('EACCES', 'open', path), dataDirectory)?.remedy;
+      expect(remedyFor(at('full/inner/meta'), at('full'))).toContain(`chown -R ${OTHER_USER} ${at('full')}`);
+      const missing = at('data/node-1');
+      expect(remedyFor(missing, missing)).toContain(`mkdir -p ${missing} && chown -R ${OTHER_USER} ${missing}`);
+      // A copied command must not affect a different directory.
+      const spaced = at('data old/node-1');
+      expect(remedyFor(spaced, spaced)).toContain(`chown -R ${OTHER_USER} '${spaced}'`);
+      expect(remedyFor('/raftkv-data/node-1', '/raftkv-data/node-1')).not.toMatch(/chown -R \d+ \/($|[ .])/);
+    });
 
-  it('does not suggest changing the owner if the files belong to the user of this process', () => {
-    asUser(fs.statSync(directory).uid);
-    expect(explainFileError(systemError('EPERM', 'open', at('file')))?.remedy).toMatch(/lsattr/);
+    it('does not suggest changing the owner if the files belong to the user of this process', () => {
+      asUser(fs.statSync(directory).uid);
+      expect(explainFileError(systemError('EPERM', 'open', at('file')))?.remedy).toMatch(/lsattr/);
+    });
   });
 
   it('on an open file names the directory, also if closing the file failed too', () => {

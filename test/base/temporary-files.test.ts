@@ -2,8 +2,12 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { explainTemporaryError, makeTemporaryDirectory, TemporaryFile } from '../../src/base/temporary-files.ts';
+import { TMPDIR_VARIABLE, withSlashes } from '../support/platform.ts';
 
-const namesTmpdir = { message: expect.stringContaining('(TMPDIR)'), remedy: expect.stringMatching(/^Set TMPDIR/) };
+const namesTmpdir = {
+  message: expect.stringContaining(`(${TMPDIR_VARIABLE})`),
+  remedy: expect.stringMatching(`^Set ${TMPDIR_VARIABLE}`),
+};
 
 it('reads back any bytes at their offsets, also between writes and after it is cleared', () => {
   const file = new TemporaryFile();
@@ -16,7 +20,7 @@ it('reads back any bytes at their offsets, also between writes and after it is c
 });
 
 it('names TMPDIR if the directory is missing', () => {
-  vi.stubEnv('TMPDIR', join(import.meta.dirname, 'missing'));
+  vi.stubEnv(TMPDIR_VARIABLE, join(import.meta.dirname, 'missing'));
   onTestFinished(() => void vi.unstubAllEnvs());
   expect(() => new TemporaryFile()).toThrow(expect.objectContaining(namesTmpdir));
   expect(() => makeTemporaryDirectory('raftkv-')).toThrow(expect.objectContaining(namesTmpdir));
@@ -30,5 +34,5 @@ it('is the only module that uses the temporary directory, so that every command 
   const source = resolve(import.meta.dirname, '../../src');
   const files = readdirSync(source, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
   const users = files.filter((name) => readFileSync(join(source, name), 'utf8').includes('tmpdir()'));
-  expect(users).toEqual(['base/temporary-files.ts']);
+  expect(users.map(withSlashes)).toEqual(['base/temporary-files.ts']);
 });

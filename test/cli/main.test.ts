@@ -9,6 +9,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { serveStore } from '../support/client-port.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
+import { platformHas } from '../support/platform.ts';
 import { createFakeAdmin } from './commands/fake-admin.ts';
 
 /**
@@ -144,7 +145,7 @@ describe('a command whose output pipe is closed early', () => {
 });
 
 describe('a command whose output disk is full', () => {
-  it.runIf(process.platform === 'linux')('fails because its output is incomplete', async () => {
+  it.runIf(platformHas('/dev/full'))('fails because its output is incomplete', async () => {
     const full = openSync('/dev/full', 'w');
     const child = spawn(process.execPath, [BIN, 'init', '--out', 'full.json'], {
       cwd: folder,

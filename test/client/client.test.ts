@@ -4,6 +4,7 @@ import { createCredentials } from '../../src/server/access/credentials.ts';
 import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createSignal } from '../support/manual-clock.ts';
+import { platformHas } from '../support/platform.ts';
 import { probesAt } from '../support/tcp-probes.ts';
 import { turn } from '../support/text-client.ts';
 
@@ -150,7 +151,7 @@ describe('the client', () => {
     await expect(watcher.watch(record, new AbortController().signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
 
-  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
+  it.runIf(platformHas('/proc'))('enables TCP keepalive', async () => {
     const { port } = await serveStore();
     await clientOf(port).get('a');
     expect(await probesAt(port, 'client')).toEqual([true]);

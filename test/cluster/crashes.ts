@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, until } from '../support/cluster.ts';
 import { startKeyedLoad, startLoad } from '../support/load.ts';
 import { connect, type MemcachedClient } from '../support/memcached-client.ts';
+import { platformHas } from '../support/platform.ts';
 import { findMismatches, localItemsOf } from '../support/stored-data.ts';
 
 /**
@@ -159,7 +160,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
     });
   });
 
-  describe('a leader that is paused and resumed', () => {
+  describe.runIf(platformHas('POSIX signals'))('a leader that is paused and resumed', () => {
     it('neither serves a stale read nor loses a write', async () => {
       for (let round = 0; round < rounds.pauses; round++) {
         const leader = await cluster().leader();

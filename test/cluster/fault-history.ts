@@ -4,6 +4,7 @@ import { record } from '../support/history.ts';
 import { checkPartitioned } from '../support/linearizability/checker.ts';
 import { memcachedModel } from '../support/linearizability/memcached-model.ts';
 import type { Load } from '../support/load.ts';
+import { platformHas } from '../support/platform.ts';
 import { seededRandom } from '../support/random.ts';
 
 /**
@@ -41,15 +42,16 @@ export async function expectLinearizableUnderFaults(cluster: Cluster, history: F
     pauseBetweenRequestsMs: PAUSE_MS,
   });
   const { load } = recording;
+  const faults = FAULTS.filter((fault) => fault !== 'pause' || platformHas('POSIX signals'));
   await load.progress(progress);
-  for (const fault of shuffled(Array.from({ length: repeats }, () => FAULTS).flat(), random)) {
+  for (const fault of shuffled(Array.from({ length: repeats }, () => faults).flat(), random)) {
     await disturb(cluster, fault, random, load);
     await load.progress(progress);
   }
   const operations = await recording.finish();
   expect(load.errors).toEqual([]);
   const known = operations.filter(({ output }) => output !== undefined);
-  expect(known.length).toBeGreaterThan(progress * repeats * FAULTS.length);
+  expect(known.length).toBeGreaterThan(progress * repeats * faults.length);
   const startedMs = performance.now();
   const result = checkPartitioned(memcachedModel, operations, ({ key }) => key, { timeLimitMs: CHECK_MS_MAX });
   const tookMs = Math.round(performance.now() - startedMs);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { readAuthFile } from '../../src/config/auth-file.ts';
+import { platformHas } from '../support/platform.ts';
 
 let folder: string;
 beforeAll(() => {
@@ -90,7 +91,7 @@ describe('the auth file', () => {
     expect(() => readAuthFile(join(folder, 'none'))).toThrow(/none cannot be read: it does not exist/);
   });
 
-  it('causes a warning if it is world-readable', () => {
+  it.runIf(platformHas('file modes'))('causes a warning if it is world-readable', () => {
     const file = write('ada:secret\n');
     expect(readAuthFile(file).warnings).toEqual([]);
     chmodSync(file, 0o644);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { describeFileError } from '../../src/base/file-errors.ts';
 import { readTextFile } from '../../src/config/text-files.ts';
+import { platformHas } from '../support/platform.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-text-'));
 const file = join(folder, 'text');
@@ -70,7 +71,7 @@ describe('a text file', () => {
     expect(read(Buffer.concat([Buffer.of(0xff, 0xfe), utf16]), 'latin1')).toBe(TEXT);
   });
 
-  it('may be a pipe, but not an endless device', async () => {
+  it.runIf(platformHas('FIFOs'))('may be a pipe, but not an endless device', async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
     // More than the pipe buffer holds, so it takes several reads.

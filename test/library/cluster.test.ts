@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { connect, RaftkvError, startCluster } from '../../src/library/main.ts';
 import { until } from '../support/cluster.ts';
+import { TMPDIR_VARIABLE } from '../support/platform.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -34,7 +35,7 @@ it('survives a killed leader, restarts it, and cleans up on close', async () => 
 
 it('rejects invalid settings and leaves no files behind', async () => {
   const temporary = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
-  vi.stubEnv('TMPDIR', temporary);
+  vi.stubEnv(TMPDIR_VARIABLE, temporary);
   onTestFinished(() => {
     vi.unstubAllEnvs();
     rmSync(temporary, { recursive: true });

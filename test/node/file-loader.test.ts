@@ -7,6 +7,7 @@ import { withTlsFileError } from '../../src/config/tls-files.ts';
 import { loadFiles } from '../../src/node/file-loader.ts';
 import { tempFile } from '../cli/served-cluster.ts';
 import { createManualClock } from '../support/manual-clock.ts';
+import { platformHas } from '../support/platform.ts';
 
 const systemError = (code: string, path = '') => Object.assign(new Error(code), { code, path });
 const throwing = (error: Error) => () => {
@@ -45,7 +46,7 @@ describe('a failed reload', () => {
     expect(error).toHaveBeenCalledOnce();
   });
 
-  it('of invalid content waits for a change, even one of only the mode', async () => {
+  it.runIf(platformHas('file modes'))('of invalid content waits for a change, even one of only the mode', async () => {
     const { file, read, loader, poll } = await startLoader();
     read.mockImplementationOnce(throwing(new RaftkvError('CONFIG_INVALID', 'invalid')));
     await loader.refresh(true);
@@ -55,14 +56,14 @@ describe('a failed reload', () => {
     expect(await poll()).toEqual(['content']);
   });
 
-  it('is reported for a pipe, without opening it', async () => {
+  it.runIf(platformHas('FIFOs'))('is reported for a pipe, without opening it', async () => {
     const { file, loader, poll } = await startLoader();
     rmSync(file);
     execFileSync('mkfifo', [file]);
     expect([await poll(), loader.failure()]).toEqual([[], `${file} is not a regular file`]);
   });
 
-  it("of another user's file suggests chown", ({ onTestFinished }) => {
+  it.runIf(platformHas('user ids'))("of another user's file suggests chown", ({ onTestFinished }) => {
     const file = tempFile('');
     const user = statSync(file).uid + 1;
     const spy = vi.spyOn(process as { getuid(): number }, 'getuid').mockReturnValue(user);

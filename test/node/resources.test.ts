@@ -8,6 +8,7 @@ import {
   resourceWarnings,
 } from '../../src/node/resources.ts';
 import { fakeConfig } from '../cli/fake-cluster.ts';
+import { platformHas } from '../support/platform.ts';
 
 const config = fakeConfig(1);
 
@@ -35,9 +36,12 @@ describe('the process resources that a configuration needs', () => {
     expect(readOpenFilesMax()).toBeGreaterThan(0);
   });
 
-  it('are checked against the same open file limit from a shell as from /proc', () => {
-    expect(readOpenFilesMax(platformOf('darwin'))).toBe(readOpenFilesMax());
-  });
+  it.runIf(platformHas('POSIX shell'))(
+    'are checked against the same open file limit from a shell as from /proc',
+    () => {
+      expect(readOpenFilesMax(platformOf('darwin'))).toBe(readOpenFilesMax());
+    },
+  );
 });
 
 describe('less frequent garbage collections', () => {

@@ -11,6 +11,7 @@ import { loadSecrets } from '../../src/node/secrets.ts';
 import { fakeConfig } from '../cli/fake-cluster.ts';
 import { newAuthority } from '../support/certificates.ts';
 import { createManualClock } from '../support/manual-clock.ts';
+import { platformHas } from '../support/platform.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-secrets-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -238,28 +239,31 @@ describe('the secrets of a node', () => {
     expect(manual.pending()).toBe(0);
   });
 
-  it('are reloaded if a symlink next to them is replaced, as Kubernetes does', async () => {
-    const mounted = join(folder, 'mounted');
-    const publish = async (name: string) => {
-      const identity = await (await newAuthority()).node(1, base.cluster);
-      mkdirSync(join(mounted, name), { recursive: true });
-      for (const part of ['ca', 'cert', 'key'] as const) {
-        writeFileSync(join(mounted, name, part), identity[part], { mode: 0o600 });
-      }
-      symlinkSync(name, join(mounted, '..data_tmp'));
-      renameSync(join(mounted, '..data_tmp'), join(mounted, '..data'));
-      return identity;
-    };
-    await publish('..first');
-    for (const part of ['ca', 'cert', 'key']) symlinkSync(join('..data', part), join(mounted, part));
-    const config = secured({ ca: join(mounted, 'ca'), cert: join(mounted, 'cert'), key: join(mounted, 'key') });
-    const { watch } = await loadSecrets({ ...config, authFile: undefined }, 1, options);
-    const replaced: TlsIdentity[] = [];
-    const { stop } = watch((identity) => replaced.push(identity));
-    await look();
-    const next = await publish('..second');
-    await look();
-    expect(replaced).toEqual([next]);
-    stop();
-  });
+  it.runIf(platformHas('unprivileged symlinks'))(
+    'are reloaded if a symlink next to them is replaced, as Kubernetes does',
+    async () => {
+      const mounted = join(folder, 'mounted');
+      const publish = async (name: string) => {
+        const identity = await (await newAuthority()).node(1, base.cluster);
+        mkdirSync(join(mounted, name), { recursive: true });
+        for (const part of ['ca', 'cert', 'key'] as const) {
+          writeFileSync(join(mounted, name, part), identity[part], { mode: 0o600 });
+        }
+        symlinkSync(name, join(mounted, '..data_tmp'));
+        renameSync(join(mounted, '..data_tmp'), join(mounted, '..data'));
+        return identity;
+      };
+      await publish('..first');
+      for (const part of ['ca', 'cert', 'key']) symlinkSync(join('..data', part), join(mounted, part));
+      const config = secured({ ca: join(mounted, 'ca'), cert: join(mounted, 'cert'), key: join(mounted, 'key') });
+      const { watch } = await loadSecrets({ ...config, authFile: undefined }, 1, options);
+      const replaced: TlsIdentity[] = [];
+      const { stop } = watch((identity) => replaced.push(identity));
+      await look();
+      const next = await publish('..second');
+      await look();
+      expect(replaced).toEqual([next]);
+      stop();
+    },
+  );
 });

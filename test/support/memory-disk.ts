@@ -2,6 +2,7 @@ import { dirname } from 'node:path';
 import type { Disk, DiskFile } from '../../src/storage/disk/disk.ts';
 import { type DirectoryOperation, MemoryDirectory } from './memory-directory.ts';
 import { MemoryFile } from './memory-file.ts';
+import { withSlashes } from './platform.ts';
 
 /**
  * An in-memory disk with the failure modes of a real one, for tests and the simulator.
@@ -107,13 +108,13 @@ export class MemoryDisk implements Disk {
     const file = new MemoryFile();
     file.write(content, 0);
     file.sync();
-    this.#directory(dirname(path)).plant(path, file);
+    this.#directory(dirname(path)).plant(withSlashes(path), file);
   }
 
   /** Removes a file durably, as an operator who deletes it would. */
   wipe(path: string): void {
     this.#existing(path);
-    this.#directory(dirname(path)).plant(path, null);
+    this.#directory(dirname(path)).plant(withSlashes(path), null);
   }
 
   /**
@@ -137,18 +138,20 @@ export class MemoryDisk implements Disk {
   }
 
   makeDirectory(path: string): Promise<void> {
-    return this.#operate('makeDirectory', path, () => {
+    return this.#operate('makeDirectory', withSlashes(path), () => {
       this.#directory(path);
     });
   }
 
-  list(path: string): Promise<string[]> {
+  list(nativePath: string): Promise<string[]> {
+    const path = withSlashes(nativePath);
     return this.#operate('list', path, () =>
       [...(this.#directories.get(path)?.names() ?? [])].map((name) => name.slice(path.length + 1)).sort(),
     );
   }
 
-  open(path: string, { create, dataSync }: { create: boolean; dataSync: boolean }): Promise<DiskFile> {
+  open(nativePath: string, { create, dataSync }: { create: boolean; dataSync: boolean }): Promise<DiskFile> {
+    const path = withSlashes(nativePath);
     return this.#operate('open', path, () => {
       const directory = this.#directories.get(dirname(path));
       if (directory === undefined) throw failure('ENOENT', 'open', path);
@@ -163,7 +166,8 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  rename(from: string, to: string): Promise<void> {
+  rename(nativeFrom: string, nativeTo: string): Promise<void> {
+    const [from, to] = [withSlashes(nativeFrom), withSlashes(nativeTo)];
     return this.#operate('rename', from, () => {
       const file = this.#existing(from);
       if (dirname(from) === dirname(to)) return this.#change({ kind: 'rename', path: from, to, file });
@@ -173,11 +177,13 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  remove(path: string): Promise<void> {
+  remove(nativePath: string): Promise<void> {
+    const path = withSlashes(nativePath);
     return this.#operate('remove', path, () => this.#change({ kind: 'unlink', path, file: this.#existing(path) }));
   }
 
-  syncDirectory(path: string): Promise<void> {
+  syncDirectory(nativePath: string): Promise<void> {
+    const path = withSlashes(nativePath);
     return this.#operate('syncDirectory', path, () => this.#directories.get(path)?.sync());
   }
 
@@ -185,7 +191,8 @@ export class MemoryDisk implements Disk {
     this.#directory(dirname(operation.path)).do(operation);
   }
 
-  #directory(path: string): MemoryDirectory {
+  #directory(nativePath: string): MemoryDirectory {
+    const path = withSlashes(nativePath);
     let directory = this.#directories.get(path);
     if (directory === undefined) {
       directory = new MemoryDirectory();
@@ -194,7 +201,8 @@ export class MemoryDisk implements Disk {
     return directory;
   }
 
-  #existing(path: string): MemoryFile {
+  #existing(nativePath: string): MemoryFile {
+    const path = withSlashes(nativePath);
     const file = this.#directories.get(dirname(path))?.get(path);
     if (file === undefined) throw failure('ENOENT', 'access', path);
     return file;

@@ -28,8 +28,8 @@ interface Wire {
 }
 
 const HOST = '127.0.0.1';
-/** Where the nodes themselves listen for their peers. */
-export const LISTEN_HOST = '127.0.0.2';
+/** Where the nodes themselves listen for their peers. macOS has no 127.0.0.2, and a Linux container may have no ::1. */
+export const LISTEN_HOST = process.platform === 'darwin' ? '::1' : '127.0.0.2';
 
 export async function openPartitionableNetwork(
   nodes: readonly { readonly id: number; readonly peerPort: number }[],

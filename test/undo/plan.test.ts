@@ -7,6 +7,7 @@ import { Op } from '../../src/kv/operations/operations.ts';
 import { exptimeOf } from '../../src/undo/writes.ts';
 import { type Command, START_MS, transactionOf } from '../kv/harness.ts';
 import { RecordedHistory } from '../replay/recorded-history.ts';
+import { TMPDIR_VARIABLE } from '../support/platform.ts';
 import { undoIn } from './undo-in-history.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'raftkv-undo-'));
@@ -188,6 +189,8 @@ it('rounds expiration times up, past the range that the text protocol reads as n
 });
 
 it('explains an unusable temporary directory', () => {
-  vi.stubEnv('TMPDIR', join(directory, 'missing'));
-  expect(() => new TemporaryFile()).toThrow(expect.objectContaining({ remedy: expect.stringContaining('TMPDIR') }));
+  vi.stubEnv(TMPDIR_VARIABLE, join(directory, 'missing'));
+  expect(() => new TemporaryFile()).toThrow(
+    expect.objectContaining({ remedy: expect.stringContaining(TMPDIR_VARIABLE) }),
+  );
 });

@@ -2,11 +2,11 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { createClusterSource } from '../../../src/cli/history/cluster-source.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { startCluster, until } from '../../support/cluster.ts';
+import { platformHas } from '../../support/platform.ts';
 
 const NEW_HOST = '127.0.0.2';
 
-// Other systems have only one loopback address by default.
-describe.skipIf(process.platform !== 'linux')('member discovery', () => {
+describe.runIf(platformHas('loopback addresses besides 127.0.0.1'))('member discovery', () => {
   it('finds moved nodes for status and slowlog, and lets the archiver outlive every configured address', {
     tags: 'long',
   }, async () => {

@@ -5,6 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { loadOperatorAccess } from '../../../src/cli/admin/admin-client.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
+import { platformHas, withSlashes } from '../../support/platform.ts';
 
 let folder: string;
 const pathOf = (name: string) => join(folder, 'shop', name);
@@ -14,7 +15,7 @@ const configOf = (host: string) =>
 const init = (out: string, ...args: string[]) =>
   runCommandInProcess(['init', '--production', '--out', join(folder, out), ...args]);
 const bundle = (...args: string[]) => runCommandInProcess(['bundle', '--config', pathOf('cluster.json'), ...args]);
-const allPaths = () => readdirSync(pathOf('.'), { recursive: true, encoding: 'utf8' }).sort();
+const allPaths = () => readdirSync(pathOf('.'), { recursive: true, encoding: 'utf8' }).map(withSlashes).sort();
 const allFiles = () => allPaths().filter((name) => statSync(pathOf(name)).isFile());
 const contents = () => allFiles().map((name) => [name, read(name)]);
 
@@ -44,7 +45,7 @@ describe('raftkv init --production', () => {
       ['prometheus', 'a', 'b', 'c'],
     ]);
     const shared = ['.', ...allPaths()].filter((name) => !name.endsWith('.crt') && statSync(pathOf(name)).mode & 0o077);
-    expect(shared).toEqual([]);
+    if (platformHas('file modes')) expect(shared).toEqual([]);
   });
 
   it('lets commands run on every machine, and disables flush_all', async () => {

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { publishFile, writeChunks } from '../../../src/cli/files/output-file.ts';
+import { platformHas } from '../../support/platform.ts';
 
 describe.each(['with', 'without'])('an output file on a file system %s hard links', (kind) => {
   let directory: string;
@@ -34,7 +35,7 @@ describe.each(['with', 'without'])('an output file on a file system %s hard link
     if (kind === 'without') expect(fs.linkSync).toHaveBeenCalled();
     expect(readdirSync(directory)).toEqual(['out']);
     expect(readFileSync(file, 'utf8')).toBe('ours');
-    expect(statSync(file).mode & 0o777).toBe(0o600);
+    if (platformHas('file modes')) expect(statSync(file).mode & 0o777).toBe(0o600);
   });
 
   it('does not replace a file that was created meanwhile', async () => {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { completionScript, SHELLS, type Shell } from '../../../src/cli/help/completion.ts';
 import { createProgram } from '../../../src/cli/program.ts';
+import { platformHas } from '../../support/platform.ts';
 
 /** For each shell, code that loads the completion script and prints the candidates for a command line. */
 const ASK: Record<Shell, string> = {
@@ -42,7 +43,8 @@ function complete(shell: Shell, ...words: readonly string[]): string[] {
 }
 
 for (const shell of SHELLS) {
-  const isMissing = spawnSync(shell, ['-c', 'true']).error !== undefined;
+  // On Windows, `bash` may be the launcher of WSL, which does not pass arguments on intact.
+  const isMissing = !platformHas('POSIX shell') || spawnSync(shell, ['-c', 'true']).error !== undefined;
   describe.skipIf(isMissing)(`the completion of ${shell}${isMissing ? ', which is not installed' : ''}`, () => {
     it('offers commands and subcommands', () => {
       expect(complete(shell, 'raftkv', 's')).toEqual(['slowlog', 'snapshot', 'spawn', 'status']);

@@ -1,6 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { promptForLine, promptStreams } from '../../../src/cli/terminal/prompt.ts';
+import { platformHas } from '../../support/platform.ts';
 
 function openPrompt() {
   const input = new PassThrough();
@@ -19,7 +20,7 @@ describe('a prompt', () => {
     expect(input.isPaused()).toBe(true);
   });
 
-  it('keeps reading after Ctrl-Z and fg', async () => {
+  it.runIf(platformHas('POSIX signals'))('keeps reading after Ctrl-Z and fg', async () => {
     vi.stubEnv('TERM', 'xterm');
     onTestFinished(() => void vi.unstubAllEnvs());
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);

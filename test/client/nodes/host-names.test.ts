@@ -6,6 +6,7 @@ import type { ClientSettings } from '../../../src/client/nodes/connection.ts';
 import { Endpoints } from '../../../src/client/nodes/endpoints.ts';
 import { createSender } from '../../../src/client/nodes/failover.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
+import { platformHas } from '../../support/platform.ts';
 import { turn } from '../../support/text-client.ts';
 
 const resolvesTo =
@@ -39,24 +40,27 @@ async function listen(server: Server, host: string, port = 0): Promise<number> {
 
 describe('a host name with several addresses', () => {
   // Other systems have only one loopback address by default.
-  it.runIf(process.platform === 'linux')('is reached at its last address if the first one is frozen', async () => {
-    const port = await listen(createServer(), '127.0.0.1');
-    const serving = createServer((socket) =>
-      socket.on('data', (request) => socket.write(request.toString().startsWith('mn') ? 'MN\r\n' : 'END\r\n')),
-    );
-    await listen(serving, '127.0.0.2', port);
-    const time = createManualClock();
-    const lookup = resolvesTo(['127.0.0.1', '127.0.0.2']);
-    let line = '';
-    void get(settingsOf('raftkv.test', port, { lookup, clock: time.clock })).then((reply) => {
-      line = reply.line;
-    });
-    while (line === '') {
-      time.advance(10);
-      await turn();
-    }
-    expect(line).toBe('END');
-  });
+  it.runIf(platformHas('loopback addresses besides 127.0.0.1'))(
+    'is reached at its last address if the first one is frozen',
+    async () => {
+      const port = await listen(createServer(), '127.0.0.1');
+      const serving = createServer((socket) =>
+        socket.on('data', (request) => socket.write(request.toString().startsWith('mn') ? 'MN\r\n' : 'END\r\n')),
+      );
+      await listen(serving, '127.0.0.2', port);
+      const time = createManualClock();
+      const lookup = resolvesTo(['127.0.0.1', '127.0.0.2']);
+      let line = '';
+      void get(settingsOf('raftkv.test', port, { lookup, clock: time.clock })).then((reply) => {
+        line = reply.line;
+      });
+      while (line === '') {
+        time.advance(10);
+        await turn();
+      }
+      expect(line).toBe('END');
+    },
+  );
 
   it('has one endpoint per address, which is stable while the records change', async () => {
     const ips: string[] = [];

@@ -237,7 +237,10 @@ describe('the lessons', () => {
       for (const file of ['package.json', 'scripts/learn.js', 'scripts/page.js']) {
         cpSync(join(root, file), join(directory, file));
       }
-      const { status, stderr } = spawnSync('node', ['scripts/learn.js'], { cwd: directory, encoding: 'utf8' });
+      const { status, stderr } = spawnSync(process.execPath, ['scripts/learn.js'], {
+        cwd: directory,
+        encoding: 'utf8',
+      });
       expect([status, stderr]).toEqual([1, expect.stringMatching(/^The packages .* Run "npm ci" first.*\n$/)]);
     });
   });

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
+import { platformHas } from '../../support/platform.ts';
 import { probesAt } from '../../support/tcp-probes.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
@@ -18,7 +19,7 @@ async function serveImpatient(replica = new FakeReplica(), limits = {}) {
 }
 
 describe('a client port', () => {
-  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
+  it.runIf(platformHas('/proc'))('enables TCP keepalive', async () => {
     const { port, server } = await serveStore();
     await newClient(port);
     while (server.connections === 0) await turn();

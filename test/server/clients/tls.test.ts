@@ -15,6 +15,7 @@ import { EXPIRED, newAuthority, type TestAuthority } from '../../support/certifi
 import { serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
+import { platformHas } from '../../support/platform.ts';
 import { probesAt } from '../../support/tcp-probes.ts';
 import { converse, TextClient, turn } from '../../support/text-client.ts';
 
@@ -81,7 +82,7 @@ describe('a client port with TLS', () => {
     while (server.heldBytes > 0) await turn();
   });
 
-  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
+  it.runIf(platformHas('/proc'))('enables TCP keepalive', async () => {
     const { port } = await serve('none');
     const store = connectStore({ nodes: [`${HOST}:${port}`], tls: { ca: node.ca, rejectUnauthorized: false } });
     await store.get('a');

@@ -6,6 +6,7 @@ import { platformOf } from '../../../src/base/platform.ts';
 import { createFileDisk, diskSpace, fileDisk, writeFully } from '../../../src/storage/disk/disk.ts';
 import { openMeta } from '../../../src/storage/meta.ts';
 import { makeDiskFolder } from '../../support/disk-folder.ts';
+import { platformHas } from '../../support/platform.ts';
 import { append, errorOf, open, someEntries, texts } from '../wal/harness.ts';
 
 let root: string;
@@ -62,7 +63,7 @@ describe('fileDisk', () => {
     expect(await fileDisk.list(join(root, 'nowhere'))).toEqual([]);
   });
 
-  it('creates files and directories that only their owner can read', async () => {
+  it.runIf(platformHas('file modes'))('creates files and directories that only their owner can read', async () => {
     const folder = join(root, 'a/b');
     const before = process.umask(0);
     try {
@@ -115,7 +116,7 @@ describe('fileDisk', () => {
     await file.close();
   });
 
-  it('makes a write durable in one system call on Linux', async () => {
+  it.runIf(platformHas('O_DSYNC'))('makes a write durable in one system call on Linux', async () => {
     const files = watchFiles();
     const disk = createFileDisk(platformOf('linux'));
     const file = await disk.open(join(root, 'file'), { create: true, dataSync: true });
@@ -157,7 +158,7 @@ describe('diskSpace', () => {
     expect([sizeBytes, freeBytes]).toEqual([4_096_000, 1_638_400]);
   });
 
-  it.skipIf(process.platform !== 'linux')('is correct when Node.js does not report the fragment size', async () => {
+  it.runIf(platformHas('GNU stat'))('is correct when Node.js does not report the fragment size', async () => {
     const { bsize } = statfsSync('/');
     expect(await diskSpace('/', async () => facts)).toEqual({ sizeBytes: 1000 * bsize, freeBytes: 400 * bsize });
   });

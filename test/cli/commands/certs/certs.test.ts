@@ -9,6 +9,7 @@ import { loadConfig } from '../../../../src/config/load.ts';
 import type { TlsConfig } from '../../../../src/config/schema.ts';
 import { readNodeTls, readOperatorTls } from '../../../../src/config/tls-files.ts';
 import { EXPIRED, newAuthority } from '../../../support/certificates.ts';
+import { platformHas } from '../../../support/platform.ts';
 
 const DAY_MS = 24 * 3600 * 1000;
 const HOSTS = ['10.1.2.3', 'fe80::1:0:ff', 'two.example.org'];
@@ -51,14 +52,14 @@ describe('raftkv certs', () => {
     const names = ['admin', 'ca', 'client', 'node-1', 'node-2', 'node-3'];
     expect(readdirSync(out).sort()).toEqual(names.flatMap((name) => [`${name}.crt`, `${name}.key`]).sort());
     for (const name of names) {
-      expect(statSync(join(out, `${name}.key`)).mode & 0o777).toBe(0o600);
+      if (platformHas('file modes')) expect(statSync(join(out, `${name}.key`)).mode & 0o777).toBe(0o600);
       expect(certificate(name).checkPrivateKey(createPrivateKey(read(`${name}.key`)))).toBe(true);
       expect(certificate(name).verify(certificate('ca').publicKey)).toBe(true);
       const daysLeft = (Date.parse(certificate(name).validTo) - Date.now()) / DAY_MS;
       // The CA outlives the certificates, so that they can be renewed.
       expect(Math.round(daysLeft)).toBe(name === 'ca' ? 900 : 90);
     }
-    expect(statSync(out).mode & 0o777).toBe(0o700);
+    if (platformHas('file modes')) expect(statSync(out).mode & 0o777).toBe(0o700);
     expect(new Set(names.map((name) => certificate(name).serialNumber)).size).toBe(names.length);
   });
 
@@ -100,7 +101,7 @@ describe('raftkv certs', () => {
     expect(certificate('node-4').checkIssued(certificate('ca'))).toBe(true);
     expect(certificate('node-4').checkPrivateKey(createPrivateKey(read('node-4.key')))).toBe(true);
     expect(isNodeCertificate(certificate('node-4').subjectAltName, 'demo', 4)).toBe(true);
-    expect(statSync(join(out, 'node-4.key')).mode & 0o777).toBe(0o600);
+    if (platformHas('file modes')) expect(statSync(join(out, 'node-4.key')).mode & 0o777).toBe(0o600);
     expect(['ca.crt', 'node-1.crt', 'client.key'].map(read)).toEqual(before);
     for (const kind of ['crt', 'key']) rmSync(join(out, `node-4.${kind}`));
   });

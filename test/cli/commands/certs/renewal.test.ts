@@ -8,6 +8,7 @@ import { nodeUri } from '../../../../src/base/node-names.ts';
 import { parseCertificates } from '../../../../src/config/pem.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { hasOpenssl, verifyStrictly } from '../../../support/openssl.ts';
+import { platformHas } from '../../../support/platform.ts';
 
 /** Certificate renewal and CA rotation, including for files created by version 0.1.0. */
 
@@ -53,7 +54,7 @@ describe('raftkv certs', () => {
     }
     expect(readdirSync(out).filter((name) => name.endsWith('.tmp'))).toEqual([]);
     const modes = ['node-1', 'node-2'].map((name) => statSync(join(out, `${name}.key`)).mode & 0o777);
-    expect(modes).toEqual([0o640, 0o600]);
+    if (platformHas('file modes')) expect(modes).toEqual([0o640, 0o600]);
     expect(await succeed('--renew', '--days', '9999')).toMatch(/The CA expires before these certificates, on .* 2049/);
   });
 

@@ -6,6 +6,7 @@ import { PassThrough } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { historyFile, openHistory } from '../../../../src/cli/commands/cli/history.ts';
 import { completeLine, runLines, runShell, type ShellContext } from '../../../../src/cli/commands/cli/shell.ts';
+import { platformHas } from '../../../support/platform.ts';
 import { turn } from '../../../support/text-client.ts';
 
 const KEYS = ['apple', 'avocado', 'bean', 'C:\\new', `it's`, 'item'];
@@ -120,7 +121,7 @@ describe('the history', () => {
     expect(first.lines).toEqual([]);
     for (const line of ['get a', '', ' set password x', 'get b']) first.add(line);
     expect(openHistory(file).lines).toEqual(['get b', 'get a']);
-    expect(statSync(file).mode & 0o777).toBe(0o600);
+    if (platformHas('file modes')) expect(statSync(file).mode & 0o777).toBe(0o600);
     for (let i = 0; i < 2500; i++) first.add(`get ${i}`);
     expect(openHistory(file).lines.slice(0, 2)).toEqual(['get 2499', 'get 2498']);
     expect(readFileSync(file, 'utf8').split('\n')).toHaveLength(1001);
@@ -140,7 +141,7 @@ describe('the history', () => {
   });
 
   it('is empty if there is no home directory', () => {
-    const history = openHistory('/dev/null/raftkv/history');
+    const history = openHistory(join(import.meta.filename, 'raftkv/history'));
     history.add('get a');
     expect(history.lines).toEqual([]);
   });

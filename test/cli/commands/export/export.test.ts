@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { newClient } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
+import { platformHas } from '../../../support/platform.ts';
 import { commandFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 const GOLDEN_FILE = join(import.meta.dirname, '../../../fixtures/export-0.3.0.jsonl');
@@ -85,7 +86,7 @@ describe('raftkv export', () => {
     expect((await cluster.run('export', existing)).stderr).toContain('FILE_EXISTS');
     expect((await cluster.run('export', `${existing}.jsonl`)).code).toBe(0);
     expect([readFileSync(existing, 'utf8'), readFileSync(`${existing}.jsonl`, 'utf8')]).toEqual(['precious', GOLDEN]);
-    expect(statSync(`${existing}.jsonl`).mode & 0o777).toBe(0o600);
+    if (platformHas('file modes')) expect(statSync(`${existing}.jsonl`).mode & 0o777).toBe(0o600);
     expect(readdirSync(dirname(existing))).toEqual(['file', 'file.jsonl']);
   });
 

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import fs, { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import fs, { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -10,6 +10,7 @@ import { snapshotSaveCommand } from '../../../../src/cli/commands/snapshot/save.
 import { createVoterConfiguration, encodeConfiguration } from '../../../../src/raft/state/configuration.ts';
 import { fileDisk } from '../../../../src/storage/disk/disk.ts';
 import { writeSnapshotFile } from '../../../../src/storage/snapshots/writer.ts';
+import { platformHas } from '../../../support/platform.ts';
 
 /** Tests `raftkv snapshot save` with unreliable connections and with standard output as the destination. */
 
@@ -137,7 +138,7 @@ describe('raftkv snapshot save', () => {
     });
   });
 
-  it.skipIf(!existsSync('/dev/full'))('names the file when the disk is full', async () => {
+  it.runIf(platformHas('/dev/full'))('names the file when the disk is full', async () => {
     await nodes(whole);
     // Redirect the file to /dev/full.
     const opened = vi.spyOn(fs, 'open');
