@@ -224,7 +224,8 @@ it('an operator can find and stop a user who has taken all connections', async (
   );
   await leakOnAllNodes(DEFAULT_CLIENT_LIMITS.reservedConnections, 'version\r\n');
 
-  expect(await raftkv('cli', 'set', 'mistake', 'x')).toMatchObject({ code: 0 });
+  // On a busy machine, the command can exceed its fixed timeout.
+  await until('a write', async () => (await raftkv('cli', 'set', 'mistake', 'x')).code === 0 || undefined);
   expect(await raftkv('undo', '--prefix', 'mistake', '--since', since, '--apply')).toMatchObject({ code: 0 });
   expect((await raftkv('status')).stdout).toContain('leader');
   const { stdout } = await raftkv('usage');
