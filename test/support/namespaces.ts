@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 
-const NAMESPACES = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
+export const NAMESPACES = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
 const TSX = resolve(import.meta.dirname, '../../node_modules/.bin/tsx');
 
 /** Returns the options of `unshare` under which `command` succeeds, if any. Users other than root need `--user`. */

@@ -1,0 +1,38 @@
+// The workload of production.long.test.ts. For each input line, it prints what has happened since the previous one.
+import assert from 'node:assert/strict';
+import { createInterface } from 'node:readline';
+import { setTimeout } from 'node:timers/promises';
+
+const emptyReport = () => ({ requests: 0, slowestMs: 0, failures: [] });
+
+export async function runWorkload(store) {
+  let report = emptyReport();
+  let count = 0n;
+  let onSuccess = () => {};
+
+  async function increment() {
+    const expected = count + 1n;
+    count = await store.incr('count');
+    assert.equal(count, expected);
+    assert.equal(await store.get('count'), String(count));
+  }
+
+  async function work() {
+    for (;;) {
+      const startMs = performance.now();
+      await increment().then(onSuccess, (error) => report.failures.push(error.message));
+      report.requests += 2;
+      report.slowestMs = Math.max(report.slowestMs, Math.round(performance.now() - startMs));
+      await setTimeout(20);
+    }
+  }
+
+  void work();
+  for await (const _line of createInterface({ input: process.stdin })) {
+    await new Promise((resolve) => {
+      onSuccess = resolve;
+    });
+    console.log(JSON.stringify({ ...report, count: Number(count) }));
+    report = emptyReport();
+  }
+}
