@@ -286,8 +286,10 @@ function propose(core: Core, batches: readonly Buffer[], isForReads: boolean): v
   broadcastAppends(core);
 }
 
+/** Reads wait for the entry, because a node does a read to learn whether the cluster supports a request. */
 function raiseLevel(core: Core, level: number): void {
   appendLeaderEntry(core, encodeLevelPayload(level), 'level');
+  if (core.leading !== null) core.leading.readBarrierIndex = core.log.lastIndex;
   broadcastAppends(core);
 }
 

@@ -40,7 +40,7 @@ export function handleReadIndex(core: Core, message: ReadIndex): void {
 /**
  * Starts a read on the leader, or holds it until `readBarrierIndex` is committed. Until the no-op commits, the leader's
  * commit index may be missing writes that an earlier leader acknowledged (etcd 7331). Entries proposed with
- * `isForReads` hold reads in the same way.
+ * `isForReads`, and level entries, hold reads in the same way.
  */
 function readAsLeader(core: Core, read: PendingRead): void {
   if (core.leading === null) {

@@ -53,6 +53,19 @@ describe('an embedded node', () => {
     await again.close();
   });
 
+  it('accepts a transaction as the first request of a new cluster', async () => {
+    const config = await newConfig();
+    const node = await startNode({ id: 1, config: { ...config, electionTimeoutMs: 1_000, heartbeatIntervalMs: 200 } });
+    onTestFinished(() => node.close());
+    const store = connect({ nodes: [`127.0.0.1:${config.nodes[0]?.clientPort}`] });
+    onTestFinished(() => store.close());
+    await store.transact((transaction) => {
+      transaction.set('a', '1');
+      transaction.set('b', '2');
+    });
+    expect(await store.get('b')).toBe('2');
+  });
+
   it('reports a fatal error and releases its ports without exiting the process', async () => {
     const config = await newConfig();
     const logged: string[] = [];

@@ -58,6 +58,11 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     this.context.transport.setLevel(level);
   }
 
+  /** A new cluster gets its level right after the first no-op, so that its first clients can use every feature. */
+  override onLeaderChanged(): void {
+    this.onTimer(this.context.clock.monotonicMs());
+  }
+
   override onTimer(nowMs: number): void {
     if (this.#level >= highestSupportedLevel() || !acceptsProposals(this.core)) return;
     const { to, obstacle } = this.#planUpgrade();
