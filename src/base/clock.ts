@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { thisPlatform } from './platform.ts';
 
 /**
  * An abstraction of time and the event loop. A real node uses `systemClock`, and the simulator injects its own clock.
@@ -72,6 +73,19 @@ export function systemRandom(): number {
 /** The longest delay that `setTimeout` supports. With a longer one, Node.js warns and fires after 1 ms. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** Requests wait for delays this short, so where timers are coarse, polling is worth the CPU time. */
+const POLLED_DELAY_MS_MAX = 1;
+
+/** A timer that checks the time in every event loop iteration. */
+function pollUntil(dueMs: number, callback: () => void): () => void {
+  const check = () => {
+    if (performance.now() >= dueMs) callback();
+    else immediate = setImmediate(check);
+  };
+  let immediate = setImmediate(check);
+  return () => clearImmediate(immediate);
+}
+
 /** The real clock and event loop. */
 export const systemClock: Clock = {
   wallMs: () => Date.now(),
@@ -84,6 +98,8 @@ export const systemClock: Clock = {
       let cancel = this.after(TIMER_MS_MAX, waitForRest, options);
       return () => cancel();
     }
+    if (!thisPlatform.hasPreciseTimers && delayMs <= POLLED_DELAY_MS_MAX && !options?.unref)
+      return pollUntil(performance.now() + delayMs, callback);
     const timer = setTimeout(callback, delayMs);
     if (options?.unref) timer.unref();
     return () => clearTimeout(timer);

@@ -1,6 +1,7 @@
 import { accessSync, constants, lstatSync, type Stats, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isError, RaftkvError, shellQuote } from './errors.ts';
+import { isError, RaftkvError } from './errors.ts';
+import { shellQuote } from './shell.ts';
 
 /**
  * Translates file system errors into errors that an operator can act on. A Node.js error names only the system call and

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { type Clock, systemClock } from './clock.ts';
 import { isError } from './errors.ts';
+import { thisPlatform } from './platform.ts';
 
 /**
  * Resolves host names without using the libuv thread pool. `dns.lookup` blocks a pool thread until the name servers
@@ -22,7 +23,6 @@ const FAST_RESOLVER_OPTIONS = { timeout: 500, tries: 2 };
 const SLOW_RESOLVER_OPTIONS = { timeout: 10_000, maxTimeout: 10_000, tries: 3 };
 /** If a lookup takes longer than this, the caller gets the name's last known addresses. */
 const USE_CACHED_ADDRESSES_AFTER_MS = 300;
-const HOSTS_FILE = '/etc/hosts';
 const RESOLVER_FILE = '/etc/resolv.conf';
 /** The default of resolv.conf's `ndots` option: a name with fewer dots is tried with the search domains first. */
 const DEFAULT_NDOTS = 1;
@@ -122,8 +122,10 @@ async function resolveAddresses(
   systemLookup: typeof lookUpInSystem,
   resolver: dns.Resolver,
 ): Promise<readonly LookupAddress[]> {
-  const listed = findInHostsFile(readFile(HOSTS_FILE), name);
+  const listed = findInHostsFile(readFile(thisPlatform.hostsFile), name);
   if (listed.length > 0) return listed;
+  // Windows resolves this name itself instead of listing it in the hosts file.
+  if (name.toLowerCase() === 'localhost') return systemLookup(name);
   for (const candidate of expandSearchDomains(name, readFile(RESOLVER_FILE))) {
     const found = await queryAddresses(resolver, candidate);
     if (found.length > 0) return found;

@@ -9,12 +9,12 @@ export interface Platform {
   /** How to open a directory in order to sync it. Windows flushes only handles that have write access. */
   readonly directorySyncFlags: 'r' | 'r+';
   /**
-   * Errors that mean a directory cannot be synced at all, and are ignored. Windows may deny write access to a directory
-   * in which the user can create subdirectories, such as `C:\`, and not all of its file systems can flush one.
+   * Errors of a directory sync that are ignored. Windows denies write access to `C:\`, for example, or while another
+   * process has the directory open without sharing it, and not all of its file systems can flush a directory.
    */
   readonly unsyncableDirectoryErrors: readonly string[];
   /** Where to find out whether a local process is alive, and when it started. */
-  readonly processInfoSource: 'proc' | 'sysctl' | 'nothing';
+  readonly processInfoSource: 'proc' | 'sysctl' | 'markers' | 'nothing';
   /** Where to read this process's open file limit. */
   readonly openFilesLimitSource: 'proc' | 'shell' | 'nothing';
   /**
@@ -22,6 +22,26 @@ export interface Platform {
    * opened even after the directory has been renamed or replaced.
    */
   readonly hasDescriptorPaths: boolean;
+  /** Errors that may only mean that another process has a file open for a moment. */
+  readonly busyFileErrors: readonly string[];
+  /** Whether a file's mode controls who can read it. On Windows, files inherit their directory's ACL instead. */
+  readonly hasFileModes: boolean;
+  /**
+   * Whether processes can send signals. On Windows, sending one kills the target outright, and the signals that a
+   * process receives are console events: Ctrl-C is SIGINT, Ctrl-Break is SIGBREAK, and closing the window is SIGHUP.
+   */
+  readonly canSendSignals: boolean;
+  /** Whether a child process is killed when its parent exits, without a chance to clean up, unless it is detached. */
+  readonly killsChildrenOnExit: boolean;
+  /** Whether timers are accurate to about a millisecond. On Windows, they fire on a tick of about 16 ms. */
+  readonly hasPreciseTimers: boolean;
+  /** Whether a terminal accepts UTF-8 on its descriptor. A Windows console needs `process.stdout` to translate it. */
+  readonly hasByteTerminals: boolean;
+  /** The syntax of the commands that messages suggest. */
+  readonly shell: 'posix' | 'powershell';
+  readonly hostsFile: string;
+  /** The environment variable that sets the temporary directory. */
+  readonly temporaryDirectoryVariable: string;
 }
 
 /** Assumes only what POSIX guarantees. */
@@ -32,6 +52,15 @@ const UNIX: Platform = {
   processInfoSource: 'nothing',
   openFilesLimitSource: 'shell',
   hasDescriptorPaths: false,
+  busyFileErrors: [],
+  hasFileModes: true,
+  canSendSignals: true,
+  killsChildrenOnExit: false,
+  hasPreciseTimers: true,
+  hasByteTerminals: true,
+  shell: 'posix',
+  hostsFile: '/etc/hosts',
+  temporaryDirectoryVariable: 'TMPDIR',
 };
 const LINUX: Platform = {
   ...UNIX,
@@ -45,10 +74,20 @@ const WINDOWS: Platform = {
   syncMethod: 'sync',
   directorySyncFlags: 'r+',
   // Node.js reports ERROR_INVALID_FUNCTION as EISDIR.
-  unsyncableDirectoryErrors: ['EPERM', 'EISDIR', 'ENOTSUP'],
-  processInfoSource: 'nothing',
+  unsyncableDirectoryErrors: ['EPERM', 'EBUSY', 'EISDIR', 'ENOTSUP'],
+  processInfoSource: 'markers',
   openFilesLimitSource: 'nothing',
   hasDescriptorPaths: false,
+  // A deleted file may stay in its directory until it is closed, hence ENOTEMPTY.
+  busyFileErrors: ['EPERM', 'EBUSY', 'ENOTEMPTY'],
+  hasFileModes: false,
+  canSendSignals: false,
+  killsChildrenOnExit: true,
+  hasPreciseTimers: false,
+  hasByteTerminals: false,
+  shell: 'powershell',
+  hostsFile: `${process.env['SystemRoot'] ?? 'C:\\Windows'}\\System32\\drivers\\etc\\hosts`,
+  temporaryDirectoryVariable: 'TEMP',
 };
 
 /** @param name a value of `process.platform` */

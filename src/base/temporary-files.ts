@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ErrorCode, RaftkvError } from './errors.ts';
 import { explainFileError } from './file-errors.ts';
+import { thisPlatform } from './platform.ts';
 
 /** Files and directories in TMPDIR. The user never chose their paths, so errors name that variable. */
 
@@ -14,7 +15,8 @@ const FILE_MODE = 0o600;
 const NAME_BYTES = 8;
 /** Limits of the process or the system, which another directory would not lift. */
 const LIMIT_ERRORS = ['EMFILE', 'ENFILE', 'EFBIG'];
-const TMPDIR_REMEDY = 'Set TMPDIR to a writable directory with enough free space.';
+const TMPDIR = thisPlatform.temporaryDirectoryVariable;
+const TMPDIR_REMEDY = `Set ${TMPDIR} to a writable directory with enough free space.`;
 
 /** Returns the error to throw for a failure in TMPDIR. Anything but a file system error is returned unchanged. */
 export function explainTemporaryError(cause: unknown): unknown {
@@ -25,7 +27,7 @@ export function explainTemporaryError(cause: unknown): unknown {
 }
 
 function temporaryError(code: ErrorCode, problem: string, remedy: string, cause?: unknown): RaftkvError {
-  return new RaftkvError(code, `cannot use the temporary directory ${tmpdir()} (TMPDIR): ${problem}`, remedy, cause);
+  return new RaftkvError(code, `cannot use the temporary directory ${tmpdir()} (${TMPDIR}): ${problem}`, remedy, cause);
 }
 
 function withExplainedErrors<Result>(work: () => Result): Result {

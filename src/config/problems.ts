@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import * as z from 'zod/mini';
 import { didYouMean, previewValue } from '../base/errors.ts';
 import { canonicalHost } from '../base/node-names.ts';
+import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
 import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
 
@@ -80,7 +81,7 @@ const WORLD_ACCESS_BITS = 0o005;
  */
 export function filePermissionWarnings(field: string, path: string): string[] {
   const stats = statSync(path);
-  if ((stats.mode & WORLD_ACCESS_BITS) === 0) return [];
+  if (!thisPlatform.hasFileModes || (stats.mode & WORLD_ACCESS_BITS) === 0) return [];
   const mode = stats.isDirectory() ? '700' : '600';
   return [`${field}: ${path} is readable by every user on this machine; chmod ${mode} it`];
 }

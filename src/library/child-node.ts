@@ -1,11 +1,12 @@
-/** The parent's handle on one node process of a local cluster: spawning, signals, reported state and log file. */
+/** The parent's handle on one node process of a local cluster: spawning, pausing, reported state and log file. */
 import { fork } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageFile } from '../base/package.ts';
+import { thisPlatform } from '../base/platform.ts';
 import type { Config } from '../config/schema.ts';
 import { applyNodeMessage, INITIAL_NODE_STATE, type ReportedNodeState } from '../node/messages.ts';
-import { type Pause, pauseProcess } from './pause-process.ts';
+import { controlPauses } from './pause-process.ts';
 
 export interface ChildNode {
   /** Why the process exited, or null while it is alive. */
@@ -16,8 +17,8 @@ export interface ChildNode {
   configure(config: Config): void;
   kill(): void;
   pause(): Promise<void>;
-  /** Resolves when the pause has been cleaned up. Also safe to call on a node that is running or has exited. */
-  resume(): Promise<void>;
+  /** Also safe to call on a node that is running or has exited. */
+  resume(): void;
 }
 
 /** Not inherited, because they configure the parent's debugger port, module loader or test coverage. */
@@ -32,22 +33,25 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !PARENT_ONLY_VARIABLES.includes(name)));
   const program = packageFile('dist/child-main.cjs');
   const log = openSync(logFile(folder, id), 'a');
-  const stdio = ['ignore', log, log, 'ipc'] as const;
-  const child = fork(program, [`${id}`, folder], { env, execArgv: [], stdio: [...stdio] });
+  const stdio = ['pipe', log, log, 'ipc'] as const;
+  const child = fork(program, [`${id}`, folder], {
+    env,
+    execArgv: [],
+    stdio: [...stdio],
+    detached: thisPlatform.killsChildrenOnExit,
+  });
   closeSync(log);
-  let pause: Pause | null = null;
-  let resumed: Promise<unknown> = Promise.resolve();
-  const resume = async () => {
-    resumed = Promise.all([resumed, pause?.end()]);
-    pause = null;
+  const pauses = controlPauses(child);
+  let paused = Promise.resolve();
+  const resume = () => {
+    if (node.isPaused) pauses.resume();
     node.isPaused = false;
     onChange();
-    await resumed;
   };
   const node = { isPaused: false, exitReason: null as string | null, reportedState: INITIAL_NODE_STATE };
   const onExit = (reason: string) => {
     node.exitReason ??= node.reportedState.fatal?.message ?? reason;
-    void resume();
+    resume();
   };
   child.on('message', (message) => {
     node.reportedState = applyNodeMessage(node.reportedState, message);
@@ -59,16 +63,11 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
   return Object.assign(node, {
     configure: (config: Config) => void child.send(config, () => {}),
     kill: () => void child.kill('SIGKILL'),
-    async pause() {
-      pause ??= pauseProcess(child, env);
+    pause() {
+      if (!node.isPaused) paused = pauses.pause();
       node.isPaused = true;
       onChange();
-      try {
-        await pause.started;
-      } catch (error) {
-        await resume();
-        throw error;
-      }
+      return paused;
     },
     resume,
   });

@@ -3,7 +3,8 @@
  * from the parent and reports events back over IPC. When the parent exits, for any reason, the node removes the
  * cluster directory and exits too.
  */
-import { rmSync, writeSync } from 'node:fs';
+import { writeSync } from 'node:fs';
+import { removeTree } from '../base/busy-files.ts';
 import type { Logger } from '../base/logger.ts';
 import { printableLines } from '../base/printable.ts';
 import type { Config } from '../config/schema.ts';
@@ -11,6 +12,7 @@ import { fatalMessage, onParentExit, sendToParent } from '../node/messages.ts';
 import { reduceFullGcFrequency } from '../node/resources.ts';
 import { runNode } from '../node/run-node.ts';
 import type { NodeEvent } from '../node/types.ts';
+import { pauseOnRequest } from './pause-process.ts';
 
 export function runChild(): void {
   const [, , id = '', folder = ''] = process.argv;
@@ -19,7 +21,7 @@ export function runChild(): void {
   if (process.send === undefined) throw new Error('this script can only be started by startCluster');
 
   const cleanUpAndExit = () => {
-    rmSync(folder, { recursive: true, force: true });
+    removeTree(folder);
     process.exit(0);
   };
   onParentExit(cleanUpAndExit);
@@ -46,6 +48,7 @@ export function runChild(): void {
     else sendToParent(event);
   };
 
+  pauseOnRequest();
   process.once('message', (config) => {
     const interrupted = new AbortController().signal;
     const context = { join: false, hasFreshAddresses: true, logger, interrupted, onEvent };

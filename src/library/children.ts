@@ -41,8 +41,6 @@ export function createChildren(folder: string): ChildNodes {
     const node = nodeOf(id);
     node.kill();
     await waiter.waitFor(`node ${id} to exit`, () => node.exitReason);
-    // If the node was paused, wait for its watchdog process too.
-    await node.resume();
   };
   return {
     start(id, config) {

@@ -6,11 +6,12 @@
  * The IPC channel closes when this process exits, even if it is killed. The nodes then remove the directory and exit.
  */
 import { once } from 'node:events';
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
+import { removeTree } from '../base/busy-files.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { makeTemporaryDirectory } from '../base/temporary-files.ts';
 import type { RaftkvClient } from '../client/api.ts';
@@ -34,7 +35,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
   const folder = makeTemporaryDirectory('raftkv-');
-  const removeFolder = () => rmSync(folder, { recursive: true, force: true });
+  const removeFolder = () => removeTree(folder);
   const block = await reservePorts(count * PORTS_PER_NODE).catch((error: unknown) => {
     removeFolder();
     throw error;

@@ -1,45 +1,47 @@
 /**
- * Pauses a child process with SIGSTOP.
- *
- * A stopped child cannot notice that its parent has exited, so it would stay behind forever if the parent were killed.
- * Each pause therefore starts a watchdog process, which sends SIGCONT when the parent's end of its stdin pipe closes.
+ * Pauses a child process. On request, the child blocks its event loop in a read from standard input, until the parent
+ * writes a byte or exits. Unlike SIGSTOP, this also works on Windows, and never leaves a frozen orphan behind.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { RaftkvError } from '../base/errors.ts';
+import type { ChildProcess } from 'node:child_process';
+import { readSync } from 'node:fs';
 
-const WATCHDOG_SCRIPT = `process.stdin.on('close', () => process.kill(Number(process.argv[1]), 'SIGCONT')).resume()`;
+const PAUSE_REQUEST = 'pause';
+const STANDARD_INPUT_FD = 0;
 
-export interface Pause {
-  /** Resolves when the child is stopped. Rejects with NOT_DONE, leaving it running, if the watchdog cannot start. */
-  readonly started: Promise<void>;
-  /** Continues the child if it is still alive, and resolves when the watchdog has exited. */
-  end(): Promise<void>;
+export interface PauseControl {
+  /** Resolves when the child is blocked or has exited. Calls must alternate with `resume`. */
+  pause(): Promise<void>;
+  resume(): void;
 }
 
-export function pauseProcess(child: ChildProcess, env: NodeJS.ProcessEnv): Pause {
-  // Detached, so that a Ctrl-C that kills the parent does not also kill the watchdog.
-  const watchdog = spawn(process.execPath, ['-e', WATCHDOG_SCRIPT, `${child.pid}`], {
-    env,
-    detached: true,
-    stdio: ['pipe', 'ignore', 'ignore'],
+/** The parent's side. The child's standard input must be a pipe. */
+export function controlPauses(child: ChildProcess): PauseControl {
+  const unconfirmed: (() => void)[] = [];
+  child.on('message', (message) => message === PAUSE_REQUEST && unconfirmed.shift()?.());
+  child.once('exit', () => {
+    for (const resolve of unconfirmed.splice(0)) resolve();
   });
-  const closed = new Promise((resolve) => watchdog.once('close', resolve));
-  const started = new Promise<void>((resolve, reject) => {
-    watchdog.once('spawn', resolve);
-    watchdog.on('error', (error) => {
-      const message = `cannot pause the node, because its watchdog process failed to start: ${error.message}`;
-      reject(new RaftkvError('NOT_DONE', message, 'Check the limits on processes and open files.', error));
-    });
-  });
-  const hasWatchdog = watchdog.pid !== undefined;
-  if (hasWatchdog) child.kill('SIGSTOP');
+  // Writing fails if the child has just exited.
+  child.stdin?.on('error', () => {});
   return {
-    started,
-    async end() {
-      if (!hasWatchdog) return;
-      child.kill('SIGCONT');
-      watchdog.kill('SIGKILL');
-      await closed;
-    },
+    pause: () =>
+      new Promise((resolve) => {
+        unconfirmed.push(resolve);
+        child.send(PAUSE_REQUEST, () => {});
+      }),
+    resume: () => void child.stdin?.write('\n'),
   };
+}
+
+/** The child's side. It confirms a request by echoing it. */
+export function pauseOnRequest(): void {
+  process.on('message', (message) => {
+    if (message !== PAUSE_REQUEST) return;
+    process.send?.(PAUSE_REQUEST, undefined, undefined, () => {});
+    try {
+      readSync(STANDARD_INPUT_FD, Buffer.alloc(1));
+    } catch {
+      // The parent has exited, which the IPC channel reports next.
+    }
+  });
 }

@@ -65,7 +65,7 @@ export interface LocalCluster {
   /** Kills a node with SIGKILL and resolves when it has exited. Its data is kept. */
   kill(id: number): Promise<void>;
   /**
-   * Freezes a node with SIGSTOP, like a hung machine: its connections stay open, but it does not respond. A paused node
+   * Freezes a node, like a hung machine: its connections stay open, but it does not respond. A paused node
    * can still be killed or restarted. Does nothing if the node is already paused.
    * @throws RaftkvError NODE_ENDED if the node has exited
    */

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { NodeEvent } from './types.ts';
 
-/** The IPC messages that a node's process sends to its parent, and the parent's view of the node based on them. */
+/** The IPC messages between a node's process and its parent, and the parent's view of the node based on them. */
 
 /** A message from a node's process to the parent process that started it. */
 export type NodeMessage = Exclude<NodeEvent, { kind: 'fatal' }> | FatalMessage;
@@ -59,6 +59,22 @@ export function isNodeMessage(value: unknown): value is NodeMessage {
 /** Sends a message to the parent process, if there is one. Ignores errors; `onParentExit` detects a dead parent. */
 export function sendToParent(message: NodeMessage): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
+}
+
+/** What `raftkv spawn` asks of a node or the archiver. These are not signals, because Windows cannot send any. */
+export type SpawnerCommand = 'stop' | 'reload';
+
+/**
+ * Handles the spawner's commands, including those sent before this call, which Node.js queues. Returns a function that
+ * removes the handlers.
+ */
+export function onSpawnerCommands({ stop, reload }: Record<SpawnerCommand, () => void>): () => void {
+  const listener = (message: unknown) => {
+    if (message === 'stop') stop();
+    if (message === 'reload') reload();
+  };
+  process.on('message', listener);
+  return () => void process.off('message', listener);
 }
 
 /** Calls `callback` once the parent process has exited, for any reason. */

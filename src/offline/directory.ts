@@ -52,13 +52,21 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
   }
 }
 
-/** Describes the process that holds a directory's lock, or returns null unless it is certainly alive. Read-only. */
-export function describeLiveLockHolder(directory: string): string | null {
+export interface LocalLockHolder {
+  readonly description: string;
+  /** False if an unrelated process may have reused the pid. Only a changing `beat` then proves the holder alive. */
+  readonly isCertain: boolean;
+  readonly beat: number;
+}
+
+/** Returns the running process on this machine that holds a directory's lock, or null. Read-only. */
+export function findLocalLockHolder(directory: string, { place, stateOf } = systemInfo()): LocalLockHolder | null {
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   if (!existsSync(lockDirectory)) return null;
   const record = runStepsSync(currentRecord(), lockFiles(lockDirectory));
-  const { place, stateOf } = systemInfo();
-  return assessHolder(record, place, stateOf) === 'alive' ? describeHolder(record) : null;
+  const status = assessHolder(record, place, stateOf);
+  if (record === null || status === 'free' || status === 'unknown') return null;
+  return { description: describeHolder(record), isCertain: status === 'alive', beat: record.beat };
 }
 
 /**

@@ -8,11 +8,10 @@ const socket = connect(Number(port), '127.0.0.1');
 const tell = (event) => socket.write(`${JSON.stringify(event)}\n`);
 let deaf = false;
 
-process.on('SIGTERM', () => {
-  tell({ event: 'SIGTERM' });
-  if (!deaf) socket.end(() => process.exit(0));
+process.on('message', (command) => {
+  tell({ event: command });
+  if (command === 'stop' && !deaf) socket.end(() => process.exit(0));
 });
-process.on('SIGHUP', () => tell({ event: 'SIGHUP' }));
 process.once('disconnect', () => process.exit(0));
 
 const commands = {

@@ -7,7 +7,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import {
   checkEmpty,
   completeReplacement,
-  describeLiveLockHolder,
+  findLocalLockHolder,
   replaceData,
   withNodeStopped,
 } from '../../src/offline/directory.ts';
@@ -120,11 +120,11 @@ describe('a directory', () => {
   it.skipIf(systemInfo().place === null)(
     'reports the process that holds its lock, while that process is alive',
     async () => {
-      expect(describeLiveLockHolder(directory)).toBeNull();
+      expect(findLocalLockHolder(directory)).toBeNull();
       const lock = await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} });
-      expect(describeLiveLockHolder(directory)).toContain(`process ${process.pid} on host`);
+      expect(findLocalLockHolder(directory)?.description).toContain(`process ${process.pid} on host`);
       await lock.release();
-      expect(describeLiveLockHolder(directory)).toBeNull();
+      expect(findLocalLockHolder(directory)).toBeNull();
     },
   );
 

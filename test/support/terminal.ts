@@ -1,6 +1,6 @@
 import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from 'node:child_process';
 import { stripVTControlCharacters } from 'node:util';
-import { shellQuote } from '../../src/base/errors.ts';
+import { shellQuote } from '../../src/base/shell.ts';
 import { until } from './cluster.ts';
 
 /**

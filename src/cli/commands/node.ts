@@ -5,7 +5,7 @@ import { explainFileError } from '../../base/file-errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { findNode, loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { fatalMessage, onParentExit, sendToParent } from '../../node/messages.ts';
+import { fatalMessage, sendToParent } from '../../node/messages.ts';
 import { readOpenFilesMax, reduceFullGcFrequency, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
@@ -16,7 +16,7 @@ import { installSignalHandlers } from '../terminal/signals.ts';
 /**
  * `raftkv node`: runs one node in the foreground.
  *
- *   SIGTERM, SIGINT, SIGQUIT, spawner exit, terminal closed → graceful shutdown with a timeout → exit 0
+ *   SIGTERM, SIGINT, SIGQUIT, spawner stop or exit, terminal closed → graceful shutdown with a timeout → exit 0
  *   SIGHUP → reload passwords, certificates and the log level
  *   removed from the cluster → log it, graceful shutdown → exit 0
  *   fatal error, uncaught exception → log it with its code → exit 1
@@ -102,7 +102,6 @@ async function runNodeUntilExit(
     running?.reload();
   };
   installSignalHandlers((reason) => void stop(reason), reload, isStandalone);
-  if (!isStandalone) onParentExit(() => void stop('spawner exited'));
 
   const onEvent = (event: NodeEvent) => {
     if (event.kind === 'fatal') return exitWithError(event.error);

@@ -1,6 +1,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { RaftkvError } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
@@ -115,14 +115,18 @@ export function formatConfig(settings: object, nodes: readonly NodeConfig[]): st
  */
 export function relativeSchema(file: string): string | undefined {
   const path = relative(dirname(resolve(file)), packageFile(SCHEMA_FILE));
-  return path.startsWith('..') ? undefined : `./${path}`;
+  // The path to another Windows drive is absolute.
+  return path.startsWith('..') || isAbsolute(path) ? undefined : `./${portablePath(path)}`;
 }
+
+/** Joins with forward slashes, so that a configuration written on Windows also works elsewhere. */
+const portablePath = (...parts: string[]) => join(...parts).replaceAll(sep, '/');
 
 /** Returns the `tls` setting for the files that `raftkv certs` creates in `directory`. */
 export const tlsSettingsFor = (directory: string) => ({
-  ca: join(directory, 'ca.crt'),
-  cert: join(directory, 'node-{id}.crt'),
-  key: join(directory, 'node-{id}.key'),
-  clientCert: join(directory, 'admin.crt'),
-  clientKey: join(directory, 'admin.key'),
+  ca: portablePath(directory, 'ca.crt'),
+  cert: portablePath(directory, 'node-{id}.crt'),
+  key: portablePath(directory, 'node-{id}.key'),
+  clientCert: portablePath(directory, 'admin.crt'),
+  clientKey: portablePath(directory, 'admin.key'),
 });

@@ -10,6 +10,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
+import { removeTree } from '../../base/busy-files.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable } from '../../base/printable.ts';
@@ -44,7 +45,7 @@ export async function publishFile<Result>(file: string, write: (tempFile: string
   // In a private directory, no other user can plant a symlink, and `write` may create further files.
   const directory = mkdtempSync(`${file}.part-`);
   const tempFile = join(directory, basename(file));
-  const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
+  const removeDirectory = () => removeTree(directory);
   const unwatch = beforeInterruption(removeDirectory);
   try {
     const result = await write(tempFile);

@@ -1,5 +1,5 @@
-import { fstatSync } from 'node:fs';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { isPipe } from '../terminal/capabilities.ts';
 import { exitWhenOutputCloses, printBytes } from '../terminal/output.ts';
 
 /**
@@ -16,7 +16,7 @@ const ATOMIC_WRITE_BYTES = 4_096;
 const LINE_END = '}\n';
 
 export function markPipeAsFailed(): void {
-  if (fstatSync(STANDARD_OUTPUT_FD).isFIFO()) printBytes(FAILED_EXPORT_MARKER);
+  if (isPipe(STANDARD_OUTPUT_FD)) printBytes(FAILED_EXPORT_MARKER);
 }
 
 export async function writeToStdout(chunks: Iterable<Buffer>): Promise<void> {

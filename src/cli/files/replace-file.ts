@@ -1,4 +1,5 @@
 import { chmodSync, chownSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { retryWhileBusySync } from '../../base/busy-files.ts';
 
 /**
  * Replaces a file atomically, so that a node never reads a partial file. Preserves the owner and mode, because the node
@@ -12,5 +13,5 @@ export function replaceFile(path: string, content: string, mode: number): void {
     chownSync(tempPath, before.uid, before.gid);
     chmodSync(tempPath, before.mode);
   }
-  renameSync(tempPath, path);
+  retryWhileBusySync(() => renameSync(tempPath, path));
 }

@@ -1,6 +1,7 @@
 import { lastNamedIndex } from '../../archive/catalog.ts';
 import { damagedError } from '../../archive/history.ts';
-import { RaftkvError, shellQuote } from '../../base/errors.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { shellQuote } from '../../base/shell.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { History } from '../../replay/history.ts';
 import { type Replayed, replay } from '../../replay/replay.ts';

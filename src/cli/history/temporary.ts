@@ -1,8 +1,8 @@
-import { rmSync } from 'node:fs';
 import { type Catalog, chainsOf, readCatalog } from '../../archive/catalog.ts';
 import { copyLog } from '../../archive/log-copier.ts';
 import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
 import { ArchiveWriter } from '../../archive/writer.ts';
+import { removeTree } from '../../base/busy-files.ts';
 import { systemClock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { silentLogger } from '../../base/logger.ts';
@@ -56,7 +56,7 @@ function createTemporaryDirectory() {
   const remove = () => {
     unwatch();
     process.off('exit', remove);
-    rmSync(folder, { recursive: true, force: true });
+    removeTree(folder);
   };
   // It holds the cluster's data, so it must also go when the command is interrupted or its output is closed.
   const unwatch = beforeInterruption(remove);

@@ -1,6 +1,7 @@
 import { resolve } from 'node:path';
-import { shellQuote } from '../../base/errors.ts';
+import { thisPlatform } from '../../base/platform.ts';
 import { printable } from '../../base/printable.ts';
+import { shellQuote } from '../../base/shell.ts';
 import { formatTime } from '../../replay/times.ts';
 import type { Plan } from '../../undo/plan.ts';
 import type { ArchiveOptions } from './locate.ts';
@@ -80,9 +81,9 @@ function formatOption(name: string, value: OptionValue): string[] {
   return [`--${name}${text.startsWith('-') ? '=' : ' '}${quoteArgument(text)}`];
 }
 
-/** Control characters cannot be printed or pasted, so they need the shell's `$'…'` escapes. */
+/** Control characters cannot be printed or pasted, so they need a POSIX shell's `$'…'` escapes. */
 function quoteArgument(text: string): string {
-  if (printable(text) === text && !text.includes('\t')) return shellQuote(text);
+  if (thisPlatform.shell !== 'posix' || (printable(text) === text && !text.includes('\t'))) return shellQuote(text);
   const bytes = Buffer.from(text).toString('latin1');
   return `$'${bytes.replace(/[^ -~]|['\\]/g, (byte) => `\\${byte.charCodeAt(0).toString(8).padStart(3, '0')}`)}'`;
 }

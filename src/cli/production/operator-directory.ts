@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import * as z from 'zod/mini';
 import { isHost } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
+import { thisPlatform } from '../../base/platform.ts';
 import { readAuthFile } from '../../config/auth-file.ts';
 import { parseJson } from '../../config/json.ts';
 import { loadConfig } from '../../config/load.ts';
@@ -52,8 +53,16 @@ export interface OperatorDirectory {
   readonly warnings: readonly string[];
 }
 
-/** @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, AUTH_FILE_INVALID */
+/** @throws RaftkvError PLATFORM_UNSUPPORTED if the secrets in an operator's directory could not be made private */
+export function requireFileModes(): void {
+  if (thisPlatform.hasFileModes) return;
+  const problem = 'production bundles need Unix file permissions to keep their secrets private; nothing was written';
+  throw new RaftkvError('PLATFORM_UNSUPPORTED', problem, 'Run this command on Linux, on macOS or in WSL.');
+}
+
+/** @throws RaftkvError PLATFORM_UNSUPPORTED, CONFIG_NOT_FOUND, CONFIG_INVALID, AUTH_FILE_INVALID */
 export function readOperatorDirectory(file: string): OperatorDirectory {
+  requireFileModes();
   // This shell's variables do not apply on the machines.
   const { config, file: configFile, warnings } = loadConfig({ file, environment: {} });
   const path = dirname(configFile);

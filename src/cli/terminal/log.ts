@@ -1,7 +1,9 @@
 import { fstatSync, writeSync } from 'node:fs';
 import { type DestinationStream, type Logger as PinoLogger, pino, stdTimeFunctions } from 'pino';
+import { thisPlatform } from '../../base/platform.ts';
 import { printable, printableLines } from '../../base/printable.ts';
 import { loadConfig } from '../../config/load.ts';
+import { isPipe } from './capabilities.ts';
 import type { CommonOptions } from './options.ts';
 
 /** Log output for `raftkv node` and `raftkv spawn`: JSON lines, pretty-printed on a terminal. */
@@ -77,8 +79,8 @@ function droppedLine(count: number): string {
 }
 
 function createStdoutSink(): Sink {
-  const kind = fstatSync(1);
-  if (!kind.isFIFO() && !kind.isSocket()) return createFileSink((text) => writeSync(1, text));
+  const isConsole = !thisPlatform.hasByteTerminals && process.stdout.isTTY;
+  if (!isConsole && !isPipe(1) && !fstatSync(1).isSocket()) return createFileSink((text) => writeSync(1, text));
   // Every write to a closed pipe emits an error, which would otherwise crash the process.
   process.stdout.on('error', () => {});
   return (text) => {

@@ -1,7 +1,11 @@
 import { closeSync, openSync } from 'node:fs';
+import { constants } from 'node:os';
 import { isatty } from 'node:tty';
 import { type Clock, systemClock } from '../../base/clock.ts';
+import { thisPlatform } from '../../base/platform.ts';
+import { onParentExit, onSpawnerCommands } from '../../node/messages.ts';
 import { isOutOfDescriptors } from '../../storage/disk/disk.ts';
+import { processExists } from '../../storage/lock/system.ts';
 
 /** Signal handling for the CLI, including detection of a closed terminal or an exited npm parent. */
 
@@ -18,6 +22,7 @@ const STANDARD_STREAMS = [0, 1, 2];
  * also ignores the signal, but Node.js resets that.)
  */
 function watchTerminal(): () => boolean {
+  if (!thisPlatform.canSendSignals) return () => true;
   const usedTerminal = STANDARD_STREAMS.some((descriptor) => isatty(descriptor)) && hasTerminal();
   return () => usedTerminal && !hasTerminal();
 }
@@ -48,7 +53,8 @@ export function watchForNpmExit(environment: NodeJS.ProcessEnv, clock: Clock, on
   if (command === undefined || !NPM_COMMANDS.includes(command) || /&\s*$/.test(script)) return;
   const parentPid = process.ppid;
   const check = () => {
-    if (process.ppid === parentPid) clock.after(PARENT_CHECK_INTERVAL_MS, check);
+    // Unix gives an orphan a new parent, whereas Windows keeps reporting the old pid.
+    if (process.ppid === parentPid && processExists(parentPid)) clock.after(PARENT_CHECK_INTERVAL_MS, check);
     else onExit();
   };
   clock.after(PARENT_CHECK_INTERVAL_MS, check);
@@ -60,7 +66,9 @@ export function watchForNpmExit(environment: NodeJS.ProcessEnv, clock: Clock, on
  */
 export const FORWARDED_SIGNAL_MS_MAX = 1_000;
 
-const INTERRUPTIONS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const INTERRUPTIONS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const;
+/** Shells report death by a signal as this exit code plus the signal's number. */
+const SIGNAL_EXIT_CODE_BASE = 128;
 
 type SignalHandler = (signal: NodeJS.Signals) => void;
 
@@ -82,13 +90,18 @@ function onInterruption(handler: SignalHandler): () => void {
   };
 }
 
+function exitBySignal(signal: NodeJS.Signals): void {
+  if (thisPlatform.canSendSignals) process.kill(process.pid, signal);
+  else process.exit(SIGNAL_EXIT_CODE_BASE + constants.signals[signal]);
+}
+
 /** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
 export function beforeInterruption(callback: () => void): () => void {
   const unwatch = onInterruption((signal) => {
     // While the handler is installed, a forwarded copy of the signal cannot cut the callback short.
     callback();
     unwatch();
-    process.kill(process.pid, signal);
+    exitBySignal(signal);
   });
   return unwatch;
 }
@@ -98,25 +111,30 @@ export function onFirstInterruption(callback: SignalHandler): () => void {
   const unwatch = onInterruption(
     firstThenRepeats(callback, (signal) => {
       unwatch();
-      process.kill(process.pid, signal);
+      exitBySignal(signal);
     }),
   );
   return unwatch;
 }
 
 /**
- * Installs the shutdown and reload signal handlers for a command that runs nodes.
+ * Installs the shutdown and reload handlers, for signals and for the spawner's commands, in a command that runs nodes.
  * @param isStandalone false under a spawner, which handles the signals sent to the whole process group
  */
 export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
   // Only a signal repeats the request. npm may exit, or the terminal close, because of the first one.
   const request = firstThenRepeats(stop, (reason) => reason.startsWith('SIG') && stop(reason));
   process.on('SIGTERM', () => request('SIGTERM'));
-  // Ctrl-C, Ctrl-\ and a terminal hangup signal the whole process group.
-  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && request(signal));
+  // Ctrl-C, Ctrl-\, Ctrl-Break and a terminal hangup signal the whole process group.
+  for (const signal of ['SIGINT', 'SIGQUIT', 'SIGBREAK'] as const)
+    process.on(signal, () => isStandalone && request(signal));
   const isTerminalClosed = watchTerminal();
   process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? request('terminal closed') : reload()));
   if (isStandalone) watchForNpmExit(process.env, systemClock, () => request('npm exited'));
+  else {
+    onSpawnerCommands({ stop: () => request('spawner stopping'), reload });
+    onParentExit(() => request('spawner exited'));
+  }
   // Ignore these signals, which other tools may send. By default, SIGUSR1 starts the inspector, letting any local user
   // run code in this process, and the other two terminate it without a graceful shutdown.
   for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});

@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname, join, toNamespacedPath } from 'node:path';
 import { promisify } from 'node:util';
+import { retryWhileBusy } from '../../base/busy-files.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isError, RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
@@ -149,12 +150,12 @@ export function createFileDisk(platform: Platform): Disk {
       let flags = readOnly ? O_RDONLY : O_RDWR;
       if (create) flags |= O_CREAT | O_EXCL;
       if (dataSync && syncMethod === 'dataSync') flags |= O_DSYNC;
-      const descriptor = await promisify(fs.open)(path, flags, FILE_MODE);
+      const descriptor = await retryWhileBusy(() => promisify(fs.open)(path, flags, FILE_MODE), platform);
       return new OpenFile(descriptor, dataSync && syncMethod === 'sync');
     },
 
-    rename: (from, to) => fs.promises.rename(from, to),
-    remove: (path) => fs.promises.rm(path),
+    rename: (from, to) => retryWhileBusy(() => fs.promises.rename(from, to), platform),
+    remove: (path) => retryWhileBusy(() => fs.promises.rm(path), platform),
 
     async syncDirectory(path) {
       try {

@@ -8,7 +8,7 @@ import {
   LOCK_VERSIONS,
   type LockRecord,
   type ProcessIdentity,
-  type ProcessState,
+  type ProcessLookup,
   parseRecord,
   versionOfRecord,
 } from './record.ts';
@@ -65,7 +65,7 @@ export interface Contender {
   readonly identity: ProcessIdentity;
   readonly clock: Clock;
   /** Looks up whether a process is alive. `pid` must be in the same pid scope as `identity`. */
-  stateOf(pid: number): ProcessState;
+  readonly stateOf: ProcessLookup;
   /** Called when the contender cannot tell whether the holder is alive and starts watching for heartbeats. */
   onWatch(record: LockRecord | null): void;
 }
@@ -102,9 +102,9 @@ export function* acquire(contender: Contender): LockSteps<Acquisition> {
       const verdict = assessHolder(record, contender.identity.place, contender.stateOf);
       // We already watched this holder in an earlier attempt, and its record has changed since.
       const hasHeartbeat = record !== null && record.holder.id === watched?.holder.id;
-      if (verdict === 'alive' || (verdict === 'unknown' && hasHeartbeat))
+      if (verdict === 'alive' || (verdict !== 'free' && hasHeartbeat))
         throw lockedError(contender.lockDirectory, record);
-      if (verdict === 'unknown') {
+      if (verdict !== 'free') {
         watched = record;
         contender.onWatch(record);
         if (!(yield* watchForStaleLock(contender.clock, highest, observedText))) continue;

@@ -31,7 +31,7 @@ export interface ProcessIdentity {
   /** A random id, unique to each attempt to acquire the lock. */
   readonly id: string;
   readonly place: PidScope;
-  /** The process start time in the operating system's format, or null if unavailable. Detects pid reuse. */
+  /** Detects pid reuse: the process start time on Linux, the marker's name on Windows, or null if unavailable. */
   readonly started: string | null;
 }
 
@@ -45,8 +45,12 @@ export type PidScope = { readonly boot: string; readonly pidNamespace: string } 
 /** Whether a process on this machine and in this pid namespace is alive. */
 export type ProcessState =
   | { readonly kind: 'dead' }
+  | { readonly kind: 'unknown' }
   /** `started` is the process start time, or null if unavailable. */
   | { readonly kind: 'alive'; readonly started: string | null };
+
+/** Looks up a process in this pid scope by the `pid` and `started` of its identity. */
+export type ProcessLookup = (pid: number, started?: string | null) => ProcessState;
 
 /** Version 1 records have no `version` field; later versions must include it. */
 export const LOCK_VERSIONS: FormatVersions = { oldest: 1, newest: 1 };
@@ -100,19 +104,16 @@ function isObject(value: unknown): value is Record<string, unknown> {
 /**
  * - `free`: neither the record's process nor an earlier holder still uses the data directory.
  * - `alive`: the record's process is running.
+ * - `likely`: a local process has the record's pid, but the pid may have been reused. Only heartbeats prove it alive.
  * - `unknown`: the only way to find out is to watch the record for heartbeats.
  */
-export type HolderStatus = 'free' | 'alive' | 'unknown';
+export type HolderStatus = 'free' | 'alive' | 'likely' | 'unknown';
 
 /**
  * Determines whether the process in a lock record still holds the lock.
  * @param stateOf looks up a process; only called for pids in `ownScope`
  */
-export function assessHolder(
-  record: LockRecord | null,
-  ownScope: PidScope,
-  stateOf: (pid: number) => ProcessState,
-): HolderStatus {
+export function assessHolder(record: LockRecord | null, ownScope: PidScope, stateOf: ProcessLookup): HolderStatus {
   if (record === null) return 'unknown';
   if (record.state === 'released') return 'free';
   const { place, pid, started } = record.holder;
@@ -121,14 +122,15 @@ export function assessHolder(
   // rebooted, because the record may come from another machine. Host names and machine ids cannot settle that: they are
   // copied with images and shared by containers.
   if (place.boot !== ownScope.boot || place.pidNamespace !== ownScope.pidNamespace) return 'unknown';
-  const processState = stateOf(pid);
+  const processState = stateOf(pid, started);
+  if (processState.kind === 'unknown') return 'unknown';
   const hasExited =
     processState.kind === 'dead' ||
     (processState.started !== null && started !== null && processState.started !== started);
   // The claimant is dead, but the holder before it may not have noticed the claim and may still be running.
   if (hasExited) return record.state === 'claiming' ? 'unknown' : 'free';
   // Without both start times, we cannot rule out that the pid has been reused by another process.
-  return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'unknown';
+  return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'likely';
 }
 
 /** Returns terminal-safe text such as "process 4711 on host db1, since 2026-01-31T12:00:00.000Z". */

@@ -2,10 +2,12 @@ import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
+import { retryWhileBusy, retryWhileBusySync } from '../../base/busy-files.ts';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
+import { markThisProcess, stateOfMarker } from '../../base/process-markers.ts';
 import type { LockFiles } from './held-lock.ts';
 import type { LockOperation } from './protocol.ts';
-import type { PidScope, ProcessState } from './record.ts';
+import type { PidScope, ProcessLookup, ProcessState } from './record.ts';
 
 /**
  * The operating system interface of the data directory lock: process lookup and file operations in the lock directory.
@@ -19,12 +21,12 @@ export interface SystemInfo {
   readonly place: PidScope;
   /** This process's start time, or null if unavailable. */
   readonly started: string | null;
-  /** Looks up whether a process in the same pid scope is alive. */
-  stateOf(pid: number): ProcessState;
+  readonly stateOf: ProcessLookup;
 }
 
 export function systemInfo({ processInfoSource }: Platform = thisPlatform): SystemInfo {
   const { pid } = process;
+  if (processInfoSource === 'markers') return markerSystemInfo();
   const place = PID_SCOPE_READERS[processInfoSource]();
   const detailsOf = processInfoSource === 'proc' ? readProcStat : () => null;
   const ownState = place === null ? null : detailsOf(pid);
@@ -32,7 +34,20 @@ export function systemInfo({ processInfoSource }: Platform = thisPlatform): Syst
   return { pid, host: hostname(), place, started, stateOf: (otherPid) => stateOf(otherPid, detailsOf) };
 }
 
-const PID_SCOPE_READERS: Readonly<Record<Platform['processInfoSource'], () => PidScope>> = {
+/** All Windows processes report the same scope, because it is the marker that proves a process to be local. */
+function markerSystemInfo(): SystemInfo {
+  const started = markThisProcess();
+  const place = started === null ? null : { boot: 'windows', pidNamespace: 'markers' };
+  return {
+    pid: process.pid,
+    host: hostname(),
+    place,
+    started,
+    stateOf: (_pid, marker) => stateOfMarker(marker ?? null),
+  };
+}
+
+const PID_SCOPE_READERS = {
   proc: linuxPidScope,
   sysctl: macosPidScope,
   nothing: () => null,
@@ -65,13 +80,17 @@ function macosPidScope(): PidScope {
 }
 
 function stateOf(pid: number, detailsOf: (pid: number) => ProcessState | null): ProcessState {
-  try {
-    process.kill(pid, 0);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return { kind: 'dead' };
-    // EPERM: the process exists, but belongs to another user.
-  }
+  if (!processExists(pid)) return { kind: 'dead' };
   return detailsOf(pid) ?? { kind: 'alive', started: null };
+}
+
+export function processExists(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    // EPERM: the process exists, but belongs to another user.
+    return (error as NodeJS.ErrnoException).code !== 'ESRCH';
+  }
 }
 
 /** Reads a process's state from /proc. Returns null if it is unavailable or the process has just exited. */
@@ -95,10 +114,12 @@ export function lockFiles(lockDirectory: string): LockFiles {
   fs.mkdirSync(lockDirectory, { recursive: true, mode: 0o700 });
   return {
     perform: (operation) =>
-      performAsync(lockDirectory, operation).catch((error) => resultForExpectedError(operation, error)),
+      retryWhileBusy(() => performAsync(lockDirectory, operation)).catch((error) =>
+        resultForExpectedError(operation, error),
+      ),
     performSync(operation) {
       try {
-        return performSync(lockDirectory, operation);
+        return retryWhileBusySync(() => performSync(lockDirectory, operation));
       } catch (error) {
         return resultForExpectedError(operation, error);
       }

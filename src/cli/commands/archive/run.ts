@@ -6,7 +6,7 @@ import { repeat, systemClock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { loadConfig } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config } from '../../../config/schema.ts';
-import { onParentExit } from '../../../node/messages.ts';
+import { onSpawnerCommands } from '../../../node/messages.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../../../storage/lock/lock.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
@@ -22,7 +22,7 @@ import { openMetricsPort } from './metrics.ts';
 /**
  * `raftkv archive run`: archives the cluster in the foreground.
  *
- *   SIGTERM, SIGINT, spawner exit → fetch the last entries, finish the open file → exit 0
+ *   SIGTERM, SIGINT, spawner stop or exit → fetch the last entries, finish the open file → exit 0
  *   SIGHUP → reload the nodes' addresses, the password, the certificates and the log level
  */
 
@@ -45,6 +45,8 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
   for (const warning of usageWarnings) logger.warn({}, warning);
   if (conflict !== undefined) logger.warn({}, conflict);
   const source = await createReloadingSource(config, () => load().config.nodes, logger);
+  // Waiting for the lock can outlast the spawner's shutdown timeout, and there is nothing to finish yet.
+  const removeStartupHandlers = onSpawnerCommands({ stop: () => process.exit(EXIT_OK), reload: source.reload });
   const lock = await lockArchive(directory, logger);
   try {
     const { keepDays, bytesMax, metricsListenHost } = config.archive ?? ARCHIVE_DEFAULTS;
@@ -56,6 +58,7 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
     const metricsPort = config.archive?.metricsPort;
     if (metricsPort !== undefined)
       await openMetricsPort(metricsListenHost, metricsPort, () => archiver.status(), logger);
+    removeStartupHandlers();
     const signal = handleSignals(archiver, logger, () => {
       reloadLogLevel(logger, options);
       void source.reload();
@@ -128,6 +131,5 @@ function handleSignals(archiver: Archiver, logger: Logger, reload: () => void): 
     void archiver.drain(DRAIN_MS_MAX).then(() => stopped.abort());
   };
   installSignalHandlers(stop, reload, isStandalone);
-  if (!isStandalone) onParentExit(() => stop('spawner exited'));
   return stopped.signal;
 }

@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { RaftkvError, shellQuote } from '../../../base/errors.ts';
+import { RaftkvError } from '../../../base/errors.ts';
 import { packageFile, readVersion } from '../../../base/package.ts';
+import { shellQuote } from '../../../base/shell.ts';
 import { validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS } from '../../../config/schema.ts';
 import { createCertificates } from '../../certificates/certificate-files.ts';
@@ -21,6 +22,7 @@ import {
   PERMISSIONS_FILE,
   PRIVATE_DIRECTORY_MODE,
   PRIVATE_FILE_MODE,
+  requireFileModes,
   UNIT_ARCHIVE,
   UNIT_DATA_DIR,
   USERS_FILE,
@@ -51,6 +53,7 @@ const SCRIPT_MODE = 0o700;
 
 /** Leaves nothing behind if it fails. @throws UsageError; RaftkvError CONFIG_INVALID, FILE_IN_THE_WAY */
 export async function initProductionCommand(options: ProductionOptions): Promise<void> {
+  requireFileModes();
   const { out, cluster, hosts, archiver = hosts?.at(-1), http } = options;
   if (hosts === undefined || archiver === undefined)
     throw new UsageError('--production needs the names of the machines, as in --hosts db-1,db-2,db-3');

@@ -1,5 +1,6 @@
-import { createReadStream, rmSync } from 'node:fs';
+import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
+import { removeTree } from '../../../base/busy-files.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
 import { printable } from '../../../base/printable.ts';
@@ -104,7 +105,7 @@ async function saveMoment(file: string, at: number | 'latest', source: HistoryOp
     return print(`Saved ${contents}, to ${printable(file)} (${size}).\n`);
   }
   const directory = makeTemporaryDirectory('raftkv-backup-');
-  const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
+  const removeDirectory = () => removeTree(directory);
   const unwatch = beforeInterruption(removeDirectory);
   try {
     const tempFile = join(directory, 'backup');

@@ -5,7 +5,8 @@ import { RaftkvError } from '../../../base/errors.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
-import { describeLiveLockHolder } from '../../../offline/directory.ts';
+import { findLocalLockHolder } from '../../../offline/directory.ts';
+import { systemInfo } from '../../../storage/lock/system.ts';
 import { createLocalCluster, ignoreInGit } from '../../files/new-config.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
@@ -113,12 +114,20 @@ const STOPPING_CHECK_INTERVAL_MS = 250;
  * normally immediately.
  * @throws RaftkvError DATA_DIR_LOCKED if all data directories stay locked
  */
-export async function requireClusterStopped(config: Config, clock: Clock, logger: Logger): Promise<void> {
+export async function requireClusterStopped(
+  config: Config,
+  clock: Clock,
+  logger: Logger,
+  system = systemInfo(),
+): Promise<void> {
+  const findHolders = () => config.nodes.map(({ id }) => findLocalLockHolder(nodeDirectory(config, id), system));
+  const initial = findHolders();
   for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {
-    const holders = config.nodes.map(({ id }) => describeLiveLockHolder(nodeDirectory(config, id)));
+    const holders = findHolders();
     if (holders.includes(null)) return;
-    const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]}`;
+    const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]?.description}`;
     if (waitedMs >= STOPPING_MS_MAX) {
+      if (holders.some((holder, i) => !holder?.isCertain && holder?.beat === initial[i]?.beat)) return;
       const remedy = 'Use the running cluster (see `raftkv status`), or stop it first.';
       throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
     }

@@ -1,7 +1,10 @@
+import { relative } from 'node:path';
 import { hostAndPort } from '../../../base/addresses.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { shellQuote } from '../../../base/errors.ts';
+import { packageFile } from '../../../base/package.ts';
+import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
+import { shellQuote } from '../../../base/shell.ts';
 import type { Config, NodeConfig } from '../../../config/schema.ts';
 import { formatTable } from '../../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
@@ -84,7 +87,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   const option = `--config ${shellQuote(file)}`;
-  const tryIt = isOpen && node !== undefined ? sampleLine(node) : `raftkv cli set a hello ${option}`;
+  const tryIt = isOpen && node !== undefined ? sampleLine(node, option) : `raftkv cli set a hello ${option}`;
   const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
   return `
 Cluster ${config.cluster} is serving.
@@ -110,7 +113,10 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
   return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.adminPort)}/`;
 }
 
-function sampleLine({ host, clientPort }: NodeConfig): string {
+function sampleLine({ host, clientPort }: NodeConfig, configOption: string): string {
+  // Windows has no netcat, and after `npm start` in a clone, `raftkv` is not in PATH.
+  if (thisPlatform.shell !== 'posix')
+    return `node ${shellQuote(relative('.', packageFile('bin/raftkv.js')))} cli set a hello ${configOption}`;
   return `printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc ${host} ${clientPort}`;
 }
 

@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import type { Clock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
+import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import type { Config } from '../../../config/schema.ts';
 import { SpawnedCluster } from './spawned-cluster.ts';
@@ -81,6 +82,7 @@ const DEBUGGER_ARGUMENTS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) 
 function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: ChildId) {
   const child = fork(script, [...argumentsFor(nodeId)], {
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    detached: thisPlatform.killsChildrenOnExit,
     execArgv: [...process.execArgv, ...DEBUGGER_ARGUMENTS],
   });
   for (const stream of ['stdout', 'stderr'] as const) {

@@ -1,14 +1,19 @@
 import type { ChildProcess } from 'node:child_process';
 import type { Clock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { applyNodeMessage, INITIAL_NODE_STATE, type ReportedNodeState } from '../../../node/messages.ts';
+import {
+  applyNodeMessage,
+  INITIAL_NODE_STATE,
+  type ReportedNodeState,
+  type SpawnerCommand,
+} from '../../../node/messages.ts';
 
 /**
  * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster is
  * not restarted.
  *
  *   fork → running → exited → backoff → fork …
- *                  ↘ stop: SIGTERM → exited, or SIGKILL after a timeout
+ *                  ↘ stop command → exited, or SIGKILL after a timeout
  */
 
 /** Short enough that a crash is barely noticeable, long enough for the ports and the lock to be released. */
@@ -115,7 +120,7 @@ export class Supervisor {
 
   /** Tells the node to reload its passwords and certificates. A node that is down reads them when it restarts. */
   reload(): void {
-    this.#child?.kill('SIGHUP');
+    this.#send('reload');
   }
 
   /** From now on, an exit is expected. */
@@ -124,7 +129,7 @@ export class Supervisor {
     this.#cancelRestart();
   }
 
-  /** Sends SIGTERM, then SIGKILL after a timeout. Resolves on exit, to false if the process was killed or failed. */
+  /** Asks the process to stop, and kills it after a timeout. Resolves on exit, to false if it was killed or failed. */
   async stop(): Promise<boolean> {
     const { nodeId, clock, logger } = this.#options;
     this.disableRestart();
@@ -133,7 +138,7 @@ export class Supervisor {
     const exited = new Promise<boolean>((resolve) => {
       this.#onStopped = resolve;
     });
-    child.kill('SIGTERM');
+    this.#send('stop');
     const cancelKill = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
       logger.error(
         { ...childFields(nodeId), stopMsMax: SHUTDOWN_TIMEOUT_MS },
@@ -150,6 +155,11 @@ export class Supervisor {
   kill(): void {
     this.disableRestart();
     this.#child?.kill('SIGKILL');
+  }
+
+  #send(command: SpawnerCommand): void {
+    // Sending fails only if the process is exiting, which its `exit` event reports.
+    if (this.#child?.connected) this.#child.send(command, () => {});
   }
 
   #handleMessage(message: unknown): void {

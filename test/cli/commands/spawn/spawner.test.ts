@@ -161,21 +161,21 @@ describe('a node that exits', () => {
 });
 
 describe('reloading', () => {
-  it('sends SIGHUP to every running node', async () => {
+  it('reaches every running node', async () => {
     const nodes = await start(2);
     nodes[0]?.do('exit', 3);
     (await clock.timerSet.next()).fire();
     const again = await started();
     spawner?.reload();
-    expect([await again.output.next(), await nodes[1]?.output.next()]).toEqual(['SIGHUP', 'SIGHUP']);
+    expect([await again.output.next(), await nodes[1]?.output.next()]).toEqual(['reload', 'reload']);
   });
 });
 
 describe('stopping', () => {
-  it('sends SIGTERM to every node and waits until each has exited', async () => {
+  it('asks every node to stop and waits until each has exited', async () => {
     const nodes = await start(3);
     const stopped = spawner?.stop();
-    expect(await Promise.all(nodes.map((node) => node.output.next()))).toEqual(['SIGTERM', 'SIGTERM', 'SIGTERM']);
+    expect(await Promise.all(nodes.map((node) => node.output.next()))).toEqual(['stop', 'stop', 'stop']);
     expect(await stopped).toBe(true);
     await Promise.all(nodes.map((node) => node.exited));
     expect(clock.timers).toEqual([]);
@@ -191,7 +191,7 @@ describe('stopping', () => {
     node.do('deafen');
     expect(await node.output.next()).toBe('deaf');
     const stopped = spawner?.stop();
-    expect(await node.output.next()).toBe('SIGTERM');
+    expect(await node.output.next()).toBe('stop');
     const patience = await clock.timerSet.next();
     expect(patience.delayMs).toBe(8_000);
     patience.fire();
