@@ -66,7 +66,7 @@ spec:
   ordinals: { start: 1 }
   serviceName: raftkv-nodes
   # Start all pods at once, because none becomes ready until a majority is up. With this policy, a rollout does not wait
-  # for a lower-numbered pod that is already down, so run `raftkv status --wait` before each one.
+  # for a lower-numbered pod that is already down, so run `raftkv status --strict` before each one.
   podManagementPolicy: Parallel
   selector: { matchLabels: *labels }
   template:
