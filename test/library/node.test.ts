@@ -59,7 +59,7 @@ describe('an embedded node', () => {
     onTestFinished(() => node.close());
     const store = connect({ nodes: [`127.0.0.1:${config.nodes[0]?.clientPort}`] });
     onTestFinished(() => store.close());
-    await store.transact((transaction) => {
+    await store.transact(async (transaction) => {
       transaction.set('a', '1');
       transaction.set('b', '2');
     });
