@@ -20,7 +20,7 @@ fi
 
 if [ -f raftkv.tgz ]; then
   command -v npm >/dev/null || fail 'npm is missing: install Node.js 20.19 or later for all users'
-  npm install --global --offline --engine-strict --no-audit --no-fund --no-update-notifier ./raftkv.tgz
+  npm install --global --offline --ignore-scripts --engine-strict --no-audit --no-fund --no-update-notifier ./raftkv.tgz
 fi
 command -v raftkv >/dev/null || fail "raftkv is not in root's PATH: pass its tarball to push.sh with --package"
 

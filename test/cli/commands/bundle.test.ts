@@ -68,7 +68,7 @@ describe('raftkv init --production', () => {
   });
 });
 
-describe('raftkv bundle', () => {
+describe('raftkv bundle', { tags: 'long' }, () => {
   it("adds and removes machines, and never reuses a removed node's id", async () => {
     await bundle('--remove', 'c');
     expect((await bundle('--add', 'd')).stdout).toContain('d is node 4');
