@@ -17,10 +17,16 @@ export async function runWorkload(store) {
     assert.equal(await store.get('count'), String(count));
   }
 
+  function recordFailure({ message }) {
+    // A report waits for the next success, which may never come.
+    if (report.failures.length === 0) console.error(`the application failed: ${message}`);
+    report.failures.push(message);
+  }
+
   async function work() {
     for (;;) {
       const startMs = performance.now();
-      await increment().then(onSuccess, (error) => report.failures.push(error.message));
+      await increment().then(onSuccess, recordFailure);
       report.requests += 2;
       report.slowestMs = Math.max(report.slowestMs, Math.round(performance.now() - startMs));
       await setTimeout(20);
