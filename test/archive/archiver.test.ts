@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../src/archive/archiver.ts';
@@ -193,9 +194,9 @@ describe('comparing an archive with a cluster', () => {
 });
 
 describe('a file that is lost while the archiver runs', () => {
-  const BASE = `${FOLDER}/${fileName('snapshot', 8)}`;
-  const LOG = `${FOLDER}/${fileName('log', 9, 12)}`;
-  const OPEN = `${FOLDER}/${fileName('open', 15)}`;
+  const BASE = join(FOLDER, fileName('snapshot', 8));
+  const LOG = join(FOLDER, fileName('log', 9, 12));
+  const OPEN = join(FOLDER, fileName('open', 15));
 
   it.each([
     ['a removed base', BASE, false, 8],

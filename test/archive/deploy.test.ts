@@ -19,7 +19,7 @@ function archiveSettings(environment: Record<string, string>) {
   return config.archive;
 }
 
-const IN_CONTAINER = { dir: '/var/lib/raftkv/archive', metricsPort: 16_211, metricsListenHost: '0.0.0.0' };
+const IN_CONTAINER = { dir: resolve('/var/lib/raftkv/archive'), metricsPort: 16_211, metricsListenHost: '0.0.0.0' };
 
 describe('the archiver is configured by', () => {
   it('the systemd unit', () => {

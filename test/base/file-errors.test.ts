@@ -76,7 +76,7 @@ describe('a file system error', () => {
     ],
     [
       'a directory in place of a file',
-      () => fs.openSync(at('full'), 'r+'),
+      () => fs.openSync(at('full'), 'w'),
       'FILE_IN_THE_WAY',
       () => `${at('full')} is a directory, not a file`,
     ],

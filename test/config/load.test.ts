@@ -77,7 +77,7 @@ describe('a valid configuration', () => {
     const { config } = load({ ...valid, tls: { ca: 'ca.crt', cert: '/etc/node-{id}.crt', key: 'k' } });
     expect(config.tls).toEqual({
       ca: join(folder, 'ca.crt'),
-      cert: '/etc/node-{id}.crt',
+      cert: resolve(folder, '/etc/node-{id}.crt'),
       key: join(folder, 'k'),
       clients: 'mutual',
       admin: 'mutual',
@@ -194,7 +194,7 @@ describe('precedence', () => {
     expect(load(file).config.dataDir).toBe(join(folder, 'd'));
     expect(load(file, { environment: { RAFTKV_DATA_DIR: 'e' } }).config.dataDir).toBe(resolve('e'));
     expect(load(file, { flags: { dataDir: 'f' } }).config.dataDir).toBe(resolve('f'));
-    expect(load(file, { flags: { dataDir: '/abs' } }).config.dataDir).toBe('/abs');
+    expect(load(file, { flags: { dataDir: '/abs' } }).config.dataDir).toBe(resolve('/abs'));
   });
 
   it('lets a flag override an invalid environment variable', () => {

@@ -10,6 +10,7 @@ import { contextOptions, listenerOptions, type TlsIdentity } from '../../src/bas
 import { createCa, issueKeyPair, type KeyPair } from '../../src/cli/certificates/certificate-authority.ts';
 import { validateConfigObject } from '../../src/config/load.ts';
 import { readNodeTls, type TlsFiles } from '../../src/config/tls-files.ts';
+import { platformHas } from '../support/platform.ts';
 
 /** Compares a node's own validation of its TLS files with what TLS actually accepts. */
 
@@ -97,7 +98,8 @@ const PAIRS: readonly (readonly [Name, Name])[] = [
 ];
 
 describe('two CA certificates in ca', () => {
-  it.each(PAIRS)('%s, then %s: a node accepts its certificate only if TLS does', async (first, second) => {
+  const predictable = PAIRS.filter(([, second]) => second !== 'another released' || platformHas('stable order of CAs'));
+  it.each(predictable)('%s, then %s: a node accepts its certificate only if TLS does', async (first, second) => {
     const ca = get(first).ca + get(second).ca;
     for (const name of [first, second]) {
       const { cert, key } = get(name);

@@ -202,7 +202,7 @@ describe('the secrets of a node', () => {
     watch((identity) => replaced.push(identity));
     rmSync(certs, { recursive: true });
     await look();
-    expect(logged.at(-1)?.message).toMatch(/ca cannot be used: the directory \S+\/certs does not exist; keeping/);
+    expect(logged.at(-1)?.message).toMatch(/ca cannot be used: the directory \S+[\\/]certs does not exist; keeping/);
     const next = await publish();
     await look();
     expect(replaced).toEqual([next]);

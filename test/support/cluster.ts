@@ -366,7 +366,8 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
       for (const one of alive) one.signal('SIGKILL');
       await Promise.all(alive.map((one) => one.exited()));
       network?.close();
-      rmSync(folder, { recursive: true, force: true });
+      // On Windows, a virus scanner may still have a file open.
+      rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
       folders.delete(folder);
       block.release();
     },

@@ -2,7 +2,8 @@ import { spawnSync } from 'node:child_process';
 
 /** Runs `openssl`, to check certificates with an independent implementation. */
 
-export const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
+/** The `openssl` of macOS is LibreSSL, which lacks options that the tests use. */
+export const hasOpenssl = `${spawnSync('openssl', ['version']).stdout}`.startsWith('OpenSSL');
 
 /** Returns the certificate's violations of RFC 5280; empty if there are none. */
 export function verifyStrictly(caFile: string, certificateFile: string): string {

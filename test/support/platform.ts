@@ -18,6 +18,9 @@ const FEATURES = {
   'POSIX signals': isPosix,
   FIFOs: isPosix,
   O_DSYNC: isPosix,
+  // Of two CAs with the same name, OpenSSL tries the second on Windows.
+  'stable order of CAs': isPosix,
+  'POSIX paths': isPosix,
 };
 
 /** The condition for a test or an assertion that needs `feature`. Prints the reason if it has to be skipped. */

@@ -6,7 +6,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import { FRAME_BYTES_MAX } from '../../src/transport/frame.ts';
-import { decodeRefusal, encodeHello, type RefusalCode } from '../../src/transport/handshake.ts';
+import { decodeHello, decodeRefusal, encodeHello, type RefusalCode } from '../../src/transport/handshake.ts';
 import { PeerSocket } from '../../src/transport/peer-socket.ts';
 import { plainSockets } from '../../src/transport/sockets.ts';
 import { DEFAULT_LIMITS } from '../../src/transport/types.ts';
@@ -165,6 +165,13 @@ describe('a dialing node', () => {
   }
   const BACK_OFF = [10, 20, 40, 80, 160, 250, 250];
 
+  /** Leaves a snapshot connection pending, so that its redials are not counted. */
+  async function greetIfMain(peer: RawPeer): Promise<void> {
+    await peer.until(() => peer.received.length > 0);
+    const [hello] = peer.received;
+    if (hello !== undefined && decodeHello(hello.payload).channel === 'main') peer.write(helloFrom(1, 2));
+  }
+
   it('backs off after each failure, up to a limit', async () => {
     expect(await redialsOf((peer) => peer.socket.destroy(), 7)).toEqual(BACK_OFF);
   });
@@ -172,7 +179,7 @@ describe('a dialing node', () => {
   it('also backs off if each connection comes up and then breaks on an invalid frame', async () => {
     let links = 0;
     const waits = await redialsOf((peer) => {
-      peer.write(helloFrom(1, 2));
+      void greetIfMain(peer);
       peer
         .until(() => peer.received.some(({ type }) => type === 'ping'))
         .then(() => {
@@ -191,7 +198,7 @@ describe('a dialing node', () => {
         peer.socket.destroy();
         return;
       }
-      peer.write(helloFrom(1, 2));
+      void greetIfMain(peer);
       peer.until(() => peer.received.some(({ type }) => type === 'ping')).then(() => peer.socket.destroy());
     }, 7);
     expect(waits).toEqual([10, 20, 40, 80, 10, 20, 40]);

@@ -260,7 +260,7 @@ describe('start and stop', () => {
     const node = await startNode({ id: 2, peers: { 1: port }, clock: manual.clock });
     const unknown = dialRaw(node.transport.port);
     await signal.until(() => silent.length === 1);
-    await manual.until(() => node.transport.stats().pendingHandshakes === 1);
+    await vi.waitUntil(() => node.transport.stats().pendingHandshakes === 1, { timeout: 60_000 });
     await node.transport.stop();
     expect(manual.pending()).toBe(0);
     await Promise.all([unknown, ...silent].map((peer) => peer.until(() => peer.closed)));

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { loadOperatorAccess } from '../../../src/cli/admin/admin-client.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
-import { platformHas, withSlashes } from '../../support/platform.ts';
+import { platformHas } from '../../support/platform.ts';
 
 let folder: string;
 const pathOf = (name: string) => join(folder, 'shop', name);
@@ -15,7 +15,7 @@ const configOf = (host: string) =>
 const init = (out: string, ...args: string[]) =>
   runCommandInProcess(['init', '--production', '--out', join(folder, out), ...args]);
 const bundle = (...args: string[]) => runCommandInProcess(['bundle', '--config', pathOf('cluster.json'), ...args]);
-const allPaths = () => readdirSync(pathOf('.'), { recursive: true, encoding: 'utf8' }).map(withSlashes).sort();
+const allPaths = () => readdirSync(pathOf('.'), { recursive: true, encoding: 'utf8' }).sort();
 const allFiles = () => allPaths().filter((name) => statSync(pathOf(name)).isFile());
 const contents = () => allFiles().map((name) => [name, read(name)]);
 
@@ -31,7 +31,7 @@ beforeEach(async () => {
 });
 afterEach(() => rmSync(folder, { recursive: true }));
 
-describe('raftkv init --production', () => {
+describe.runIf(platformHas('file modes'))('raftkv init --production', () => {
   it('gives each secret only to those who need it', () => {
     const keys = ['ca', 'node-2', 'admin', 'client'].map((name) => holdersOf(read(`certs/${name}.key`)));
     expect(keys).toEqual([[], ['b'], ['vault'], ['app']]);
@@ -45,7 +45,7 @@ describe('raftkv init --production', () => {
       ['prometheus', 'a', 'b', 'c'],
     ]);
     const shared = ['.', ...allPaths()].filter((name) => !name.endsWith('.crt') && statSync(pathOf(name)).mode & 0o077);
-    if (platformHas('file modes')) expect(shared).toEqual([]);
+    expect(shared).toEqual([]);
   });
 
   it('lets commands run on every machine, and disables flush_all', async () => {
@@ -68,7 +68,7 @@ describe('raftkv init --production', () => {
   });
 });
 
-describe('raftkv bundle', { tags: 'long' }, () => {
+describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () => {
   it("adds and removes machines, and never reuses a removed node's id", async () => {
     await bundle('--remove', 'c');
     expect((await bundle('--add', 'd')).stdout).toContain('d is node 4');

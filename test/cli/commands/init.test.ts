@@ -92,12 +92,12 @@ describe('raftkv init', () => {
     const { cluster, nodes } = await init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'] });
     expect(cluster).toBe('shop');
     expect(nodes.map(({ host }) => host)).toEqual(['db-1', 'db-2', 'db-3']);
-    expect(printed).toMatch(/raftkv node --id 2 --config .*cluster\.json +on db-2\n/);
+    expect(printed).toMatch(/raftkv node --id 2 --config .*cluster\.json"? +on db-2\n/);
   });
 
   it('with --tls, uses the certificates that `raftkv certs` creates', async () => {
     const { tls } = await init({ tls: true });
-    const [, certsFolder = ''] = /raftkv certs --config \S+ --out (\S+)/.exec(printed) ?? [];
+    const [, certsFolder = ''] = /raftkv certs --config .+ --out "?(.+?[\\/]certs)\b/.exec(printed) ?? [];
     printed = '';
     await certsCommand({ config: join(folder, 'cluster.json'), out: certsFolder, days: 1 });
     const files = [tls?.ca, tls?.clientCert, tls?.clientKey, tls?.cert.replace('{id}', '3')].map(String);

@@ -6,6 +6,7 @@ import { compareDigests } from '../../../src/replica/admin/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
+import { withSlashes } from '../../support/platform.ts';
 import { Cluster, type ClusterOptions, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 
 /** Consistency checks in clusters of complete replicas. */
@@ -120,7 +121,7 @@ describe('a consistency check', () => {
     const held: (() => void)[] = [];
     const rename = disk.rename.bind(disk);
     vi.spyOn(disk, 'rename').mockImplementation(async (from, to) => {
-      if (to.endsWith('/meta')) await new Promise<void>((goOn) => held.push(goOn));
+      if (withSlashes(to).endsWith('/meta')) await new Promise<void>((goOn) => held.push(goOn));
       return rename(from, to);
     });
     await checked(cluster);

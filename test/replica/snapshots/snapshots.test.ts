@@ -7,6 +7,7 @@ import type { Backup } from '../../../src/replica/replica.ts';
 import { SNAPSHOT_TRAILER_BYTES } from '../../../src/storage/snapshots/format.ts';
 import { readSnapshotFile, readSnapshotHead } from '../../../src/storage/snapshots/reader.ts';
 import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';
+import { withSlashes } from '../../support/platform.ts';
 import { seededRandom } from '../../support/random.ts';
 import { SWEEP_STRIDE, sampleOf } from '../../support/sweep.ts';
 import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
@@ -749,7 +750,7 @@ describe('a backup', () => {
     first?.release();
     first?.release();
     await write(cluster, 1, 80);
-    expect(filesOf(cluster, 2)).toContain(second?.info.path);
+    expect(filesOf(cluster, 2)).toContain(withSlashes(second?.info.path ?? ''));
     second?.release();
     await cluster.waitUntilIdle();
     expect(filesOf(cluster, 2)).toHaveLength(1);

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import type { BackgroundScheduler } from '../../../src/base/background-scheduler.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { Output } from '../../../src/requests/output.ts';
@@ -137,6 +137,8 @@ it('resumes a large value when the client has read, however few bytes were buffe
     received += chunk.length;
     if (received >= value.length) break;
   }
+  // On Windows, the last write may complete after the client has read it.
+  await vi.waitUntil(() => memory.bytes === 0, { timeout: 60_000 });
   socket.destroy();
   await once(server.close(), 'close');
   expect([received, writer.isMidValue, memory.bytes]).toEqual([value.length, false, 0]);

@@ -2,7 +2,7 @@ import fs, { readdirSync, readFileSync, rmSync, statfsSync, statSync, truncateSy
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { platformOf } from '../../../src/base/platform.ts';
+import { platformOf, thisPlatform } from '../../../src/base/platform.ts';
 import { createFileDisk, diskSpace, fileDisk, writeFully } from '../../../src/storage/disk/disk.ts';
 import { openMeta } from '../../../src/storage/meta.ts';
 import { makeDiskFolder } from '../../support/disk-folder.ts';
@@ -183,7 +183,8 @@ describe('a log on the real file system', () => {
   it('is synced after each write and before its acknowledgement on macOS, where O_DSYNC does not reach the disk', async () => {
     const files = watchFiles();
     const directory = join(root, 'node/wal');
-    const { wal } = await open(createFileDisk(platformOf('darwin')), { directory });
+    const { syncMethod } = platformOf('darwin');
+    const { wal } = await open(createFileDisk({ ...thisPlatform, syncMethod }), { directory });
     const entries = Array.from({ length: 100 }, (_, n) => Buffer.from(`<entry ${n}>`.padEnd(500)));
     const early: string[] = [];
     const acknowledge = async (entry: Buffer) => {

@@ -12,6 +12,7 @@ import { type DataDirLock, type LockOptions, lockDataDir } from '../../../src/st
 import { describeHolder, formatRecord } from '../../../src/storage/lock/record.ts';
 import { systemInfo } from '../../../src/storage/lock/system.ts';
 import { bundleProgram } from '../../support/bundle.ts';
+import { platformHas } from '../../support/platform.ts';
 
 let programs: string;
 let program: string;
@@ -105,22 +106,19 @@ describe('the data directory lock', () => {
     await lock();
   });
 
-  it.runIf(process.platform === 'linux')(
-    'does not mistake a later process with the same pid for the holder',
-    async () => {
-      const { child } = await contender();
-      await end(child);
-      // The holder is dead and this process has its pid. Only the start times tell them apart.
-      const path = join(directory, 'LOCK', '0000000001');
-      const record = readFileSync(path, 'utf8');
-      const inherited = record
-        .replace(`"pid":${child.pid}`, `"pid":${process.pid}`)
-        .replace(/"started":"\d+"/, '"started":"1"');
-      expect(inherited).not.toBe(record);
-      writeFileSync(path, inherited);
-      expect((await lock()).check()).toBe(true);
-    },
-  );
+  it.runIf(platformHas('/proc'))('does not mistake a later process with the same pid for the holder', async () => {
+    const { child } = await contender();
+    await end(child);
+    // The holder is dead and this process has its pid. Only the start times tell them apart.
+    const path = join(directory, 'LOCK', '0000000001');
+    const record = readFileSync(path, 'utf8');
+    const inherited = record
+      .replace(`"pid":${child.pid}`, `"pid":${process.pid}`)
+      .replace(/"started":"\d+"/, '"started":"1"');
+    expect(inherited).not.toBe(record);
+    writeFileSync(path, inherited);
+    expect((await lock()).check()).toBe(true);
+  });
 
   it('is watched by a process on another host, which logs that it is waiting', { tags: 'long' }, async () => {
     await lock({ system: { ...systemInfo(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
@@ -155,7 +153,7 @@ describe('the data directory lock', () => {
   });
 });
 
-describe.runIf(process.platform === 'linux')('system process information', () => {
+describe.runIf(platformHas('/proc'))('system process information', () => {
   it('includes the pid scope and start time of this process', () => {
     const { pid, place, started, stateOf } = systemInfo();
     expect(place).toEqual({

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, normalize } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../../src/base/errors.ts';
@@ -51,7 +51,7 @@ describe('a snapshot directory', () => {
       configuration: configurationOf(10),
       logDigest: LOG_DIGEST,
       byteLength: disk.contentOf(pathOf(10)).length,
-      path: pathOf(10),
+      path: normalize(pathOf(10)),
     });
     expect(snapshots.newest).toEqual(info);
     disk.crash(() => 0.99);
@@ -302,7 +302,7 @@ describe('snapshot corruption', () => {
       const opening = openFolder(disk, { onDamage: null });
       const error = await errorOf(opening.then(loadAll));
       expect(error.code).toBe('SNAPSHOT_DAMAGED');
-      expect(error.message).toContain(pathOf(20));
+      expect(error.message).toContain(normalize(pathOf(20)));
       expect(error.remedy).not.toBe('');
       if (byte === 3) expect(disk.paths()).toEqual(before);
       expect(disk.contentOf(pathOf(20)).length).toBeGreaterThan(0);

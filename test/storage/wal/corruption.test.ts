@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { RaftkvError } from '../../../src/base/errors.ts';
 import { LOG_VERSIONS } from '../../../src/storage/segments/format.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
+import { withSlashes } from '../../support/platform.ts';
 import { seededRandom } from '../../support/random.ts';
 import { SWEEP_STRIDE } from '../../support/sweep.ts';
 import { append, errorOf, open, SMALL, someEntries } from './harness.ts';
@@ -47,7 +48,8 @@ async function faultOf(disk: MemoryDisk): Promise<string | null> {
   );
   if (refused === null) return 'the log was accepted';
   if (refused.code !== 'WAL_DAMAGED') return `${refused.code}: ${refused.message}`;
-  if (!refused.message.includes('/node/wal') || refused.remedy === '') return `no help: ${refused.message}`;
+  if (!withSlashes(refused.message).includes('/node/wal') || refused.remedy === '')
+    return `no help: ${refused.message}`;
   const paths = disk.paths();
   const same = paths.length === before.size && paths.every((path) => before.get(path)?.equals(disk.contentOf(path)));
   return same ? null : 'the disk was changed';

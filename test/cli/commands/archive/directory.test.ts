@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { chooseDirectory, explainDirectoryError } from '../../../../src/cli/commands/archive/directory.ts';
 import { loadConfig } from '../../../../src/config/load.ts';
+import { platformHas } from '../../../support/platform.ts';
 
 let folder: string;
 beforeEach(() => {
@@ -22,7 +23,7 @@ function choose(archive: object, variables = {}) {
   return chooseDirectory(loadConfig({ file, environment }).config, { config: file }, environment);
 }
 
-describe('under systemd, the archiver', () => {
+describe.runIf(platformHas('POSIX paths'))('under systemd, the archiver', () => {
   it('writes to archive.dir, or else to its state directory', async () => {
     expect(await choose({ dir: 'disk' })).toEqual({ directory: at('disk') });
     expect(await choose({ keepDays: 30 })).toEqual({ directory: at('state') });

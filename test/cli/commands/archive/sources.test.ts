@@ -3,6 +3,7 @@ import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ArchiveHistory } from '../../../../src/archive/history.ts';
 import { SourceError } from '../../../../src/archive/source.ts';
+import { shellQuote } from '../../../../src/base/shell.ts';
 import { Op } from '../../../../src/kv/operations/operations.ts';
 import { MemoryNode } from './memory-node.ts';
 import { World } from './world.ts';
@@ -36,9 +37,9 @@ it('finds the writes that a restore dropped in the old folder', async () => {
   world.node = MemoryNode.restore(backup, world.newClusterId());
   await world.runArchiver();
   expect(await world.exportAt(secondMs)).toMatchObject({ items: { order2: 'y' }, stderr: has(`from ${old} alone`) });
-  expect(await world.exportAt(secondMs + 1)).toMatchObject({ code: 1, stderr: has(`--archive ${old}`) });
+  expect(await world.exportAt(secondMs + 1)).toMatchObject({ code: 1, stderr: has(`--archive ${shellQuote(old)}`) });
   const { stderr } = await world.command('changes', '--since', new Date(firstMs).toISOString());
-  expect(stderr).toContain(`--archive ${old}`);
+  expect(stderr).toContain(`--archive ${shellQuote(old)}`);
   expect(stderr).toContain('Warning: there is no history from');
 });
 
@@ -48,7 +49,7 @@ it('names the folder with the data after a restart on empty disks', async () => 
   const old = world.folder;
   world.node = world.newEmptyNode();
   await world.runArchiver();
-  expect(await saveLatest()).toMatchObject({ code: 1, stderr: has(`--at latest --archive ${old}`) });
+  expect(await saveLatest()).toMatchObject({ code: 1, stderr: has(`--at latest --archive ${shellQuote(old)}`) });
   expect(await saveLatest('--archive', old)).toMatchObject({ code: 0, stdout: has('Saved 1 item') });
 });
 
