@@ -5,6 +5,9 @@ import { createLookup } from '../../src/base/names.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { type NameAnswer, type NameServer, startNameServer } from '../support/name-server.ts';
 
+const HOSTS_FILE =
+  process.platform === 'win32' ? `${process.env['SystemRoot']}\\System32\\drivers\\etc\\hosts` : '/etc/hosts';
+
 const opened: NameServer[] = [];
 afterEach(async () => {
   await Promise.all(opened.splice(0).map((server) => server.close()));
@@ -45,7 +48,7 @@ describe('the address of a name', () => {
     const hosts =
       '\xef\xbb\xbf10.0.0.6 ada\n127.0.0.1 localhost\r\n10.0.0.7\tAda ada.example # 10.0.0.8 eve\n::7 ada\n';
     const { lookup, server } = await createWorld((name) => (name === 'bob' ? '10.0.0.9' : null), {
-      '/etc/hosts': hosts,
+      [HOSTS_FILE]: hosts,
     });
     expect(await addressesOf(lookup, 'ada')).toEqual(['10.0.0.7', '::7']);
     expect(await addressesOf(lookup, 'ada', { family: 6 })).toEqual(['::7']);

@@ -1,5 +1,7 @@
+import { FAILED_EXPORT_MARKER } from '../../src/cli/files/pipe-output.ts';
 import { createProgram } from '../../src/cli/program.ts';
 import { runCommandLine } from '../../src/cli/run.ts';
+import { isPipe } from '../../src/cli/terminal/capabilities.ts';
 import { EXIT_OK } from '../../src/cli/terminal/output.ts';
 import type { CommandResult } from './node-process.ts';
 
@@ -22,7 +24,9 @@ async function run(args: readonly string[]): Promise<CommandResult> {
   process.exitCode = EXIT_OK;
   const code = (await runCommandLine(createProgram(), args)) ?? Number(process.exitCode);
   process.exitCode = before;
-  return { code, stdout: stdout.end(), stderr: stderr.end() };
+  // On Windows, this process's own output is a pipe, which a failed export marks. The captured output is not one.
+  const output = code !== EXIT_OK && isPipe(1) ? stdout.end().replace(FAILED_EXPORT_MARKER, '') : stdout.end();
+  return { code, stdout: output, stderr: stderr.end() };
 }
 
 /** Captures writes to the stream until `end` is called, which returns them. */

@@ -47,10 +47,12 @@ it('does not mistake the Ctrl-C that npm forwards to a server for a second one',
 it('lets a bulk write finish after a Ctrl-C that npx forwards, and ends it on a second one', () => {
   const interruptAt = fakeSignals();
   const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
+  const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
   const finish = vi.fn();
   onFirstInterruption(finish);
   interruptAt(0, 50);
-  expect([finish.mock.calls, kill.mock.calls]).toEqual([[['SIGINT']], []]);
+  expect([finish.mock.calls, kill.mock.calls, exit.mock.calls]).toEqual([[['SIGINT']], [], []]);
   interruptAt(2_000);
-  expect(kill).toHaveBeenCalledExactlyOnceWith(process.pid, 'SIGINT');
+  if (process.platform === 'win32') expect(exit).toHaveBeenCalledExactlyOnceWith(130);
+  else expect(kill).toHaveBeenCalledExactlyOnceWith(process.pid, 'SIGINT');
 });

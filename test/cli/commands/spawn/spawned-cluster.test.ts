@@ -71,11 +71,16 @@ describe('SpawnedCluster', () => {
 });
 
 describe('the cluster summary', () => {
+  const isWindows = process.platform === 'win32';
+
   it('shows the process ids, the ports, the leader, missing nodes and a sample command', () => {
     const { view, config, become, follow } = createView(3);
     become('down', 1);
     become('serving', 2);
     follow(3, 3, 1);
+    const sample = isWindows
+      ? 'node "bin\\raftkv.js" cli set a hello --config cluster.json'
+      : "printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002";
     expect(describeCluster(config, view, 'cluster.json')).toBe(`
 Cluster fake is serving.
 
@@ -88,7 +93,7 @@ Config:   cluster.json
 Data:     ${config.dataDir}
 Watch it: http://127.0.0.1:13002/
 Try it:
-  printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002
+  ${sample}
 
 Press Ctrl-C to stop. The data is kept.
 
@@ -112,7 +117,8 @@ Press Ctrl-C to stop. The data is kept.
     become('serving', 1, 2, 3);
     const tls = { clients: 'mutual', admin: 'mutual' } as unknown as NonNullable<typeof config.tls>;
     const text = describeCluster({ ...config, tls }, view, 'my files/secure.json');
-    expect(text).toContain("Watch it: raftkv top --config 'my files/secure.json'\n");
-    expect(text).toContain("  raftkv cli set a hello --config 'my files/secure.json'\n");
+    const quoted = isWindows ? '"my files/secure.json"' : "'my files/secure.json'";
+    expect(text).toContain(`Watch it: raftkv top --config ${quoted}\n`);
+    expect(text).toContain(`  raftkv cli set a hello --config ${quoted}\n`);
   });
 });
