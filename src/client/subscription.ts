@@ -86,7 +86,6 @@ class SubscriptionState {
     this.#options = options;
     this.#stream = {
       mayFallBack: !options.isOptional,
-      isLoading: () => this.#initialLoad !== null,
       createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}`,
       onSubscribed: () => {
         this.mirror.discardStaged();

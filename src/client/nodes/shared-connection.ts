@@ -14,8 +14,6 @@ import { HEARTBEAT_TIMEOUT_MS, type StreamEvents } from './subscription-stream.t
 export interface SharedStream extends StreamEvents {
   /** Whether the subscription may have a connection of its own if it cannot share one. If not, it ends instead. */
   readonly mayFallBack: boolean;
-  /** Whether the application is still waiting for the initial items. */
-  isLoading(): boolean;
   /** The subscription cannot continue, so the caller must remove it. */
   onEnded(reason: unknown): void;
   /** The node is alive, but has not yet sent everything that this subscription is waiting for. */
@@ -29,6 +27,8 @@ interface ConnectionOwner {
   onReady(): void;
   /** The node is at its limit, and the subscription has been removed. */
   onRefused(stream: SharedStream, reason: string): void;
+  /** The user is at their limit, and the subscription has been removed. */
+  onUserAtLimit(stream: SharedStream, error: RaftkvError): void;
   onClosed(error: RaftkvError): void;
 }
 
@@ -146,11 +146,13 @@ export class SharedConnection {
     const stream = this.#membersById.get(this.#requesterIds.shift() ?? 0)?.stream;
     if (line === 'MN') stream?.onLine(reply);
     else if (isDenial(line)) stream?.onDenied(permissionDeniedError(line));
-    else if (line === TOO_MANY_USER_SUBSCRIPTIONS && stream?.isLoading()) {
-      // Falling back would turn a leak of subscriptions into a leak of connections.
+    else if (line === TOO_MANY_USER_SUBSCRIPTIONS) {
+      if (stream === undefined) return;
+      this.remove(stream);
       const remedy = 'Abort the subscriptions that are no longer needed, or follow a prefix instead of many keys.';
-      stream.onEnded(new RaftkvError('NOT_DONE', `nothing was changed: ${describeReply(line)}`, remedy));
-    } else if (line === TOO_MANY_SUBSCRIPTIONS || line === TOO_MANY_USER_SUBSCRIPTIONS) {
+      const error = new RaftkvError('NOT_DONE', `nothing was changed: ${describeReply(line)}`, remedy);
+      this.#owner.onUserAtLimit(stream, error);
+    } else if (line === TOO_MANY_SUBSCRIPTIONS) {
       if (stream === undefined) return;
       this.remove(stream);
       this.#owner.onRefused(stream, describeReply(line));

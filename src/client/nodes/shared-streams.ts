@@ -20,12 +20,17 @@ import { IdleTimer } from './timers.ts';
 const LINGER_MS = 5000;
 /** The pause after losing a connection that carried no subscription, while others have connections of their own. */
 const RECONNECT_DELAY_MS = 1000;
+/** How often subscriptions over their user's limit are retried. Like `LINGER_MS`, less than the heartbeat timeout. */
+const RETRY_DELAY_MS = 5000;
 
 export class SharedStreams {
   readonly pool: NodePool;
   readonly #closing: AbortSignal;
   readonly #streams = new Set<SharedStream>();
   readonly #fallbacks = new Map<SharedStream, SubscriptionStream>();
+  /** The subscriptions that the current connection has refused because of their user's limit. */
+  readonly #awaitingRetry = new Set<SharedStream>();
+  readonly #retryTimer: IdleTimer;
   readonly #lingerTimer: IdleTimer;
   readonly #reconnectTimer: IdleTimer;
   #selector: NodeSelector | null = null;
@@ -37,6 +42,7 @@ export class SharedStreams {
     this.#closing = closing;
     this.#lingerTimer = new IdleTimer(pool.settings.clock, LINGER_MS, () => this.#disconnect());
     this.#reconnectTimer = new IdleTimer(pool.settings.clock, RECONNECT_DELAY_MS, () => this.#connect());
+    this.#retryTimer = new IdleTimer(pool.settings.clock, RETRY_DELAY_MS, () => this.#retry());
     closing.addEventListener('abort', () => {
       this.#disconnect();
       for (const stream of this.#streams) stream.onEnded(closing.reason);
@@ -53,6 +59,7 @@ export class SharedStreams {
 
   remove(stream: SharedStream): void {
     this.#streams.delete(stream);
+    this.#awaitingRetry.delete(stream);
     this.#closeFallback(stream);
     this.#connection?.remove(stream);
     if (this.#streams.size > 0) return;
@@ -84,6 +91,7 @@ export class SharedStreams {
         for (const stream of this.#streams) this.#place(stream, connection);
       },
       onRefused: (stream, reason) => this.#fallBack(stream, reason),
+      onUserAtLimit: (stream, error) => this.#retryLater(stream, error),
       onClosed: (error) => {
         if (this.#connection === connection) this.#failOver(error);
       },
@@ -116,6 +124,19 @@ export class SharedStreams {
     else if (!this.#fallbacks.has(stream)) this.#fallbacks.set(stream, new SubscriptionStream(this.pool, stream));
   }
 
+  /** Falling back would turn a leak of subscriptions into a leak of connections. */
+  #retryLater(stream: SharedStream, error: RaftkvError): void {
+    if (this.#awaitingRetry.size === 0) this.#retryTimer.restart();
+    this.#awaitingRetry.add(stream);
+    // This ends and removes a subscription that is optional or still loading.
+    stream.onDisconnected(error);
+  }
+
+  #retry(): void {
+    for (const stream of this.#awaitingRetry) this.#connection?.add(stream);
+    this.#awaitingRetry.clear();
+  }
+
   #closeFallback(stream: SharedStream): void {
     this.#fallbacks.get(stream)?.close();
     this.#fallbacks.delete(stream);
@@ -125,6 +146,7 @@ export class SharedStreams {
     const connection = this.#connection;
     const wasInUse = this.#streams.size > this.#fallbacks.size;
     this.#connection = null;
+    this.#awaitingRetry.clear();
     if (connection !== null) this.#selector?.moveOnFrom(connection.node, error.message, wasInUse);
     connection?.close();
     this.#reportDisconnected(error);
@@ -140,6 +162,7 @@ export class SharedStreams {
   #disconnect(): void {
     this.#lingerTimer.stop();
     this.#reconnectTimer.stop();
+    this.#retryTimer.stop();
     this.#selector?.close();
     this.#selector = null;
     this.#connection?.close();

@@ -1,4 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { TOO_MANY_USER_SUBSCRIPTIONS } from '../../../src/memcached/reply-texts.ts';
 import { serveStore } from '../../support/client-port.ts';
 import { converse } from '../../support/text-client.ts';
 import { clientOf } from '../fake-node.ts';
@@ -7,8 +8,10 @@ import { createNetwork, ScriptedNode } from './fake-network.ts';
 /** A node that may be too old to share a connection. */
 class VersionedNode extends ScriptedNode {
   isOld = false;
+  isUserAtLimit = false;
 
   override replyTo(request: string): string | null {
+    if (this.isUserAtLimit && /^follow.* I\d/.test(request)) return TOO_MANY_USER_SUBSCRIPTIONS;
     if (!this.isOld || !/^(un)?follow/.test(request)) return super.replyTo(request);
     return request.startsWith('follow') ? 'EN h-1' : 'ERROR';
   }
@@ -85,6 +88,19 @@ describe('the subscriptions of a client', () => {
       if (isOld) await expect(streams.followShared('d', stop.signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
       expect([node.sockets.size, ...statuses()]).toEqual([connections, 'connected', 'connected', 'ended']);
     }
+  });
+
+  it('keep retrying on the shared connection if their user is at the limit after a failover', async () => {
+    const { node, run, statuses } = await createSubscriptions();
+    node.isUserAtLimit = true;
+    node.disconnect();
+    await run(12_000);
+    expect([node.sockets.size, ...statuses()]).toEqual([1, 'reconnecting', 'reconnecting', 'ended']);
+    const [socket] = node.sockets;
+    node.isUserAtLimit = false;
+    await run(5000);
+    expect([...node.sockets].map((each) => each === socket)).toEqual([true]);
+    expect(statuses()).toEqual(['connected', 'connected', 'ended']);
   });
 
   it('report a denial as an event, unless they are optional', async () => {
