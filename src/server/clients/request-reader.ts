@@ -1,3 +1,4 @@
+import { Command } from '../../requests/commands.ts';
 import { EMPTY_REPLY } from '../../requests/request.ts';
 import { SkippedDataBlock } from '../../requests/skipped-data-block.ts';
 import type { User } from '../access/credentials.ts';
@@ -167,6 +168,12 @@ export class RequestReader {
     return 'reply';
   }
 
+  /** Some clients send `version` or a no-op before they log in. The anonymous user's limit must not keep them out. */
+  #mayPrecedeLogin(): boolean {
+    const { command } = this.protocol.parser;
+    return this.#state === 'anonymous' && (command === Command.reply || command === Command.noop);
+  }
+
   /** Returns false if the connection must be closed after `reply`. */
   #admit(): boolean {
     if (this.user === this.#admittedUser) return true;
@@ -175,6 +182,7 @@ export class RequestReader {
       this.#admittedUser = this.user;
       return true;
     }
+    if (rejection !== 'tooManyConnections' && this.#mayPrecedeLogin() && --this.#loginAttemptsLeft > 0) return true;
     this.reply = this.protocol.encodeStatus(rejection);
     this.#state = 'rejected';
     return false;

@@ -115,7 +115,12 @@ describe("a user's connectionsMax", () => {
   it('applies to anonymous clients without keeping others from logging in', async () => {
     const { port } = await serve({ ...usersWith(1), anonymous: { connectionsMax: 1 } });
     await open(port, 'mn\r\n', 'MN\r\n');
-    expect(await converse(port, 'mn\r\n')).toContain(atLimit(1, 'anonymous'));
+    for (const requests of ['mg a\r\n', 'mn\r\nmg a\r\n', 'mn\r\n'.repeat(100)])
+      expect(await converse(port, requests)).toContain(atLimit(1, 'anonymous'));
+    expect(await converse(port, `version\r\nmn\r\n${textLogin('shop')}`)).toMatch(/^VERSION .*\r\nMN\r\nSTORED/);
+    expect(await converse(port, packet(Opcode.version) + packet(Opcode.noop) + sasl('shop'))).toContain(
+      'Authenticated',
+    );
     await open(port, textLogin('shop'));
     await open(port, sasl('shop'), 'Authenticated');
   });
