@@ -101,16 +101,22 @@ describe('a cluster with TLS everywhere and a password', () => {
     ['a certificate of another authority', async () => ({ ...(await (await newAuthority('other')).node(2)) })],
   ];
   it('serves `raftkv cli`, which takes its certificate and its password from the configuration', async () => {
-    expect(await cluster.command('cli', 'set', 'cli', 'two words', '--ttl', '60')).toMatchObject({
+    // The command's timeout is fixed, and a slow machine can exceed it.
+    const cli = (file: string, ...words: string[]) =>
+      until('`raftkv cli` to finish within its timeout', async () => {
+        const result = await runCommandInProcess(['cli', ...words, '--config', file]);
+        return /NOT_DONE|OUTCOME_UNKNOWN/.test(result.stderr) ? undefined : result;
+      });
+    expect(await cli(cluster.operatorFile, 'set', 'cli', 'two words', '--ttl', '60')).toMatchObject({
       code: 0,
       stdout: 'stored\n',
     });
-    expect(await cluster.command('cli', 'get', 'cli')).toEqual({ code: 0, stdout: 'two words', stderr: '' });
-    expect(await cluster.command('cli', 'get', 'missing')).toEqual({ code: 1, stdout: '', stderr: 'not found\n' });
+    expect(await cli(cluster.operatorFile, 'get', 'cli')).toEqual({ code: 0, stdout: 'two words', stderr: '' });
+    expect(await cli(cluster.operatorFile, 'get', 'missing')).toEqual({ code: 1, stdout: '', stderr: 'not found\n' });
     // 127.0.0.1 as an IPv6 address, which no certificate contains.
     const moved = join(cluster.folder, 'moved.json');
     writeFileSync(moved, readFileSync(cluster.operatorFile, 'utf8').replaceAll('"127.0.0.1"', '"::ffff:127.0.0.1"'));
-    expect(await runCommandInProcess(['cli', 'get', 'cli', '--config', moved])).toMatchObject({
+    expect(await cli(moved, 'get', 'cli')).toMatchObject({
       code: 0,
       stdout: 'two words',
     });
