@@ -37,11 +37,18 @@ const NO_OP = new WriteCommand()
  * Applies the quotas to the requests of one connection.
  *
  * A write that fits reserves its growth. One that seems not to fit waits for a *sync*: a no-op that goes through the
- * log. After it, the local store reflects this node's earlier writes, and all that any node had acknowledged. So:
+ * log. After it, the local store reflects this node's earlier proposals, and every acknowledged write. So:
  *
  * - No write is rejected because this node lags, or because the `delete` before it was still pending.
  * - Only a sync releases reservations. A write's own outcome could not: after a timeout it may still be applied, so a
  *   node that is cut off would hand out the same free space again and again.
+ *
+ * There are two exceptions:
+ *
+ * - After a rejection, a session's pipelined writes are out of order, so a `delete` among them frees nothing for the
+ *   rest. Having the client resend them all instead would take quadratic time when none of them fits.
+ * - A sync also releases what other connections have reserved but not fully proposed: the one write that is being split
+ *   into parts, and at most one item-creating `mg` per connection. The quota can be exceeded by that much.
  */
 export class QuotaCheck {
   /** Whether the last request has reserved anything. */
@@ -53,6 +60,8 @@ export class QuotaCheck {
   /** How many syncs the current request has waited for. */
   #syncCount = 0;
   #receivedBytes = 0;
+  /** How much input had arrived when the last sync started. */
+  #syncedBytes = 0;
 
   constructor(client: QuotaClient, quotas: Quotas, onSynced: () => void) {
     this.#client = client;
@@ -64,9 +73,9 @@ export class QuotaCheck {
     return this.#sync === 'pending';
   }
 
-  /** Pipelined requests share a sync, until more input arrives or one of them may have freed space. */
-  beginPass(receivedBytes: number): void {
-    if (this.#syncCount === 0 && receivedBytes !== this.#receivedBytes) this.#sync = 'none';
+  /** The requests that had arrived when a sync started share it, until one of them may have freed space. */
+  beginRequest(endOffset: number, receivedBytes: number): void {
+    if (endOffset > this.#syncedBytes) this.#sync = 'none';
     this.#receivedBytes = receivedBytes;
   }
 
@@ -129,6 +138,7 @@ export class QuotaCheck {
     const admitted = growths.map(({ quota }) => [quota, quota.admittedBytes] as const);
     this.#sync = 'pending';
     this.#syncCount++;
+    this.#syncedBytes = this.#receivedBytes;
     this.#client.replica.propose(NO_OP, {
       onWriteResult: () => {
         // An unfinished count may not include the applied writes yet.

@@ -187,6 +187,10 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     return this.#consecutiveIdleChecks;
   }
 
+  get requestEndOffset(): number {
+    return this.traffic.receivedBytes - this.#reader.input.length + this.#reader.requestBytes;
+  }
+
   get idleTimeoutMs(): number {
     const { loginMsMax, transactionIdleMsMax, connectionIdleMsMax } = this.#host.limits;
     if (!this.#reader.isLoggedIn) return loginMsMax;

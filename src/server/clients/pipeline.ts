@@ -20,6 +20,8 @@ interface PipelineOwner extends Job {
   readonly activeAtMs: number;
   readonly arrivals: Pick<ArrivalTimes, 'frontMs'>;
   readonly traffic: { readonly receivedBytes: number };
+  /** Where the current request ends, in bytes since the connection was opened. */
+  readonly requestEndOffset: number;
   serveSoon(): void;
 }
 
@@ -72,7 +74,6 @@ export class Pipeline implements SlotOwner {
   /** Called before each pass over the input buffer. */
   beginPass(): void {
     this.#client.pendingReads.beginPass();
-    this.#client.quotaCheck.beginPass(this.#owner.traffic.receivedBytes);
   }
 
   /**
@@ -151,6 +152,7 @@ export class Pipeline implements SlotOwner {
     const isLarge = kind === 'write' && (this.#queue.length + 1) * bytes >= limits.smallWriteBytesMax;
     if (kind !== 'local' && !largeWrites.admitOrEnqueue(this.#owner, isLarge)) return false;
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
+    this.#client.quotaCheck.beginRequest(this.#owner.requestEndOffset, this.#owner.traffic.receivedBytes);
     const verdict = admit(command, request, input, this.#client, this.#host);
     if (verdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);
     if (verdict === 'mustWait') return false;

@@ -156,6 +156,25 @@ describe('a quota', () => {
     expect(await client.rest()).toBe('STORED\r\n');
   });
 
+  it('rejects no write based on a sync that started before the write arrived', async () => {
+    const { port, send, replica, server } = await serve({ 'b:': ITEM_BYTES });
+    await send(set('b:1'));
+    const client = await newClient(port);
+    replica.hold = true;
+    client.send(set('b:2'));
+    await until(() => replica.pendingWrites === 1);
+    const bytesRead = server.counters.bytes_read;
+    client.end(set('b:3'));
+    await until(() => server.counters.bytes_read > bytesRead);
+    // Another node has acknowledged a delete, which this node applies only with its next proposal.
+    vi.spyOn(replica, 'propose').mockImplementationOnce((command, completion) => {
+      replica.propose(commandOf(Op.delete, 'b:1', ''), { onWriteResult() {}, onWriteFailed() {} });
+      replica.propose(command, completion);
+    });
+    replica.release();
+    expect(await client.rest()).toBe(`${exceeded(ITEM_BYTES)}STORED\r\n`);
+  });
+
   it('keeps the space of a write that has timed out, until the node is back', async () => {
     const { send, replica } = await serve({ 'b:': ITEM_BYTES });
     replica.hold = true;
