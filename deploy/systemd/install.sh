@@ -15,7 +15,8 @@ case "$*" in '' | --start | --restart) ;; *) fail 'usage: sh install.sh [--start
 [ -f units ] || fail 'run the copy in a directory under machines/; see docs/guides/production.md'
 [ "$(id -u)" = 0 ] || fail 'run this as root'
 if [ -e /etc/raftkv/cluster.json ] && [ "$(cat /etc/raftkv/bundle-id 2>/dev/null)" != "$(cat etc/bundle-id)" ]; then
-  fail "/etc/raftkv did not come from this operator's directory, so nothing was changed. To reuse the machine, stop its raftkv services, and move /etc/raftkv and /var/lib/raftkv away."
+  fail "/etc/raftkv did not come from this operator's directory, so nothing was changed. Run push.sh from the directory that installed it.
+Only if that cluster is retired: stop its raftkv services, and move /etc/raftkv and /var/lib/raftkv away."
 fi
 
 if [ -f raftkv.tgz ]; then
@@ -35,15 +36,29 @@ for file in etc/* etc/certs/*; do
   install -m 0640 -g raftkv "$file" "$target.new"
   mv "$target.new" "$target"
 done
+# After the archiver has moved away, its certificate is no longer renewed here, but commands would still prefer it.
+[ -f etc/certs/admin.key ] || rm -f /etc/raftkv/certs/admin.key /etc/raftkv/certs/admin.crt
 install -m 0644 ./*.service /etc/systemd/system/
 systemctl daemon-reload
 
+# systemd does not wait for the archiver to read its files. This is less than RestartSec, so an exit is still visible.
+archiver_startup_seconds=2
+
 for unit in $(cat units); do
+  outcome='not running'
   if [ "$*" = --restart ]; then
     systemctl restart "$unit"
+    outcome=restarted
   elif systemctl is-active --quiet "$unit"; then
     systemctl reload "$unit"
+    outcome=reloaded
+  elif [ "$*" = --start ]; then
+    outcome=started
   fi
   [ "$*" != --start ] || systemctl enable --quiet --now "$unit"
-  echo "$unit is $(systemctl is-active "$unit")"
+  case "$unit $outcome" in raftkv-archiver*started)
+    sleep "$archiver_startup_seconds"
+    systemctl is-active --quiet "$unit" || fail "$unit exited after starting; see: journalctl -u $unit" ;;
+  esac
+  echo "$unit: $outcome"
 done

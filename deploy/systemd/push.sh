@@ -32,21 +32,30 @@ done
 cd "$here"
 export RAFTKV_CONFIG=cluster.json
 raftkv bundle >/dev/null
-for host in ${hosts:=$(ls machines)}; do
-  [ -f "machines/$host/units" ] || fail "$host is not in machines/; to add a node, run: raftkv bundle --add $host" 2
+known=$(printf '%s\n' machines/*/units | cut -d/ -f2 | xargs)
+for host in ${hosts:=$known}; do
+  [ -f "machines/$host/units" ] || fail "$host is not one of the hosts ($known); to add a node, run: raftkv bundle --add $host" 2
 done
 
 # A terminal lets sudo prompt for a password.
 if [ -t 0 ]; then terminal=-t; else terminal=-T; fi
 
 # The staging directory holds secrets, so it is private, and is removed even if the installation fails.
-push() {
-  staging=.raftkv-push-$$
-  tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging" || return
-  if [ -n "$package" ]; then
-    ssh "$1" "cat > $staging/raftkv.tgz || { rm -rf $staging; exit 1; }" <"$package" || return
-  fi
+staging=.raftkv-push-$$
+or_clean_up="|| { rm -rf $staging; exit 1; }"
+
+install_on() {
+  tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging $or_clean_up" || return
+  [ -z "$package" ] || ssh "$1" "cat > $staging/raftkv.tgz $or_clean_up" <"$package" || return
   ssh "$terminal" -o LogLevel=error "$1" "trap 'rm -rf $staging' EXIT HUP INT; sudo sh $staging/install.sh $action"
+}
+
+push() {
+  install_on "$1" && return
+  # A failed connection runs none of the cleanups above.
+  ssh -o ConnectTimeout=5 "$1" "rm -rf $staging" 2>/dev/null ||
+    echo "push.sh: if ~/$staging exists on $1, remove it, because it has secrets" >&2
+  return 1
 }
 
 wait_for_cluster() { raftkv status --wait >/dev/null || fail "stopped $1, because the cluster is not ready"; }

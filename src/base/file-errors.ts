@@ -174,7 +174,7 @@ function accessDeniedError({ code, path, cause }: FileErrorDetails, directory: s
   const remedy =
     stats.uid === user
       ? `Check the mode and the attributes of ${blocked} (ls -ld, lsattr), and the rules of SELinux or AppArmor.`
-      : `Run raftkv as user ${stats.uid}, or ${suggestRootCommand(blocked, directory, user)}`;
+      : `Run raftkv as user ${stats.uid} (with sudo), or ${suggestRootCommand(blocked, directory, user)}`;
   return new RaftkvError(
     'FILE_ACCESS_DENIED',
     `${message}; ${ownership}; this process runs as user ${user}`,

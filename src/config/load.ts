@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
 import { closestMatch, isError, RaftkvError } from '../base/errors.ts';
@@ -135,6 +136,9 @@ export function findNode(config: Pick<Config, 'nodes'>, id: number): NodeConfig 
   return config.nodes.find((node) => node.id === id);
 }
 
+/** Where the systemd units keep the file. Other users can see that the directory exists, but not what is in it. */
+const SYSTEM_CONFIG_FILE = '/etc/raftkv/cluster.json';
+
 function readConfigFile(path: string, displayName: string): string {
   try {
     return readTextFile(path);
@@ -144,7 +148,9 @@ function readConfigFile(path: string, displayName: string): string {
       throw new RaftkvError(
         'CONFIG_NOT_FOUND',
         `${displayName} does not exist${displayName === path ? '' : ` (${path})`}`,
-        'Pass the file with --config or RAFTKV_CONFIG, or create one with `raftkv init`.',
+        path !== SYSTEM_CONFIG_FILE && existsSync(dirname(SYSTEM_CONFIG_FILE))
+          ? `Pass the file with --config or RAFTKV_CONFIG. This machine's services use ${SYSTEM_CONFIG_FILE}.`
+          : 'Pass the file with --config or RAFTKV_CONFIG, or create one with `raftkv init`.',
         cause,
       );
     }

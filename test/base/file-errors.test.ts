@@ -148,7 +148,7 @@ describe('a file system error', () => {
       expect(explained).toMatchObject({
         code: 'FILE_ACCESS_DENIED',
         message: `${at('full/a/b')} cannot be accessed (EACCES); ${at('full')} belongs to user ${uid} and has mode 750; this process runs as user ${OTHER_USER}`,
-        remedy: `Run raftkv as user ${uid}, or give user ${OTHER_USER} access to ${at('full')}, or choose another path.`,
+        remedy: `Run raftkv as user ${uid} (with sudo), or give user ${OTHER_USER} access to ${at('full')}, or choose another path.`,
       });
     });
 

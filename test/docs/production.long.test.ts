@@ -63,7 +63,7 @@ function pack(project: string, name: string): void {
 function startApplication(setup: string): () => Promise<Report> {
   const workload = readFileSync(join(import.meta.dirname, 'production-application.js'), 'utf8');
   const file = machines.homePath('app-1', 'main.mjs');
-  writeFileSync(file, `${setup}\n${workload}\nawait runWorkload(store);\n`);
+  writeFileSync(file, `${setup.replace('await store.close();', '')}\n${workload}\nawait runWorkload(store);\n`);
   chmodSync(file, 0o644);
   const child = machines.start('app-1', 'node main.mjs');
   child.stderr.pipe(process.stderr);

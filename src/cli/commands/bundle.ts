@@ -1,5 +1,6 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import * as z from 'zod/mini';
 import { validateConfigObject } from '../../config/load.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import type { Login } from '../admin/admin-client.ts';
@@ -8,17 +9,20 @@ import { FIRST_PORTS, formatConfig, PORT_KINDS, type Ports } from '../files/new-
 import { replaceFile } from '../files/replace-file.ts';
 import {
   CERTS_DIRECTORY,
+  listenHostFor,
+  MANIFEST_FILE,
   nodeOn,
   type OperatorDirectory,
   PERMISSIONS_FILE,
   PRIVATE_FILE_MODE,
   readOperatorDirectory,
+  UNIT_ARCHIVE,
   USERS_FILE,
 } from '../production/operator-directory.ts';
 import { formatLogins, generateLogin, newestLogins } from '../production/passwords.ts';
-import { writeBundles } from '../production/write.ts';
+import { listBundlePaths, writeBundles } from '../production/write.ts';
 import { CERTIFICATE_DAYS_DEFAULT } from '../terminal/options.ts';
-import { print, UsageError } from '../terminal/output.ts';
+import { jsonText, print, UsageError } from '../terminal/output.ts';
 
 /** `raftkv bundle`: makes at most one change to the operator's directory, and regenerates the bundles from it. */
 
@@ -26,13 +30,17 @@ export interface BundleOptions {
   readonly config: string;
   readonly add?: string;
   readonly remove?: string;
+  readonly archiver?: string;
   readonly newPassword?: string;
   readonly dropOldPasswords?: string;
 }
 
 /** @throws UsageError, or any error of `writeBundles` */
 export async function bundleCommand(options: BundleOptions): Promise<void> {
-  const nextSteps = await applyChange(readOperatorDirectory(options.config), options);
+  const operator = readOperatorDirectory(options.config);
+  // Rejects symbolic links before the originals change.
+  listBundlePaths(operator.path);
+  const nextSteps = await applyChange(operator, options);
   print(`Wrote ${writeBundles(options.config).join(', ')}.\n${nextSteps}`);
 }
 
@@ -40,6 +48,7 @@ export async function bundleCommand(options: BundleOptions): Promise<void> {
 async function applyChange(operator: OperatorDirectory, options: BundleOptions): Promise<string> {
   if (options.add !== undefined) return addNode(operator, options.add);
   if (options.remove !== undefined) return removeNode(operator, options.remove);
+  if (options.archiver !== undefined) return moveArchiver(operator, options.archiver);
   if (options.newPassword !== undefined) return addPassword(operator, options.newPassword);
   if (options.dropOldPasswords !== undefined) return dropOldPasswords(operator, options.dropOldPasswords);
   return '';
@@ -73,13 +82,39 @@ function portsOf(node: Ports): Ports {
 
 function removeNode(operator: OperatorDirectory, host: string): string {
   const { config, manifest } = operator;
+  if (host === manifest.archiver)
+    throw new UsageError(`${host} has the archive, so do not erase it; first run: raftkv bundle --archiver NEW_HOST`);
   const nodes = config.nodes.filter((node) => node.host !== host);
   if (nodes.length === config.nodes.length)
     throw new UsageError(`no node is on ${host}; the hosts are ${nodes.map((node) => node.host).join(', ')}`);
   if (nodes.length === 0) throw new UsageError(`${host} has the only node; add another one first`);
   saveNodes(operator, nodes);
-  const note = `${host} still runs the archiver. To move it, see docs/guides/production.md, "Change the cluster".\n`;
-  return `Run ./push.sh, and copy the directories in clients again.\n${host === manifest.archiver ? note : ''}`;
+  return `${host} gets no more pushes, so revoked passwords stay valid there. If \`raftkv member list\`
+still shows it, run \`raftkv member remove\` first.
+Then run ./push.sh, and copy the directories in clients again.
+`;
+}
+
+function moveArchiver(operator: OperatorDirectory, host: string): string {
+  const { path, config, settings, manifest } = operator;
+  const previous = manifest.archiver;
+  if (host === previous) return `${host} already has the archiver.\n`;
+  const archive = z.looseObject({}).parse(settings['archive'] ?? {});
+  // Any other address was chosen by the operator.
+  if (archive['metricsListenHost'] === listenHostFor(previous)) {
+    const moved = { ...archive, metricsListenHost: listenHostFor(host) };
+    saveNodes({ ...operator, settings: { ...settings, archive: moved } }, config.nodes);
+  }
+  replaceFile(join(path, MANIFEST_FILE), jsonText({ ...manifest, archiver: host }), PRIVATE_FILE_MODE);
+  const directory = archive['dir'] ?? UNIT_ARCHIVE.dir;
+  return `The existing backups are still on ${previous}. Move them (skip 2 and 3 if it is lost):
+
+  1. ./push.sh --package TARBALL ${host}
+  2. ssh ${previous} sudo systemctl disable --now raftkv-archiver
+  3. Copy ${directory} from ${previous} to ${host}, owned by the user raftkv.
+  4. ./push.sh --start ${host}
+  5. Copy clients/prometheus again.
+`;
 }
 
 function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly NodeConfig[]): void {

@@ -6,7 +6,7 @@ export function addBundleCommand(program: Command): void {
   const command = withConfigOption(program.command('bundle'))
     .summary("update the machines' and clients' files")
     .description(
-      'Validates a directory created by `raftkv init --production`, and replaces everything in its machines and ' +
+      'Validates a directory created by `raftkv init --production`, and regenerates its machines and ' +
         'clients directories. It contacts no host: ./push.sh does.',
     )
     .examples(`
@@ -15,7 +15,8 @@ export function addBundleCommand(program: Command): void {
     .action(lazyAction(async () => (await import('../commands/bundle.ts')).bundleCommand));
   const changes = [
     new Option('--add <host>', 'add a node to cluster.json, and issue its certificate').argParser(parseHost),
-    new Option('--remove <host>', 'remove a former member from cluster.json').argParser(parseHost),
+    new Option('--remove <host>', 'remove a node from cluster.json; run `member remove` first').argParser(parseHost),
+    new Option('--archiver <host>', 'assign the archiver to another machine').argParser(parseHost),
     new Option('--new-password <user>', 'add a random password for a new or existing user').argParser(parseUser),
     new Option('--drop-old-passwords <user>', "keep only the user's newest password").argParser(parseUser),
   ];

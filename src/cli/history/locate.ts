@@ -29,7 +29,7 @@ export interface ArchiveOptions {
   readonly offline?: boolean;
 }
 
-export const MISSING_ARCHIVE_REMEDY =
+const MISSING_ARCHIVE_REMEDY =
   "Run this command on the archiver's machine, and check that `raftkv archive run` is running. If its log names " +
   'another directory, such as /var/lib/raftkv-archive under systemd, set archive.dir to that or pass --archive.';
 

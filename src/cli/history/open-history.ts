@@ -14,7 +14,6 @@ import {
   chooseFolder,
   describeOtherFolder,
   isFolderOf,
-  MISSING_ARCHIVE_REMEDY,
   readFolders,
   requireArchiveDirectory,
 } from './locate.ts';
@@ -190,7 +189,10 @@ async function readArchive(
   const directory = resolve(config.archive.dir);
   const { folders } = await readFolders(directory, config.cluster, runningId);
   if (folders.length === 0)
-    onNote(`Warning: ${directory} (archive.dir) contains no archive of this cluster. ${MISSING_ARCHIVE_REMEDY}`);
+    onNote(
+      `On this machine, ${directory} (archive.dir) contains no archive of this cluster, so only the nodes' logs are used. ` +
+        "For older changes, run this command on the archiver's machine, or pass --archive.",
+    );
   return { folders, current: folders.findLast((each) => runningId === '' || isFolderOf(each, runningId)) ?? null };
 }
 

@@ -22,6 +22,18 @@ export interface FileTree {
 
 const RULE_FILES = ['raftkv.rules.yml', 'raftkv-archive.rules.yml'];
 
+/** Every path that a bundle can have, in any configuration. Directories end with a slash. */
+const GENERATED_PATHS = [
+  /^machines\/[^/]+\/(install\.sh|units|raftkv(@|-archiver)\.service)?$/,
+  /^machines\/[^/]+\/etc\/(bundle-id|cluster\.json|users\.txt|permissions\.json)?$/,
+  /^machines\/[^/]+\/etc\/certs\/(ca\.crt|(admin|node-\d+)\.(crt|key))?$/,
+  /^clients\/[^/]+\/(ca\.crt|password|client\.pem|options\.mjs|prometheus\.yml|raftkv(-archive)?\.rules\.yml)?$/,
+];
+
+export function isGeneratedPath(path: string): boolean {
+  return GENERATED_PATHS.some((pattern) => pattern.test(path));
+}
+
 export function machineBundles(operator: OperatorDirectory): FileTree {
   const hosts = [...operator.config.nodes.map(({ host }) => host), operator.manifest.archiver];
   return Object.fromEntries(hosts.map((host) => [host, machineBundle(operator, host)]));
@@ -30,10 +42,11 @@ export function machineBundles(operator: OperatorDirectory): FileTree {
 function machineBundle({ path, configFile, config, manifest, logins }: OperatorDirectory, host: string): FileTree {
   const ids = config.nodes.filter((node) => node.host === host).map(({ id }) => id);
   const hasNode = ids.length > 0;
-  const units = [...ids.map((id) => `raftkv@${id}`), ...(host === manifest.archiver ? ['raftkv-archiver'] : [])];
+  const hasArchiver = host === manifest.archiver;
+  const units = [...ids.map((id) => `raftkv@${id}`), ...(hasArchiver ? ['raftkv-archiver'] : [])];
   const unitFiles = units.map((unit) => `${unit.replace(/\d+$/, '')}.service`);
-  // On a node's machine, commands and the archiver present that node's certificate.
-  const identities = hasNode ? ids.map((id) => `node-${id}`) : ['admin'];
+  // Commands can present a node's certificate, but after a rollback to 0.3.0 the archiver needs the operator's.
+  const identities = [...ids.map((id) => `node-${id}`), ...(hasArchiver ? ['admin'] : [])];
   const certificates = ['ca.crt', ...identities.flatMap((name) => [`${name}.crt`, `${name}.key`])];
   return {
     ...readFiles(packageFile('deploy/systemd'), ['install.sh', ...unitFiles]),

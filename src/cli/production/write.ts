@@ -1,34 +1,83 @@
-import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
+import { lstatSync, mkdirSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
+import { RaftkvError } from '../../base/errors.ts';
+import type { NodeConfig } from '../../config/schema.ts';
 import { readNodeTls, readOperatorTls } from '../../config/tls-files.ts';
 import { replaceFile } from '../files/replace-file.ts';
 import { printError } from '../terminal/output.ts';
-import { clientBundles, type FileTree, machineBundles } from './contents.ts';
-import { PRIVATE_DIRECTORY_MODE, PRIVATE_FILE_MODE, readOperatorDirectory } from './operator-directory.ts';
+import { clientBundles, type FileTree, isGeneratedPath, machineBundles } from './contents.ts';
+import {
+  type OperatorDirectory,
+  PRIVATE_DIRECTORY_MODE,
+  PRIVATE_FILE_MODE,
+  readOperatorDirectory,
+} from './operator-directory.ts';
 
 /**
  * Regenerates `machines` and `clients` next to the configuration file, and returns the bundles' relative paths. Writes
  * nothing if a node would reject one of the files.
- * @throws RaftkvError TLS_INVALID, or any error of `readOperatorDirectory`
+ * @throws RaftkvError TLS_INVALID, FILE_IN_THE_WAY, or any error of `readOperatorDirectory`
  */
 export function writeBundles(configFile: string): string[] {
   const operator = readOperatorDirectory(configFile);
   const { path, config, tls, warnings } = operator;
-  for (const { id } of config.nodes) readNodeTls(tls, config, id);
+  for (const node of config.nodes) validateCertificate(operator, node);
   readOperatorTls(tls, config);
   for (const warning of warnings) printError(warning);
-  const groups = Object.entries({ machines: machineBundles(operator), clients: clientBundles(operator) });
-  for (const [group, bundles] of groups) syncDirectory(join(path, group), bundles);
-  return groups.flatMap(([group, bundles]) => Object.keys(bundles).map((name) => join(group, name)));
+  const groups = { machines: machineBundles(operator), clients: clientBundles(operator) };
+  const existing = listBundlePaths(path);
+  const written = new Set(writeTree(path, '', groups));
+  for (const name of existing) if (!written.has(name)) removeObsolete(path, name);
+  return Object.entries(groups).flatMap(([group, bundles]) => Object.keys(bundles).map((name) => join(group, name)));
 }
 
-/** Replaces the files one by one instead of recreating the directory, because an application may be reading them. */
-function syncDirectory(directory: string, tree: FileTree): void {
-  mkdirSync(directory, { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
-  for (const name of readdirSync(directory))
-    if (!Object.hasOwn(tree, name)) rmSync(join(directory, name), { recursive: true });
-  for (const [name, content] of Object.entries(tree)) {
-    if (typeof content === 'string') replaceFile(join(directory, name), content, PRIVATE_FILE_MODE);
-    else syncDirectory(join(directory, name), content);
-  }
+/** Nodes do not check host names, so a cluster with the wrong one looks healthy while clients reject the node. */
+function validateCertificate({ tls, config }: OperatorDirectory, { id, host }: NodeConfig): void {
+  const certificate = new X509Certificate(readNodeTls(tls, config, id).identity.cert);
+  if ((isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined) return;
+  const problem = `the certificate of node ${id} is not valid for its host ${host}, so clients would reject it`;
+  throw new RaftkvError('TLS_INVALID', problem, 'Run `raftkv certs --renew`, and then ./push.sh.');
+}
+
+/**
+ * Lists everything in `machines` and `clients`. A directory ends with a slash, and comes after its contents.
+ * @throws RaftkvError FILE_IN_THE_WAY for a symbolic link, through which unrelated files could be replaced or deleted
+ */
+export function listBundlePaths(root: string): string[] {
+  const list = (name: string): string[] => {
+    const path = join(root, name);
+    const stats = lstatSync(path, { throwIfNoEntry: false });
+    if (stats === undefined) return [];
+    if (stats.isSymbolicLink()) {
+      const remedy = 'Remove the link, and copy the generated files to where you need them.';
+      throw new RaftkvError('FILE_IN_THE_WAY', `${path} is a symbolic link; nothing was written`, remedy);
+    }
+    if (!stats.isDirectory()) return [name];
+    return [...readdirSync(path).flatMap((child) => list(`${name}/${child}`)), `${name}/`];
+  };
+  return ['machines', 'clients'].flatMap(list);
+}
+
+/**
+ * Replaces the files one by one instead of recreating the directory, because an application may be reading them.
+ * Returns the paths, in the format of `listBundlePaths`.
+ */
+function writeTree(root: string, directory: string, tree: FileTree): string[] {
+  mkdirSync(join(root, directory), { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
+  const paths = Object.entries(tree).flatMap(([name, content]) => {
+    if (typeof content !== 'string') return writeTree(root, `${directory}${name}/`, content);
+    replaceFile(join(root, directory, name), content, PRIVATE_FILE_MODE);
+    return `${directory}${name}`;
+  });
+  return [...paths, directory];
+}
+
+function removeObsolete(root: string, name: string): void {
+  const path = join(root, name);
+  if (!isGeneratedPath(name))
+    printError(`Warning: ${name} is not part of a bundle; move it, or it may be distributed.`);
+  else if (!name.endsWith('/')) rmSync(path);
+  else if (readdirSync(path).length === 0) rmdirSync(path);
 }

@@ -1,4 +1,16 @@
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -56,11 +68,13 @@ describe.runIf(platformHas('file modes'))('raftkv init --production', () => {
   it('puts the archiver on the last node by default, and says so', async () => {
     expect((await init('three', '--hosts', 'a,b,c')).stdout).toContain('The archive shares c with a node');
     expect(read('../three/machines/c/units')).toBe('raftkv@3\nraftkv-archiver\n');
+    expect(read('../three/machines/c/etc/certs/admin.key')).toBe(read('../three/certs/admin.key'));
   });
 
   it('overwrites nothing, and writes nothing for invalid hosts', async () => {
     const before = contents();
-    expect((await init('shop', '--hosts', 'x,y,z')).stderr).toContain('FILE_IN_THE_WAY');
+    for (const out of ['shop', 'shop/shop'])
+      expect((await init(out, '--hosts', 'x,y,z')).stderr).toContain('FILE_IN_THE_WAY');
     expect(contents()).toEqual(before);
     for (const args of [[], ['--hosts', 'a,a,b'], ['--hosts', '../a,b'], ['--hosts', 'a', '--archiver', 'me@b']])
       expect((await init('other', ...args)).code).not.toBe(0);
@@ -70,11 +84,46 @@ describe.runIf(platformHas('file modes'))('raftkv init --production', () => {
 
 describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () => {
   it("adds and removes machines, and never reuses a removed node's id", async () => {
-    await bundle('--remove', 'c');
+    expect((await bundle('--remove', 'c')).stdout).toContain('raftkv member remove');
     expect((await bundle('--add', 'd')).stdout).toContain('d is node 4');
     expect(configOf('a').nodes.map(({ id, host }) => `${id} ${host}`)).toEqual(['1 a', '2 b', '4 d']);
     expect(existsSync(pathOf('machines/c'))).toBe(false);
     expect(read('clients/app/options.mjs')).toContain('d:11211');
+  });
+
+  it("removes the archiver's machine only after the archiver has moved", async () => {
+    await bundle('--archiver', 'c');
+    const before = contents();
+    expect(await bundle('--remove', 'c')).toMatchObject({ code: 2, stderr: expect.stringContaining('--archiver') });
+    expect(contents()).toEqual(before);
+    await bundle('--archiver', '192.0.2.1');
+    await bundle('--remove', 'c');
+    expect(readdirSync(pathOf('machines')).sort()).toEqual(['192.0.2.1', 'a', 'b']);
+    expect(configOf('192.0.2.1').archive?.metricsListenHost).toBe('192.0.2.1');
+  });
+
+  it.each(['clients', 'clients/app', 'machines/a/etc'])('changes nothing if %s is a symbolic link', async (name) => {
+    renameSync(pathOf(name), pathOf('target'));
+    writeFileSync(pathOf('target/main.js'), 'mine');
+    symlinkSync(pathOf('target'), pathOf(name));
+    const before = contents();
+    expect((await bundle('--new-password', 'app')).stderr).toContain(`${name} is a symbolic link`);
+    expect(contents()).toEqual(before);
+  });
+
+  it('deletes all of an obsolete bundle, but no other files', async () => {
+    const mine = ['clients/app/main.js', 'machines/c/notes', 'machines/notes'];
+    for (const name of mine) writeFileSync(pathOf(name), 'mine');
+    writeFileSync(pathOf('users.txt'), 'ops:secret\n');
+    expect((await bundle('--remove', 'c')).stderr).toContain('main.js');
+    expect(allFiles().filter((name) => /^(clients|machines\/(c|notes))/.test(name))).toEqual(mine);
+  });
+
+  it('requires a new certificate after a host is renamed', async () => {
+    writeFileSync(pathOf('cluster.json'), read('cluster.json').replace('"c"', '"d"'));
+    expect(await bundle()).toMatchObject({ code: 1, stderr: expect.stringContaining('raftkv certs --renew') });
+    await runCommandInProcess(['certs', '--renew', '--config', pathOf('cluster.json'), '--out', pathOf('certs')]);
+    expect((await bundle()).code).toBe(0);
   });
 
   it("drops only the named user's old passwords, and keeps the operator first", async () => {
@@ -116,5 +165,30 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () 
       expect(read(`machines/a/etc/${name}`)).toBe(original);
       writeFileSync(pathOf(name), original);
     }
+  });
+});
+
+describe.runIf(platformHas('file modes'))('push.sh', { tags: 'long' }, () => {
+  /** The ssh stub runs `fault`, and then its last argument in a local directory. */
+  function push(host: string, fault = '') {
+    const stubs = { raftkv: '', sudo: '', ssh: `for command; do :; done\n${fault}\ncd ../home && sh -c "$command"` };
+    for (const name of ['bin', 'home']) mkdirSync(join(folder, name));
+    for (const [name, script] of Object.entries(stubs))
+      writeFileSync(join(folder, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+    const env = { PATH: `${join(folder, 'bin')}:${process.env['PATH']}` };
+    return spawnSync('sh', [pathOf('push.sh'), host], { env, encoding: 'utf8' });
+  }
+
+  it.each([
+    ['extraction', 'exec <cluster.json'],
+    ['connection', 'case $command in *sudo*) exit 255 ;; esac'],
+  ])('leaves no secrets behind after a failed %s', (_, fault) => {
+    expect(push('a', fault).stderr).toContain('failed on a');
+    expect(readdirSync(join(folder, 'home'))).toEqual([]);
+  });
+
+  it('lists the hosts if one is mistyped', () => {
+    mkdirSync(pathOf('machines/notes'));
+    expect(push('x').stderr).toContain('(a b c vault)');
   });
 });

@@ -34,6 +34,12 @@ it('names a node that blocks the upgrade', () => {
   );
 });
 
+it('reports nothing about a new cluster that is still waiting for a node', () => {
+  expect(
+    describeUpgrade([{ id: 1, version: '0.4.0', role: 'uninitialized', level: 4, access: { users: '0a1b' } }]),
+  ).toBe('');
+});
+
 it('says that sessions are unprotected while a cluster with logins is below the level for authors', () => {
   const at = (users: string | null, ...levels: number[]) =>
     describeUpgrade(levels.map((level, i) => ({ id: i + 1, version: '0.3.0', level, access: { users } })));

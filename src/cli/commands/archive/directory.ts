@@ -14,7 +14,7 @@ interface ChosenDirectory {
 
 /**
  * Uses `--archive`, RAFTKV_ARCHIVE_DIR, `archive.dir` or systemd's state directory, in that order. But an archive in
- * the state directory is never abandoned for an empty `archive.dir`: the unit of 0.3.0 wrote there regardless of the
+ * the state directory is never abandoned for `archive.dir`: the unit of 0.3.0 wrote there regardless of the
  * setting, and the operator's off-site copies depend on it.
  * @throws UsageError if nothing names a directory
  */
@@ -27,10 +27,7 @@ export async function chooseDirectory(
   const inFile = loadConfig({ file: options.config, environment: others }).config.archive?.dir;
   const state = stateDirectoryOf(environment);
   const isExplicit = (options.archive ?? override) !== undefined;
-  const usesState =
-    !isExplicit &&
-    state !== undefined &&
-    (inFile === undefined || ((await hasArchive(state)) && !(await hasArchive(inFile))));
+  const usesState = !isExplicit && state !== undefined && (inFile === undefined || (await hasArchive(state)));
   const directory = usesState ? state : requireArchiveDirectory(config, options.archive);
   if (inFile === undefined || inFile === directory || options.archive !== undefined) return { directory };
   const reason = usesState ? 'the existing archive is there' : 'RAFTKV_ARCHIVE_DIR is set';
@@ -54,7 +51,6 @@ function stateDirectoryOf(environment: NodeJS.ProcessEnv): string | undefined {
   return environment['STATE_DIRECTORY']?.split(':')[0];
 }
 
-/** A directory that the sandbox hides, such as one in /home, counts as empty. */
 async function hasArchive(directory: string): Promise<boolean> {
   return (await listFolders(directory).catch(() => [])).length > 0;
 }

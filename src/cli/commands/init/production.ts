@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { packageFile, readVersion } from '../../../base/package.ts';
 import { shellQuote } from '../../../base/shell.ts';
@@ -95,6 +95,11 @@ function productionSettings(cluster: string, archiver: string) {
 }
 
 function createDirectory(path: string): void {
+  const parent = dirname(resolve(path));
+  if ([MANIFEST_FILE, CONFIG_FILE].every((name) => existsSync(join(parent, name)))) {
+    const remedy = 'To change this cluster, use `raftkv bundle`. Create a new one outside this directory.';
+    throw new RaftkvError('FILE_IN_THE_WAY', `${parent} is an operator's directory; nothing was written`, remedy);
+  }
   if (existsSync(path)) {
     const remedy = 'To change an existing cluster, use `raftkv bundle`. For a new one, choose a directory with --out.';
     throw new RaftkvError('FILE_IN_THE_WAY', `${path} already exists; nothing was written`, remedy);

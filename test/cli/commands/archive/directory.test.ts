@@ -29,13 +29,15 @@ describe.runIf(platformHas('POSIX paths'))('under systemd, the archiver', () => 
     expect(await choose({ keepDays: 30 })).toEqual({ directory: at('state') });
   });
 
-  it('continues an archive in its state directory, with a warning, until that is copied to archive.dir', async () => {
+  it('continues an archive in its state directory, with a warning, until that is moved to archive.dir', async () => {
     createArchive('state');
     expect(await choose({ dir: 'disk' })).toEqual({
       directory: at('state'),
       warning: expect.stringContaining(at('disk')),
     });
     createArchive('disk');
+    expect(await choose({ dir: 'disk' })).toEqual({ directory: at('state'), warning: expect.any(String) });
+    rmSync(at('state'), { recursive: true });
     expect(await choose({ dir: 'disk' })).toEqual({ directory: at('disk') });
   });
 

@@ -55,7 +55,7 @@ it('names the folder with the data after a restart on empty disks', async () => 
 
 it('names a configured archive that is missing, whether or not the cluster is up', async () => {
   rmSync(world.archive, { recursive: true });
-  const stderr = has(`${world.archive} (archive.dir) contains no archive`);
+  const stderr = has(`${world.archive} (archive.dir) contains no archive of this cluster, so only the nodes' logs`);
   expect(await world.exportAt('latest')).toMatchObject({ code: 0, stderr });
   world.isUp = false;
   expect(await world.exportAt('latest')).toMatchObject({ code: 1, stderr });
