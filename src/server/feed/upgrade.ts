@@ -7,7 +7,7 @@ import type { NextLevel } from '../../replica/replica.ts';
 interface UpgradeReport {
   readonly id: number;
   readonly version: string;
-  readonly role?: string;
+  readonly lifecycle?: string;
   /** Version 0.1.0 reports neither this field nor the following ones. */
   readonly build?: string | undefined;
   readonly level?: number | undefined;
@@ -30,7 +30,7 @@ export function describeUpgrade(nodes: readonly UpgradeReport[]): string {
 /** This is not a health problem, because `raftkv status --strict` must succeed between the steps of an upgrade. */
 function describeUnprotectedSessions(nodes: readonly UpgradeReport[]): string {
   // A node without data does not know the cluster level yet.
-  const levels = nodes.filter(({ role }) => role !== 'uninitialized').flatMap(({ level }) => level ?? []);
+  const levels = nodes.filter(({ lifecycle }) => lifecycle !== 'uninitialized').flatMap(({ level }) => level ?? []);
   const hasLogins = nodes.some(({ access }) => typeof access?.users === 'string');
   if (!hasLogins || levels.length === 0 || Math.max(...levels) >= AUTHOR_LEVEL) return '';
   return `below cluster level ${AUTHOR_LEVEL}, client sessions are unprotected (any user can take over another's) and writes have no author`;

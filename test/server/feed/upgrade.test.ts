@@ -36,7 +36,7 @@ it('names a node that blocks the upgrade', () => {
 
 it('reports nothing about a new cluster that is still waiting for a node', () => {
   expect(
-    describeUpgrade([{ id: 1, version: '0.4.0', role: 'uninitialized', level: 4, access: { users: '0a1b' } }]),
+    describeUpgrade([{ id: 1, version: '0.4.0', lifecycle: 'uninitialized', level: 4, access: { users: '0a1b' } }]),
   ).toBe('');
 });
 
