@@ -119,8 +119,9 @@ it('replay to an index gives the digest that the nodes had there, in simulated c
   tags: 'long',
 }, async () => {
   const seeds = Array.from({ length: 200 }, (_, i) => i + 1).filter((seed) => {
-    const { clients, nodeIds, misconfiguration } = planOf(seed);
-    return clients <= 6 && nodeIds.length === 3 && misconfiguration === null;
+    const { clients, nodeIds, misconfiguration, sessionsMax } = planOf(seed);
+    // Some runs shrink the session table, and so evict sessions that a replay with the real table keeps.
+    return clients <= 6 && nodeIds.length === 3 && misconfiguration === null && sessionsMax === null;
   });
   let snapshots = 0;
   let changes = 0;
