@@ -114,7 +114,7 @@ async function saveMoment(file: string, at: number | 'latest', source: HistoryOp
     });
     // Errors are handled in each write's callback.
     process.stdout.on('error', () => {});
-    for await (const chunk of createReadStream(tempFile)) await writeToStdout(chunk);
+    for await (const chunk of createReadStream(tempFile)) await sendChunk(chunk);
     printError(`Sent ${contents}, to standard output (${size}).`);
   } finally {
     unwatch();
@@ -131,7 +131,7 @@ async function saveToOutput(source: BackupSource): Promise<void> {
     async function* teeToStdout(): AsyncGenerator<Buffer> {
       for await (const chunk of chunks) {
         hasWritten = true;
-        await writeToStdout(chunk);
+        await sendChunk(chunk);
         yield chunk;
       }
     }
@@ -150,7 +150,7 @@ async function saveToOutput(source: BackupSource): Promise<void> {
   );
 }
 
-function writeToStdout(bytes: Buffer): Promise<void> {
+function sendChunk(bytes: Buffer): Promise<void> {
   return new Promise((written, reject) => {
     process.stdout.write(bytes, (error) => (error ? reject(outputError(error)) : written()));
   });
