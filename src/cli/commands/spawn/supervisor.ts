@@ -97,7 +97,14 @@ export class Supervisor {
     const { nodeId, clock, logger, fork } = this.#options;
     this.#startedAtMs = clock.monotonicMs();
     this.#reportedState = INITIAL_NODE_STATE;
-    const child = fork();
+    let child: ChildProcess;
+    try {
+      child = fork();
+    } catch (err) {
+      // Node.js emits some errors, but throws others, such as ENOMEM. Neither may take the other nodes down.
+      this.#handleExit(undefined, false, { err }, 'could not be started');
+      return;
+    }
     this.#child = child;
     child.on('message', (message) => this.#handleMessage(message));
     child.on('error', (err) => {
@@ -169,7 +176,7 @@ export class Supervisor {
   }
 
   /** A child process may emit both `error` and `exit`. Only the first is handled. */
-  #handleExit(child: ChildProcess, clean: boolean, exitFields: object, outcome: string): void {
+  #handleExit(child: ChildProcess | undefined, clean: boolean, exitFields: object, outcome: string): void {
     if (child !== this.#child) return;
     const { nodeId, logger, onChange } = this.#options;
     const { isRemoved } = this.#reportedState;
