@@ -12,6 +12,8 @@ import { connect, startCluster } from 'raftkv';
 process.chdir(import.meta.dirname);
 const BIN = 'node_modules/raftkv/bin/raftkv.js';
 const TIMEOUT_MS = 120_000;
+/** Wine rejects a socket write of more than 1,024 buffers with EMSGSIZE. */
+const READS_PER_BATCH = 100;
 /** Only a console can deliver Ctrl-C, so this module raises its event when standard input has data. */
 const CTRL_C_ON_INPUT = "data:text/javascript,process.send||process.stdin.once('data',()=>process.emit('SIGINT'))";
 
@@ -80,11 +82,13 @@ function moreWrites() {
 }
 
 async function checkAcknowledged() {
-  const values = await Promise.all(acknowledged.map((key) => store.get(key)));
-  assert.deepEqual(
-    values,
-    acknowledged.map((key) => `value of ${key}`),
-  );
+  for (let start = 0; start < acknowledged.length; start += READS_PER_BATCH) {
+    const keys = acknowledged.slice(start, start + READS_PER_BATCH);
+    assert.deepEqual(
+      await Promise.all(keys.map((key) => store.get(key))),
+      keys.map((key) => `value of ${key}`),
+    );
+  }
 }
 
 const steps = {
