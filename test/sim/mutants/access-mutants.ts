@@ -66,7 +66,7 @@ export const accessMutants: readonly Mutant[] = [
     file: 'server/clients/request-reader.ts',
     within: 'next',
     find: 'if (requestLogin?.hasAuthenticated)',
-    replace: 'if (requestLogin !== null)',
+    replace: 'if (requestLogin?.failedUser === null)',
     test: PERMISSIONS,
   },
   {
