@@ -124,7 +124,9 @@ export function runCommand(
 ): Promise<CommandResult> {
   const [program = '', ...programArgs] = [...launcher, process.execPath, bin, ...args];
   return new Promise((resolve, reject) => {
-    const child = execFile(program, programArgs, { timeout: COMMAND_MS_MAX }, (error, stdout, stderr) => {
+    // The size of some output, such as a log dump, depends on how many writes this machine has managed.
+    const options = { timeout: COMMAND_MS_MAX, maxBuffer: Number.POSITIVE_INFINITY };
+    const child = execFile(program, programArgs, options, (error, stdout, stderr) => {
       running.delete(child);
       const code = error === null ? 0 : error.code;
       if (typeof code === 'number') resolve({ code, stdout, stderr });
