@@ -60,6 +60,9 @@ export type ErrorCode =
   | 'NODE_ENDED'
   | 'INVARIANT_BROKEN';
 
+/** Which limit caused an error, where its code has several causes. As stable as the codes. */
+export type ErrorReason = 'STORE_FULL' | 'DISK_FULL' | 'CONNECTIONS_FULL';
+
 /** Makes `instanceof` work across copies of the package in one process, such as its ESM and CommonJS builds. */
 const BRAND = Symbol.for('raftkv.RaftkvError');
 
@@ -68,13 +71,16 @@ export class RaftkvError extends Error {
   readonly code: ErrorCode;
   /** What the operator can do about the error; empty if there is nothing to do. */
   readonly remedy: string;
+  /** Absent unless a limit was reached. An error inherits the reason of its cause. */
+  declare readonly reason?: ErrorReason;
 
-  constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown) {
+  constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown, reason = reasonOf(cause)) {
     // Messages quote keys, paths and replies, and applications log them as they are.
     super(printableLines(message ?? ''), cause === undefined ? undefined : { cause });
     this.name = 'RaftkvError';
     this.code = code;
     this.remedy = remedy;
+    if (reason !== undefined) this.reason = reason;
   }
 
   static {
@@ -85,6 +91,10 @@ export class RaftkvError extends Error {
     // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method, and keep the ordinary check
     return this === RaftkvError ? BRAND in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
   }
+}
+
+export function reasonOf(error: unknown): ErrorReason | undefined {
+  return error instanceof RaftkvError ? error.reason : undefined;
 }
 
 /** Also true for an error from another realm: under Jest, Node.js's own errors are not instances of `Error`. */

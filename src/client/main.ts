@@ -8,14 +8,14 @@
  * The modules `coordination/` and `adapters/` are built on `Client`, and on `wrappers.ts` for what that type lacks.
  */
 import { systemClock, systemRandom } from '../base/clock.ts';
-import { type ErrorCode, RaftkvError } from '../base/errors.ts';
+import { type ErrorCode, type ErrorReason, RaftkvError } from '../base/errors.ts';
 import type { ConnectOptions, RaftkvClient } from './api.ts';
 import { createClient } from './client.ts';
 import { parseUrl } from './options.ts';
 
 export type * from './api.ts';
 export { keyPart } from './key-part.ts';
-export { type ErrorCode, RaftkvError };
+export { type ErrorCode, type ErrorReason, RaftkvError };
 
 /**
  * Returns a client, which connects on its first call. The URL has the form
