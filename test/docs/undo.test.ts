@@ -37,7 +37,7 @@ it('docs/guides/undo.md repairs a flush and a bad deployment as shown', async ()
     actual.set(timeOfDay, new Date().toISOString());
     await sleep(5);
   };
-  const follow = async (heading: string) => {
+  const follow = async (heading: string, applyCode = 0) => {
     const section = guide.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
     const examples = [...section.matchAll(/^```console tested\n\$ raftkv (.+)\n([\s\S]*?)^```$/gm)];
     expect(examples.length).toBeGreaterThan(0);
@@ -45,7 +45,7 @@ it('docs/guides/undo.md repairs a flush and a bad deployment as shown', async ()
       const { code, stdout, stderr } = await cluster.command(
         ...command.split(' ').map((word) => actual.get(word) ?? word),
       );
-      expect(code, `${command}\n${stderr}`).toBe(0);
+      expect(code, `${command}\n${stderr}`).toBe(command.includes('--apply') ? applyCode : 0);
       if (expected !== '') expect(shapeOf(stderr + stdout), command).toEqual(shapeOf(expected));
       const [, flushId] = /^(\S+) .* flush_all \(/m.exec(stdout) ?? [];
       if (flushId !== undefined) actual.set('5512.0', flushId);
@@ -58,7 +58,7 @@ it('docs/guides/undo.md repairs a flush and a bad deployment as shown', async ()
   await deploy.request('flush_all\r\n');
   await shop.set('shop:orders:3', 'new');
   await shop.set('shop:stock:42', '0');
-  await follow('Undo a flush_all');
+  await follow('Undo a flush_all', 1);
   await follow('Resolve a conflict');
   await mark('14:10');
   await deploy.set('config:currency', 'undefined');

@@ -11,6 +11,7 @@ export function addUndoCommand(program: Command): void {
     )
     .option('--change <id>', 'select this change, as listed by `raftkv changes`; can be repeated', collect<string>)
     .option('--apply', 'perform the undo instead of previewing it', false)
+    .option('--strict', 'refuse to write outside --prefix, and exit with 1 if conflicts leave anything undone', false)
     .option('--force', 'also restore items that have been written again since', false)
     .option(
       '--split-transactions',
@@ -20,11 +21,12 @@ export function addUndoCommand(program: Command): void {
     .option('--json', 'print the output as JSON, including every key', false)
     .examples(`
   $ raftkv undo --change 5512.0                    preview
-  $ raftkv undo --change 5512.0 --apply
+  $ raftkv undo --change 5512.0 --strict --apply
   $ raftkv undo --user deploy --prefix config: --since 14:02 --until 14:05
 
 --apply prints a command that repeats exactly the same selection, and one that reverts the undo.
-Exits with 1 if --apply was interrupted or had to skip items; conflicts alone do not count as a failure.
+A transaction is undone as a whole, even outside --prefix. In a terminal, --apply asks first.
+Exits with 1 if --apply was refused or interrupted, or had to skip items. Conflicts count only with --strict.
 ${SELECTION_NOTES}`)
     .action(lazyAction(async () => (await import('../commands/undo/undo.ts')).undoCommand));
 }

@@ -19,6 +19,14 @@ export function openLineEditor(options: ReadLineOptions): Interface {
   return editor;
 }
 
+/** Asks a question whose default answer is no. */
+export async function confirm(
+  question: string,
+  ask: (prompt: string) => Promise<string | null> = promptForLine,
+): Promise<boolean> {
+  return /^\s*y(es)?\s*$/i.test((await ask(`${question} [y/N] `)) ?? '');
+}
+
 /** Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. */
 export async function promptForLine(prompt: string, streams = promptStreams()): Promise<string | null> {
   const editor = openLineEditor({ ...streams, prompt });

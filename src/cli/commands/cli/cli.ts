@@ -21,7 +21,7 @@ import {
   rethrowWithRemedy,
   UsageError,
 } from '../../terminal/output.ts';
-import { promptForLine } from '../../terminal/prompt.ts';
+import { confirm, promptForLine } from '../../terminal/prompt.ts';
 import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
 import { listKeys } from './keys.ts';
 import { type Ask, runLines, runShell } from './shell.ts';
@@ -109,7 +109,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
 function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeletion['confirm'] {
   if (yes) return async () => true;
   if (ask === undefined) return null;
-  return async (question) => /^\s*y(es)?\s*$/i.test((await ask(`${question} [y/N] `)) ?? '');
+  return (question) => confirm(question, ask);
 }
 
 /** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */

@@ -17,6 +17,8 @@ export interface UndoReport {
   /** Null for a preview. */
   readonly outcomes: Outcomes | null;
   readonly isAtomic: boolean;
+  /** Whether the plan must not be applied, because it writes outside `--prefix`. */
+  readonly isRefused: boolean;
   /** Null if no change is selected. */
   readonly rerunCommand: string | null;
   /** Null if nothing was sent, or if the writes cannot be told from those of other clients. */
@@ -71,11 +73,11 @@ export function printTextReport(report: UndoReport): void {
   if (plan.expired > 0) lines.push(`Expired by now, so not restored: ${formatCountWithNoun(plan.expired, 'item')}.`);
   if (plan.forced > 0) lines.push(`--force overrides the conflicts of ${formatCountWithNoun(plan.forced, 'item')}.`);
   if (plan.groups.length === 0) {
-    lines.push('Nothing to restore.');
-  } else if (outcomes === null) {
+    lines.push(plan.conflicts.length + plan.skipped.length === 0 ? 'Nothing to restore.' : 'Nothing can be restored.');
+  } else if (outcomes === null && !report.isRefused) {
     if (!report.isAtomic) lines.push('This takes several transactions, so clients may see a partial result meanwhile.');
     lines.push('This was a preview. To undo exactly these changes, run:', `  ${report.rerunCommand}`);
-  } else if (outcomes.size < plan.groups.length) {
+  } else if (outcomes !== null && outcomes.size < plan.groups.length) {
     lines.push('The undo is incomplete. To finish it, run:', `  ${report.rerunCommand}`);
   }
   if (report.revertCommand !== null) lines.push('To revert this undo, run:', `  ${report.revertCommand}`);

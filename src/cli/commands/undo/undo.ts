@@ -1,4 +1,5 @@
 import { onAbort } from '../../../base/abort.ts';
+import { RaftkvError } from '../../../base/errors.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Selection } from '../../../replay/changes.ts';
 import { formatTime } from '../../../replay/times.ts';
@@ -15,13 +16,15 @@ import {
   describeError,
   EXIT_FAILURE,
   EXIT_OK,
+  formatCountWithNoun,
   print,
   printError,
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
-import { describePlan } from './overview.ts';
+import { confirm } from '../../terminal/prompt.ts';
+import { describePlan, writesOutsidePrefix } from './overview.ts';
 import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
 /**
@@ -32,6 +35,7 @@ import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
 export interface UndoOptions extends PlanningOptions {
   readonly apply: boolean;
+  readonly strict: boolean;
   readonly json: boolean;
 }
 
@@ -75,29 +79,53 @@ interface PlannedUndo {
 /** Returns the exit code. */
 async function previewOrApply(undo: PlannedUndo): Promise<number> {
   const { options, selection, plan, itemBytesMax } = undo;
-  const rerun = rerunCommand(options, plan);
+  const outsideCount = writesOutsidePrefix(plan, selection).count;
+  const rerun = rerunCommand(options, plan, options.strict || outsideCount === 0);
   if (!options.json) print(describePlan(plan, selection));
   if (plan.span === null) printWildcardHint(options.prefix);
-  if (options.apply && plan.groups.length > 0) {
+  const isRefused = outsideCount > 0 && !(await mayWriteOutsidePrefix(options, outsideCount));
+  const shouldApply = options.apply && !isRefused;
+  if (shouldApply && plan.groups.length > 0) {
     const note = `To repeat this undo without selecting newer writes, run:\n  ${rerun}`;
     if (options.json) printError(note);
     else print(`${note}\n`);
   }
-  const result = options.apply ? await apply(undo) : null;
+  const result = shouldApply ? await apply(undo) : null;
   (options.json ? printJsonReport : printTextReport)({
     plan,
     selection,
     outcomes: result?.outcomes ?? null,
     isAtomic: isAtomic(plan.groups, itemBytesMax),
+    isRefused,
     rerunCommand: rerun,
     revertCommand: result?.revertCommand ?? null,
   });
   warnOfPendingFlush(plan.flushAtMs, 'To postpone it, send flush_all with a longer delay.');
-  if (result === null) return EXIT_OK;
   // Throwing would exit at once, and cut off a long report in a pipe.
+  if (isRefused) printError(describeError(outsidePrefixError(outsideCount)));
+  if (result === null) return isRefused ? EXIT_FAILURE : EXIT_OK;
   if (result.failure !== null) printError(result.failure);
   const isComplete = result.failure === null && result.outcomes.size === plan.groups.length;
-  return isComplete && plan.skipped.length === 0 ? EXIT_OK : EXIT_FAILURE;
+  const hasConflicts = plan.conflicts.length > 0 || [...result.outcomes.values()].includes('changed');
+  if (options.strict && hasConflicts)
+    printError('raftkv: the undo is incomplete, because other writes conflict with it');
+  return isComplete && plan.skipped.length === 0 && !(options.strict && hasConflicts) ? EXIT_OK : EXIT_FAILURE;
+}
+
+/** A script cannot be asked, and gets only the warning in the overview unless it passes `--strict`. */
+async function mayWriteOutsidePrefix({ strict, apply }: UndoOptions, count: number): Promise<boolean> {
+  if (strict) return false;
+  if (!apply || !process.stdin.isTTY) return true;
+  return confirm(`Also change ${formatCountWithNoun(count, 'item')} outside --prefix?`);
+}
+
+function outsidePrefixError(count: number): RaftkvError {
+  return new RaftkvError(
+    'REQUEST_REFUSED',
+    `this undo would change ${formatCountWithNoun(count, 'item')} outside --prefix; nothing was changed`,
+    'Select only the mistake, with --user or --change. To undo only the part of each transaction that is inside the ' +
+      'prefix, add --split-transactions. To undo the whole transactions, omit --strict, and confirm if asked.',
+  );
 }
 
 interface ApplyResult {

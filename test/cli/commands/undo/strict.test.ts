@@ -1,0 +1,109 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import * as prompt from '../../../../src/cli/terminal/prompt.ts';
+import * as applying from '../../../../src/undo/apply.ts';
+import type { Cluster } from '../../../support/cluster.ts';
+import { runCommandInProcess } from '../../../support/command-in-process.ts';
+import type { MemcachedClient } from '../../../support/memcached-client.ts';
+import { startClusterWithUsers } from './cluster-with-users.ts';
+
+let cluster: Cluster;
+let shop: MemcachedClient;
+let deploy: MemcachedClient;
+beforeAll(async () => {
+  const started = await startClusterWithUsers();
+  cluster = started.cluster;
+  [shop, deploy] = [await started.connectAs('shop'), await started.connectAs('deploy')];
+});
+afterAll(() => cluster?.stop());
+
+let shops = 0;
+
+/** Takes an order in a new shop, and then sets its stock to 0 by mistake. */
+async function mistakeAfterCheckout() {
+  const [stock, order] = [`${++shops}:stock`, `${shops}:order`];
+  await shop.set(stock, '5');
+  await sleep(5);
+  const selection = ['--prefix', stock, '--since', new Date().toISOString()];
+  await sleep(5);
+  await shop.request('begin\r\n');
+  shop.send(`decr ${stock} 1\r\nset ${order} 0 0 4\r\npaid\r\ncommit\r\n`);
+  for (let replies = 0; replies < 3; replies++) await shop.reply();
+  await deploy.set(stock, '0');
+  return {
+    stock,
+    undo: (...args: string[]) => cluster.command('undo', ...selection, ...args),
+    state: async () => [await shop.get(stock), await shop.get(order)],
+  };
+}
+
+const runPrinted = (command: string) => runCommandInProcess(command.split(' ').slice(1));
+
+describe('an undo that reaches outside --prefix', { tags: 'long' }, () => {
+  it('is refused by --strict, until the selection is narrowed', async () => {
+    const { undo, state } = await mistakeAfterCheckout();
+    for (const args of [[], ['--apply'], ['--apply', '--force'], ['--apply', '--json']]) {
+      const { code, stdout, stderr } = await undo('--strict', ...args);
+      expect([code, stderr]).toEqual([1, expect.stringContaining('1 item outside --prefix; nothing was changed')]);
+      expect(stdout).toContain(':order');
+      expect(stdout).not.toMatch(/run:|"applied": true/);
+    }
+    expect(await state()).toEqual(['0', 'paid']);
+    expect(await undo('--strict', '--apply', '--user', 'deploy')).toMatchObject({ code: 0 });
+    expect(await state()).toEqual(['4', 'paid']);
+  });
+
+  it('goes ahead in a script, also from the command that its preview printed', async () => {
+    const { undo, state } = await mistakeAfterCheckout();
+    expect(await runPrinted(JSON.parse((await undo('--json')).stdout).rerunCommand)).toMatchObject({ code: 0 });
+    expect(await state()).toEqual(['5', null]);
+  });
+
+  it.each([
+    ['y', 0, ['5', null]],
+    ['', 1, ['0', 'paid']],
+    [null, 1, ['0', 'paid']],
+  ])('in a terminal, obeys the answer %j', async (answer, code, expected) => {
+    const { undo, state } = await mistakeAfterCheckout();
+    const [{ isTTY }, { confirm }] = [process.stdin, prompt];
+    const asked = vi.spyOn(prompt, 'confirm').mockImplementation((question) => confirm(question, async () => answer));
+    process.stdin.isTTY = true;
+    onTestFinished(() => {
+      process.stdin.isTTY = isTTY;
+      asked.mockRestore();
+    });
+    await undo();
+    expect(await undo('--apply')).toMatchObject({ code });
+    expect(asked.mock.calls).toEqual([['Also change 1 item outside --prefix?']]);
+    expect(await state()).toEqual(expected);
+  });
+});
+
+describe('a conflict', { tags: 'long' }, () => {
+  it('fails the printed commands, but not a command without --strict', async () => {
+    const { stock, undo } = await mistakeAfterCheckout();
+    const { rerunCommand, revertCommand } = JSON.parse((await undo('--user', 'deploy', '--apply', '--json')).stdout);
+    await shop.set(stock, '3');
+    for (const command of [rerunCommand, revertCommand])
+      expect(await runPrinted(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('incomplete') });
+    expect(await undo('--user', 'deploy', '--apply')).toMatchObject({ code: 0 });
+  });
+
+  it('fails the command that `cli delete --prefix` printed', async () => {
+    await shop.set('deleted:1', 'old');
+    const { stdout } = await cluster.command('cli', 'delete', '--prefix', 'deleted:', '--yes', '--json');
+    await shop.set('deleted:1', 'new');
+    expect(await runPrinted(JSON.parse(stdout).undoCommand)).toMatchObject({ code: 1 });
+  });
+
+  it('fails --strict if it arises during the undo', async () => {
+    const { stock, undo } = await mistakeAfterCheckout();
+    const { applyUndo } = applying;
+    vi.spyOn(applying, 'applyUndo').mockImplementationOnce(async (...args) => {
+      await shop.set(stock, '3');
+      return applyUndo(...args);
+    });
+    const { code, stdout } = await undo('--user', 'deploy', '--strict', '--apply');
+    expect([code, stdout]).toEqual([1, expect.stringContaining('writes during the undo')]);
+  });
+});
