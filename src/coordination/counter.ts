@@ -2,12 +2,13 @@
  * A signed counter on top of `incr`, stored in two's complement: -1 is 2^64 - 1.
  *
  * Version 0.1.0 stores counters as `<total> <suffix>`, and uses the suffix to find out whether its writes took effect.
- * Such an item keeps that format, and each addition to it costs a read and a write.
+ * Such an item keeps that format, and each addition to it costs a read and a write. A number with a minus sign, as
+ * imported from Redis, is converted by its first addition.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
 
-/** A counter that can go below 0. */
+/** A counter that can go below 0. It has 64 bits, and wraps around from 2^63 - 1 to -2^63. */
 export interface Counter {
   /**
    * Adds `by`, which defaults to 1 and may be negative, and returns the new total.
@@ -22,24 +23,24 @@ export interface Counter {
 const OVERFLOW_SUFFIX = '-';
 
 export function createCounter(client: Client, key: string): Counter {
+  /** Whether `incr` would keep the item's format. It also accepts a number with a suffix, but discards the suffix. */
   let isNumber = false;
-  const count = async (by: bigint) => BigInt.asIntN(64, await client.incr(key, BigInt.asUintN(64, by)));
 
   return {
     async add(by = 1) {
       if (typeof by === 'number' && !Number.isSafeInteger(by))
         throw new RaftkvError('REQUEST_INVALID', `a counter cannot change by ${by}`);
       const step = BigInt(by);
+      isNumber ||= parseCounterText(key, await client.get(key)).suffix === '';
       if (isNumber && fitsIn64Bits(step)) {
         try {
-          return await count(step);
+          return BigInt.asIntN(64, await client.incr(key, BigInt.asUintN(64, step)));
         } catch (error) {
           if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
         }
       }
-      const total = await addToText(client, key, step);
-      isNumber = total === null;
-      return total ?? count(step);
+      isNumber = false;
+      return parseCounterText(key, await client.update(key, (text) => addToText(key, text, step))).total;
     },
     async total() {
       return parseCounterText(key, await client.get(key)).total;
@@ -47,24 +48,19 @@ export function createCounter(client: Client, key: string): Counter {
   };
 }
 
-/** Returns the new total, or null if the caller should use `incr` because the item is a plain number or missing. */
-function addToText(client: Client, key: string, by: bigint): Promise<bigint | null> {
-  return client.transact(async (transaction) => {
-    const { total, suffix } = parseCounterText(key, await transaction.get(key));
-    if (suffix === null && fitsIn64Bits(by)) return null;
-    transaction.set(key, `${total + by} ${suffix ?? OVERFLOW_SUFFIX}`);
-    return total + by;
-  });
+function addToText(key: string, text: string | null, by: bigint): string {
+  const { total, suffix } = parseCounterText(key, text);
+  if (suffix === '' && fitsIn64Bits(total + by)) return `${BigInt.asUintN(64, total + by)}`;
+  return `${total + by} ${suffix || OVERFLOW_SUFFIX}`;
 }
 
-function parseCounterText(
-  key: string,
-  text: string | null,
-): { readonly total: bigint; readonly suffix: string | null } {
-  const [, digits, suffix = null] = /^(-?\d+)(?: (.*))?$/.exec(text ?? '0') ?? [];
+/** Trailing spaces are not a suffix: the server pads a number that gets shorter. */
+function parseCounterText(key: string, text: string | null): { readonly total: bigint; readonly suffix: string } {
+  const [, digits, suffix = ''] = /^(-?\d+)(?: (.*))?$/.exec(text?.trimEnd() ?? '0') ?? [];
   if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${previewValue(key)} is not a counter`);
   const total = BigInt(digits);
-  return { total: suffix === null ? BigInt.asIntN(64, total) : total, suffix };
+  const isTwosComplement = suffix === '' && total === BigInt.asUintN(64, total);
+  return { total: isTwosComplement ? BigInt.asIntN(64, total) : total, suffix };
 }
 
 function fitsIn64Bits(number: bigint): boolean {

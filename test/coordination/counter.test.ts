@@ -17,6 +17,33 @@ describe('a counter', () => {
     expect(await n.add()).toBe(9n);
   });
 
+  it('keeps its TTL and stays a number when a new handle meets a padded value', async () => {
+    const store = await newLibraryClient();
+    await store.incr('n', 10, { ttlSeconds: 600 });
+    expect(await counter(store, 'n').add(-1)).toBe(9n);
+    expect(await store.get('n')).toBe('9 ');
+    expect(await counter(store, 'n').add(-11)).toBe(-2n);
+    expect((await store.getItem('n'))?.ttlSeconds).toBeGreaterThan(0);
+    expect(await store.incr('n', 3)).toBe(1n);
+  });
+
+  it.each(['-5', '-5 '])('converts %j at its first addition, and keeps its TTL and flags', async (text) => {
+    const store = await newLibraryClient();
+    await store.set('n', text, { ttlSeconds: 600, flags: 3 });
+    const totals = await Promise.all([1, 1, 1].map((by) => counter(store, 'n').add(by)));
+    expect(totals).toEqual([-4n, -3n, -2n]);
+    expect(await store.getItem('n')).toMatchObject({ flags: 3, ttlSeconds: expect.any(Number) });
+    await store.transact(async (transaction) => transaction.sum('n', 6));
+    expect(await counter(store, 'n').total()).toBe(4n);
+  });
+
+  it('wraps around at the ends of the signed 64-bit range', async () => {
+    const n = counter(await newLibraryClient(), 'n');
+    await n.add(2n ** 62n);
+    expect(await n.add(2n ** 62n)).toBe(-(2n ** 63n));
+    expect(await n.add(-1)).toBe(2n ** 63n - 1n);
+  });
+
   it('may outgrow 64 bits', async () => {
     const store = await newLibraryClient();
     const n = counter(store, 'n');
@@ -28,11 +55,12 @@ describe('a counter', () => {
 
   it('stays compatible with applications that use the counter format of the first release', async () => {
     const store = await newLibraryClient();
-    await store.set('n', '7 one:3 other:12');
+    await store.set('n', '7 one:3 other:12', { ttlSeconds: 600 });
     const [one, other] = [counter(store, 'n'), counter(store, 'n')];
     expect(await one.total()).toBe(7n);
     await Promise.all(Array.from({ length: 50 }, (_, i) => (i % 2 === 0 ? one : other).add(-1)));
     expect(await store.get('n')).toBe('-43 one:3 other:12');
+    expect((await store.getItem('n'))?.ttlSeconds).toBeGreaterThan(0);
   });
 
   it('keeps counting after its total has outgrown 64 bits', async () => {
