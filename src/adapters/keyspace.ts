@@ -6,7 +6,7 @@
  * in front of the value, and the item's flags hold its length in bytes. Stored data depends on this format.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
+import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE, toBytes } from '../client/arguments.ts';
 import { DIGEST_SUFFIX, digestSuffixOf, truncateUtf8 } from '../client/key-part.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
@@ -14,7 +14,7 @@ import { clientPrefixOf, listEntries, listKeys, renewItem } from '../client/wrap
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
 }
 
 /** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
@@ -178,7 +178,7 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
       const key = keyOf(name);
       if (!DIGEST_SUFFIX.test(key)) return [key, value, options];
       const header = Buffer.from(toName(name));
-      return [key, Buffer.concat([header, Buffer.from(value)]), { ...options, flags: header.length }];
+      return [key, Buffer.concat([header, toBytes(value)]), { ...options, flags: header.length }];
     },
     decode(key: string, item: Item): readonly [name: string, item: Item] {
       const name = nameInKey(key);

@@ -13,13 +13,13 @@ import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
   /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
-  readonly namespace?: string;
+  readonly namespace?: string | undefined;
   /** Separates the namespace from the key, wherever the store adds or recognizes a namespace. Default: `::`. */
-  readonly keyPrefixSeparator?: string;
+  readonly keyPrefixSeparator?: string | undefined;
   /** Makes `clear()` and `iterator()` of a Keyv without a namespace cover everything under `prefix`. */
-  readonly noNamespaceAffectsAll?: boolean;
+  readonly noNamespaceAffectsAll?: boolean | undefined;
   /** If false, a failed call emits `error` and returns a cache miss or `false` instead of rejecting. Default: true. */
-  readonly throwOnErrors?: boolean;
+  readonly throwOnErrors?: boolean | undefined;
 }
 
 interface Entry {

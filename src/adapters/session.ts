@@ -19,18 +19,20 @@ export interface SessionStoreOptions extends KeyspaceOptions {
    * As a number: the idle timeout, in seconds, of a session whose cookie has no expiration date. Default: one day.
    * As a function: returns the TTL of every session, in seconds, regardless of its cookie.
    */
-  readonly ttl?: number | ((session: SessionData) => number);
+  readonly ttl?: number | ((session: SessionData) => number) | undefined;
   /** The same as a numeric `ttl`. */
-  readonly ttlSeconds?: number;
+  readonly ttlSeconds?: number | undefined;
   /** Store sessions without a TTL, so that they stay until they are destroyed. Implies `disableTouch`. */
-  readonly disableTTL?: boolean;
+  readonly disableTTL?: boolean | undefined;
   /** Do not renew a session on requests that leave it unchanged. */
-  readonly disableTouch?: boolean;
+  readonly disableTouch?: boolean | undefined;
   /** Default: `JSON`. */
-  readonly serializer?: {
-    stringify(session: SessionData): string;
-    parse(text: string): SessionData | Promise<SessionData>;
-  };
+  readonly serializer?:
+    | {
+        stringify(session: SessionData): string;
+        parse(text: string): SessionData | Promise<SessionData>;
+      }
+    | undefined;
 }
 
 type Callback<Result = unknown> = (error: unknown, result?: Result) => void;

@@ -9,17 +9,17 @@ import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.
 /** Pass either `client`, or `url` or `nodes` with any other options of `connect`. */
 export interface UnstorageOptions extends KeyspaceOptions, Partial<ConnectOptions> {
   /** An existing client. The driver does not close it. */
-  readonly client?: Client;
+  readonly client?: Client | undefined;
   /** A connection URL, as for `connect`. */
-  readonly url?: string;
+  readonly url?: string | undefined;
   /** An alternative to `prefix`: `base: 'app'` is the same as `prefix: 'app:'`. */
-  readonly base?: string;
+  readonly base?: string | undefined;
   /** The default TTL in seconds. With 0, or by default, items never expire. */
-  readonly ttl?: number | null;
+  readonly ttl?: number | null | undefined;
   /** Connect right away instead of on the first call. */
-  readonly preConnect?: boolean;
+  readonly preConnect?: boolean | undefined;
   /** Ignored. Nitro passes its whole configuration entry to the driver, including this module name. */
-  readonly driver?: string;
+  readonly driver?: string | undefined;
 }
 
 /**
@@ -31,7 +31,8 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   checkOptions({ base, preConnect }, { base: TEXT_RULE, preConnect: BOOLEAN_RULE });
   if (base && prefix !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'base cannot be combined with prefix', 'Pass only one of them.');
-  if (sharedClient !== undefined) checkOptions(connection, {});
+  if (sharedClient !== undefined)
+    checkOptions(Object.fromEntries(Object.entries(connection).filter(([, value]) => value !== undefined)), {});
   const client = sharedClient ?? openClient(connection);
   const items = openKeyspace(client, prefix ?? prefixOfBase(base || 'unstorage'));
   const watchers = new Set<AbortController>();
@@ -48,7 +49,7 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
     getItem: async (key) => (await items.get(key))?.value.toString() ?? null,
     getItemRaw: async (key) => (await items.get(key))?.value ?? null,
     setItem: store,
-    setItemRaw: async (key, value, set) => store(key, isAnyArrayBuffer(value) ? new Uint8Array(value) : value, set),
+    setItemRaw: async (key, value, set) => store(key, rawBytesOf(value), set),
     removeItem: async (key) => void (await items.delete(key)),
     async getMeta(key) {
       const item = await items.get(key);
@@ -77,6 +78,11 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
       if (sharedClient === undefined) await client.close();
     },
   };
+}
+
+function rawBytesOf(value: string | ArrayBufferLike | ArrayBufferView): string | Uint8Array {
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return isAnyArrayBuffer(value) ? new Uint8Array(value) : value;
 }
 
 function openClient({ url, ...options }: Partial<ConnectOptions> & Pick<UnstorageOptions, 'url'>): Client {

@@ -10,19 +10,19 @@ export interface ClientOptions {
   /** The client addresses of the nodes, such as `10.0.0.1:11211`. */
   readonly nodes: readonly string[];
   /** For nodes with an `authFile`. */
-  readonly user?: string;
-  readonly password?: string;
+  readonly user?: string | undefined;
+  readonly password?: string | undefined;
   /** For nodes with `tls`: `ca`, plus `cert` and `key` if they require a client certificate. */
-  readonly tls?: ConnectionOptions;
+  readonly tls?: ConnectionOptions | undefined;
   /** Prepended to every key and prefix, and removed from the keys that the client returns. */
-  readonly keyPrefix?: string;
+  readonly keyPrefix?: string | undefined;
   /** The time limit of a call, including failovers. Defaults to 15,000. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /**
    * The longest wait for a response before failing over. The client fails over sooner if another node is responding
    * and this one is not. Defaults to 3,000.
    */
-  readonly nodeTimeoutMs?: number;
+  readonly nodeTimeoutMs?: number | undefined;
 }
 
 /** The options that can accompany a connection URL. `user` and `password` override those in the URL. */
@@ -31,18 +31,18 @@ export type UrlOptions = Omit<ClientOptions, 'nodes'>;
 /** Everything that `connect` accepts. `ClientOptions` stays narrower, because applications read its members. */
 export interface ConnectOptions extends Omit<ClientOptions, 'password' | 'tls'> {
   /** A function is called for each login, so that the password can change while the application runs. */
-  readonly password?: string | (() => string | Promise<string>);
+  readonly password?: string | (() => string | Promise<string>) | undefined;
   /** `ca`, plus `cert` and `key` if the nodes require them. A function is called for each new connection. */
-  readonly tls?: ConnectionOptions | (() => ConnectionOptions | Promise<ConnectionOptions>);
+  readonly tls?: ConnectionOptions | (() => ConnectionOptions | Promise<ConnectionOptions>) | undefined;
   /** Whether the client may fail over to members that are not in `nodes`. Defaults to true. */
-  readonly discovery?: boolean;
+  readonly discovery?: boolean | undefined;
 }
 
 export interface WriteOptions {
   /** The item expires after this many seconds. By default, it never expires. */
-  readonly ttlSeconds?: number;
+  readonly ttlSeconds?: number | undefined;
   /** A number from 0 to 2^32 - 1 that is stored with the value. Some memcached clients use it for the value's type. */
-  readonly flags?: number;
+  readonly flags?: number | undefined;
 }
 
 export interface SetOptions extends WriteOptions {
@@ -50,19 +50,19 @@ export interface SetOptions extends WriteOptions {
    * Keeps the exact expiration time of the existing item; a new item never expires. Cannot be combined with
    * `ttlSeconds`. Rejects with `NOT_DONE` until the upgrade of the cluster to 0.3.0 is finished.
    */
-  readonly keepTtl?: boolean;
+  readonly keepTtl?: boolean | undefined;
 }
 
 export interface IncrOptions {
   /** The TTL of the counter if this call creates it. An existing counter keeps its expiration time. */
-  readonly ttlSeconds?: number;
+  readonly ttlSeconds?: number | undefined;
 }
 
 export interface UpdateOptions {
   /** The item expires after this many seconds; 0 removes its TTL. By default, it keeps its expiration time. */
-  readonly ttlSeconds?: number;
+  readonly ttlSeconds?: number | undefined;
   /** By default, the item keeps its flags. */
-  readonly flags?: number;
+  readonly flags?: number | undefined;
 }
 
 export interface Item {
@@ -76,24 +76,24 @@ export interface Item {
 
 export interface DeleteAllOptions {
   /** Allows the prefix `''`, which deletes every item under `keyPrefix`, or without one, in the whole cluster. */
-  readonly allowEmptyPrefix?: boolean;
+  readonly allowEmptyPrefix?: boolean | undefined;
 }
 
 export interface IterateOptions {
   /** Starts after this key. */
-  readonly after?: string;
+  readonly after?: string | undefined;
 }
 
 export interface ListOptions extends IterateOptions {
   /** The maximum number of items, from 1 to 1,000. Defaults to 1,000. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
 }
 
 export interface FollowOptions {
   /** Ends the subscription. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
   /** Follows only the item with exactly this key instead of a prefix. */
-  readonly exact?: boolean;
+  readonly exact?: boolean | undefined;
 }
 
 /**
@@ -174,12 +174,12 @@ export interface TransactionContext extends RaftkvTransaction {
 
 export interface TransactionOptions {
   /** Aborts the transaction, unless its commit has already been sent. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface CloseOptions {
   /** Lets pending calls finish first, for up to `timeoutMs`. New calls are rejected either way. */
-  readonly drain?: boolean;
+  readonly drain?: boolean | undefined;
 }
 
 /** The events of a client, and what their listeners receive. Nodes are identified as `host:port`. */
@@ -190,7 +190,7 @@ export interface ClientEvents {
   readonly failover: { readonly from: string; readonly to: string; readonly reason: string };
   /** The cluster was restored, recovered or recreated under its name. Acknowledged writes and locks may be gone. */
   readonly restore: { readonly node: string; readonly previousClusterId: string; readonly clusterId: string };
-  /** A connection has failed. The client keeps retrying, and the event needs no listener. */
+  /** A connection has failed, or `lead` or `hold` cannot write. The client keeps retrying, and needs no listener. */
   readonly error: RaftkvError;
 }
 

@@ -172,7 +172,7 @@ export function toBytes(value: string | Uint8Array): Uint8Array {
 }
 
 /** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
-export function toJson(value: unknown): string {
+export function toJson(key: string, value: unknown): string {
   const type = Object(value).constructor?.name ?? 'Object';
   let reason = `its type is ${value === undefined ? 'undefined' : type}`;
   try {
@@ -182,7 +182,12 @@ export function toJson(value: unknown): string {
   } catch (error) {
     reason = error instanceof Error ? error.message : String(error);
   }
-  throw invalidRequestError(`the value can't be stored as JSON: ${reason}`);
+  const remedy = 'Convert it first. For a bigint, such as the result of incr, use Number(…) or String(…).';
+  throw new RaftkvError(
+    'REQUEST_INVALID',
+    `the value of ${previewValue(key)} can't be stored as JSON: ${reason}`,
+    remedy,
+  );
 }
 
 /** Returns the signed amount of an `incr`. */

@@ -38,7 +38,7 @@ export class TransactionAttempt {
     get: async (key) => (await this.#getItem(key))?.value.toString() ?? null,
     getJson: async (key) => parseJson(key, (await this.#getItem(key))?.value),
     set: (key, value, options = {}) => this.#set(key, value, options),
-    setJson: (key, value, options = {}) => this.#set(key, toJson(value), options),
+    setJson: (key, value, options = {}) => this.#set(key, toJson(key, value), options),
     add: (key, value, options = {}) => this.#add(key, value, options),
     incr: (key, by = 1, options = {}) => this.#incr(key, by, options),
     sum: (key, by, options = {}) => this.#sum(key, by, options),

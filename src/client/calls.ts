@@ -53,7 +53,7 @@ function describeFailure(error: RaftkvError, call: string): RaftkvError {
   const message = `${call}: ${error.message}`;
   if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
   if (error instanceof TransactionsUnsupported) return new TransactionsUnsupported(message);
-  return new RaftkvError(error.code, message, error.remedy, error.cause);
+  return new RaftkvError(error.code, message, error.remedy, error.cause, error.reason);
 }
 
 /** `tracePromise` publishes the result or the error. Both may contain values, so they bypass it. */

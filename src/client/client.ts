@@ -61,6 +61,7 @@ export function assembleClient(
   markOriginal(client, {
     createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
     followShared: (key, signal) => streams.followShared(key, signal),
+    emitError: observer.onError,
   });
   return { client, base64Items: base64Methods(run, commands) };
 }
@@ -72,7 +73,7 @@ function itemMethods(run: RunCall, commands: Commands) {
     getItem: (key) => run('getItem', key, () => commands.getItem(key)),
     getMany: (keys) => run('getMany', undefined, () => commands.getMany(keys)),
     set: (key, value, options) => run('set', key, () => commands.set(key, value, options)),
-    setJson: (key, value, options) => run('setJson', key, () => commands.set(key, toJson(value), options)),
+    setJson: (key, value, options) => run('setJson', key, () => commands.set(key, toJson(key, value), options)),
     add: (key, value, options) => run('add', key, () => commands.add(key, value, options)),
     cas: (key, value, unique, options) => run('cas', key, () => commands.cas(key, value, unique, options)),
     delete: (key, unique) => run('delete', key, () => commands.delete(key, unique)),

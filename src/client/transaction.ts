@@ -79,7 +79,7 @@ export class Transactions {
     checkOptions(options, UPDATE_OPTION_RULES);
     return this.#enqueueUpdate(key, options, (text) => {
       const result = change(parseJson(key, text));
-      return { result, value: result === null ? null : toBytes(toJson(result)) };
+      return { result, value: result === null ? null : toBytes(toJson(key, result)) };
     });
   }
 

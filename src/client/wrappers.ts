@@ -12,6 +12,7 @@ import { isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 const INTERNALS = Symbol.for('raftkv.ClientInternals');
+const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 
 /** The item of a lock or hold. */
 export interface NewItem {
@@ -28,6 +29,7 @@ interface ClientInternals {
   createItem(key: string, item: NewItem): Promise<string | null>;
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
+  emitError(error: RaftkvError): void;
 }
 
 /** The mark refers to the client itself, so it does not hold for a proxy or for an object that inherits it. */
@@ -35,6 +37,8 @@ export function markOriginal(client: RaftkvClient, internals: ClientInternals): 
   return Object.defineProperties(client, {
     [ORIGINAL_CLIENT]: { value: client, configurable: true },
     [INTERNALS]: { value: internals, configurable: true },
+    // Enumerable, because `{ ...client }` has the client's events.
+    [EMIT_ERROR]: { value: internals.emitError, configurable: true, enumerable: true },
   });
 }
 
@@ -51,6 +55,19 @@ function isOriginal(client: Client): client is RaftkvClient {
 export function closeSignalOf(client: Client): AbortSignal {
   const signal: unknown = Reflect.get(client, 'closeSignal');
   return signal instanceof AbortSignal ? signal : new AbortController().signal;
+}
+
+/**
+ * For work that retries in the background, whose failures no call would report. The returned function takes the error
+ * of each attempt, or null after a success, and emits `error` unless the previous attempt failed with the same code.
+ */
+export function createErrorReporter(client: Client): (error: unknown) => void {
+  let lastCode: string | undefined;
+  return (error) => {
+    const code = error instanceof RaftkvError ? error.code : undefined;
+    if (code !== undefined && code !== lastCode) Reflect.get(client, EMIT_ERROR)?.(error);
+    lastCode = code;
+  };
 }
 
 /** Returns the `keyPrefix`; empty for a wrapper that forwards only methods. */

@@ -4,12 +4,13 @@ import { pause, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import type { Lock } from './lock.ts';
-import { awaitRelease, type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
+import { createErrorReporter } from '../client/wrappers.ts';
+import { awaitRelease, type Lock, type WaitOptions } from './lock.ts';
+import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
 export interface LeadOptions extends WaitOptions {
   /** Identifies this candidate to callers of `currentLeader`, for example by its address. At most 1,024 bytes. */
-  readonly value?: string;
+  readonly value?: string | undefined;
 }
 
 /** One term as the leader. */
@@ -34,15 +35,18 @@ export function runForLeadership(
   options: LeadOptions,
   work: LeaderCallback,
 ): Promise<void> {
-  const { clock, closeSignal } = context;
+  const { client, clock, closeSignal } = context;
+  const report = createErrorReporter(client);
   return withAnySignal([options.signal, closeSignal], async (stopped) => {
     while (!stopped.aborted) {
       let lock: Lock;
       try {
         lock = await waitForLock(context, key, { ...options, signal: stopped });
+        report(null);
       } catch (error) {
         if (stopped.aborted || error instanceof ClientClosed) return;
         if (!(error instanceof RaftkvError && TRANSIENT_CODES.includes(error.code))) throw error;
+        report(error);
         await pause(RETRY_DELAY_MS, stopped, clock);
         continue;
       }

@@ -9,7 +9,7 @@
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { createItem, renewItem } from '../client/wrappers.ts';
+import { createErrorReporter, createItem, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
@@ -46,6 +46,7 @@ class HoldLease {
   readonly #key: string;
   readonly #value: Buffer;
   readonly #ttlSeconds: number;
+  readonly #report: (error: unknown) => void;
   /** The cas unique of this holder's last write; null once the item is known to be someone else's. */
   #lastWrittenCas: string | null = null;
   /** The functions that stop the background work; null while it is not running. */
@@ -59,6 +60,7 @@ class HoldLease {
     this.#key = key;
     this.#value = value;
     this.#ttlSeconds = ttlSeconds;
+    this.#report = createErrorReporter(context.client);
   }
 
   async start(): Promise<void> {
@@ -89,7 +91,10 @@ class HoldLease {
   #renewOnce(): Promise<void> {
     this.#cancelRetry();
     this.#renewalInFlight ??= this.#renew()
-      .catch((error: unknown) => this.#handleRenewalError(error))
+      .then(
+        () => this.#report(null),
+        (error: unknown) => this.#handleRenewalError(error),
+      )
       .finally(() => {
         this.#renewalInFlight = null;
       });
@@ -117,8 +122,9 @@ class HoldLease {
 
   #handleRenewalError(error: unknown): void {
     if (error instanceof ClientClosed) this.#markLost('the client was closed');
-    else if (this.#cleanups !== null)
-      this.#cancelRetry = this.#context.clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
+    if (this.#cleanups === null) return;
+    this.#cancelRetry = this.#context.clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
+    this.#report(error);
   }
 
   #markOverwritten(): void {

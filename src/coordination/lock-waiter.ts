@@ -6,27 +6,18 @@
  * writes again only when its turn has come.
  */
 
-import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
-import type { Clock } from '../base/clock.ts';
+import { unlessAborted, withAnySignal } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
 import { TurnQueue } from '../client/turn-queue.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
-import { WRITE_REFUSED_DISK_FULL } from '../memcached/reply-texts.ts';
 import type { Context } from './context.ts';
-import { type Lock, type LockLease, type LockOptions, type LockRequest, lockOf, takeLease } from './lock.ts';
+import { type Lock, type LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
 import * as tickets from './tickets.ts';
 
-export interface WaitOptions extends LockOptions {
-  /** Aborts the wait. */
-  readonly signal?: AbortSignal;
-}
-
 /** Taking a lock that has become free needs up to two round trips. The rest is a margin. */
 const TICKET_TIMEOUT_ROUND_TRIPS = 4;
-/** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
-const RELEASE_GRACE_MS = 500;
 
 export interface WaitContext extends Context {
   /** Has an entry for each key that the client is waiting for, or holds after waiting. */
@@ -34,11 +25,7 @@ export interface WaitContext extends Context {
 }
 
 /** @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted */
-export async function waitForLock(
-  context: WaitContext,
-  key: string,
-  options: WaitOptions & LockRequest,
-): Promise<Lock> {
+export async function waitForLock(context: WaitContext, key: string, options: LockRequest): Promise<Lock> {
   options.signal?.throwIfAborted();
   // A wrapper may escape keys itself.
   if (typeof key !== 'string' || internalsOf(context.client)) checkKey(key, clientPrefixOf(context.client));
@@ -46,13 +33,6 @@ export async function waitForLock(
   const contender = contenders.get(key) ?? new Contender(context, key, () => contenders.delete(key));
   contenders.set(key, contender);
   return contender.acquire(options);
-}
-
-/** Waits for a release, but only briefly once `signal` is aborted. Never rejects: an unreleased lock expires. */
-export async function awaitRelease(release: Promise<unknown>, signal: AbortSignal, clock: Clock): Promise<void> {
-  const settled = new AbortController();
-  const finished = release.catch(() => {}).then(() => settled.abort());
-  await unlessAborted(finished, signal).catch(() => pause(RELEASE_GRACE_MS, settled.signal, clock));
 }
 
 /** Competes for one lock on behalf of all the calls of one client. */
@@ -81,7 +61,7 @@ class Contender {
     });
   }
 
-  acquire(options: WaitOptions & LockRequest): Promise<Lock> {
+  acquire(options: LockRequest): Promise<Lock> {
     return withAnySignal(
       [options.signal, this.#context.closeSignal, this.#failureController.signal],
       async (signal) => {
@@ -211,29 +191,15 @@ class Contender {
     this.#timeoutRequest = null;
   }
 
-  async #take(request: LockRequest, signal: AbortSignal, unlessExists?: string): Promise<LockLease | null> {
-    signal.throwIfAborted();
-    const taking = takeLease(this.#context, this.#key, request, unlessExists);
-    try {
-      const lease = await unlessAborted(taking, signal);
-      signal.throwIfAborted();
-      return lease;
-    } catch (error) {
-      // After an abort, the write in flight may still take the lock.
-      const released = taking.then((lease) => lease?.release());
-      await awaitRelease(released, signal, this.#context.clock);
-      throw error;
-    }
+  #take(request: LockRequest, signal: AbortSignal, unlessExists?: string): Promise<LockLease | null> {
+    return takeLease(this.#context, this.#key, { ...request, signal }, unlessExists);
   }
 }
 
 /** A caller can wait for a held lock although the store, quota or disk is full, or the queue's key is too long. */
 function ignoreRejectedWrite(error: unknown): null {
   if (!(error instanceof RaftkvError)) throw error;
-  if (
-    ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'REQUEST_INVALID'].includes(error.code) ||
-    error.message.includes(WRITE_REFUSED_DISK_FULL)
-  )
+  if (['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'REQUEST_INVALID'].includes(error.code) || error.reason === 'DISK_FULL')
     return null;
   throw error;
 }

@@ -3,7 +3,8 @@
  * renewed. Its cas unique at creation is the fencing token, because cas uniques increase with every write.
  */
 import { randomUUID } from 'node:crypto';
-import { repeat } from '../base/clock.ts';
+import { pause, unlessAborted } from '../base/abort.ts';
+import { type Clock, repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
@@ -41,14 +42,21 @@ export interface LockOptions {
   readonly ttlSeconds: number;
 }
 
+export interface WaitOptions extends LockOptions {
+  /** Aborts the call. It does not release a lock that the call has returned. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** What to store in a lock's item. */
-export interface LockRequest extends LockOptions {
+export interface LockRequest extends WaitOptions {
   /** Follows the holder's id, after a space. */
-  readonly value?: string;
+  readonly value?: string | undefined;
 }
 
 /** The holder gives up after this fraction of the TTL, to allow for clock drift between it and the nodes. */
 const SAFE_TTL_FRACTION = 0.9;
+/** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
+const RELEASE_GRACE_MS = 500;
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
 /** Implements `tryLock`. */
@@ -65,6 +73,38 @@ export async function takeLock(context: Context, key: string, request: LockReque
 
 /** Returns null if someone else holds the lock. See `createItem` for `unlessExists`. */
 export async function takeLease(
+  context: Context,
+  key: string,
+  request: LockRequest,
+  unlessExists?: string,
+): Promise<LockLease | null> {
+  const { signal } = request;
+  signal?.throwIfAborted();
+  const taking = createLease(context, key, request, unlessExists);
+  try {
+    const lease = await unlessAborted(taking, signal);
+    signal?.throwIfAborted();
+    return lease;
+  } catch (error) {
+    // After an abort, the write in flight may still take the lock.
+    const released = taking.then((lease) => lease?.release());
+    await awaitRelease(released, signal, context.clock);
+    throw error;
+  }
+}
+
+/** Waits for a release, but only briefly once `signal` is aborted. Never rejects: an unreleased lock expires. */
+export async function awaitRelease(
+  release: Promise<unknown>,
+  signal: AbortSignal | undefined,
+  clock: Clock,
+): Promise<void> {
+  const settled = new AbortController();
+  const finished = release.catch(() => {}).then(() => settled.abort());
+  await unlessAborted(finished, signal).catch(() => pause(RELEASE_GRACE_MS, settled.signal, clock));
+}
+
+async function createLease(
   context: Context,
   key: string,
   { ttlSeconds, value: label }: LockRequest,

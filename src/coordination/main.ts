@@ -20,8 +20,8 @@ import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
-import { type Lock, type LockOptions, takeLock } from './lock.ts';
-import { type WaitContext, type WaitOptions, waitForLock } from './lock-waiter.ts';
+import { type Lock, type LockOptions, takeLock, type WaitOptions } from './lock.ts';
+import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
 export type { Counter, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
@@ -48,7 +48,7 @@ function contextOf(client: Client): WaitContext {
 }
 
 /** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
-export async function tryLock(client: Client, key: string, options: LockOptions): Promise<Lock | null> {
+export async function tryLock(client: Client, key: string, options: WaitOptions): Promise<Lock | null> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   return takeLock(contextOf(client), key, options);

@@ -167,3 +167,14 @@ it('connects to a url, before the first call with preConnect', async () => {
   await storage.setItem('a', 'x');
   expect(await storage.getItem('a')).toBe('x');
 });
+
+it.each([10, 300])('stores the bytes of any typed array under a key of %d characters', async (length) => {
+  const { storage } = await newStorage();
+  const key = 'k'.repeat(length);
+  const numbers = new Float32Array([0, 1.5, 300]).subarray(1);
+  for (const view of [numbers, new DataView(numbers.buffer, 4)]) {
+    await storage.setItemRaw(key, view);
+    expect(await storage.getItemRaw(key)).toEqual(Buffer.from(numbers.buffer, 4));
+  }
+  await expect(storage.setItemRaw(key, [1.5, 300])).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+});

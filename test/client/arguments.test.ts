@@ -1,5 +1,7 @@
 import { inspect } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { sessionStore } from '../../src/adapters/session.ts';
+import raftkvDriver from '../../src/adapters/unstorage.ts';
 import type {
   ClientOptions,
   FollowOptions,
@@ -10,10 +12,10 @@ import type {
   WriteOptions,
 } from '../../src/client/api.ts';
 import type { LockOptions } from '../../src/coordination/lock.ts';
-import type { WaitOptions } from '../../src/coordination/lock-waiter.ts';
+import type { WaitOptions } from '../../src/coordination/main.ts';
 import * as library from '../../src/library/main.ts';
 import type { ClusterOptions, NodeOptions } from '../../src/library/types.ts';
-import { serveStore } from '../support/client-port.ts';
+import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 
 /**
@@ -236,4 +238,36 @@ describe('invalid arguments', () => {
       'options must be an object such as { ttlSeconds: … }, not 60',
     );
   });
+});
+
+it('names the key and the conversion if a value for JSON has a bigint', async () => {
+  const store = await newLibraryClient();
+  const saving = store.transact(async (transaction) =>
+    transaction.setJson('order:1', { n: await transaction.incr('n') }),
+  );
+  await expect(saving).rejects.toMatchObject({
+    code: 'REQUEST_INVALID',
+    message: expect.stringContaining('"order:1"'),
+    remedy: expect.stringContaining('Number('),
+  });
+});
+
+// The type checker runs with `exactOptionalPropertyTypes`.
+it('accepts undefined for optional settings', async () => {
+  const none = undefined;
+  const { port } = await serveStore();
+  const store = library.connect({
+    nodes: [`127.0.0.1:${port}`],
+    user: none,
+    password: none,
+    tls: none,
+    timeoutMs: none,
+  });
+  onTestFinished(() => store.close());
+  await store.set('a', '1', { ttlSeconds: none, flags: none, keepTtl: none });
+  await store.transact(async (transaction) => transaction.sum('a', 1, { ttlSeconds: none }), { signal: none });
+  expect((await store.list('a', { after: none, limit: none })).get('a')?.value.toString()).toBe('2');
+  await (await library.lock(store, 'job', { ttlSeconds: 10, signal: none })).release();
+  expect(await raftkvDriver({ client: store, url: none, password: none, ttl: none }).getKeys('', {})).toEqual([]);
+  expect(await sessionStore(store, { ttl: none, prefix: none }).length()).toBe(0);
 });

@@ -208,3 +208,27 @@ describe('when a permission is revoked', () => {
     expect(error).toMatchObject({ code: 'OUTCOME_UNKNOWN', message: expect.not.stringContaining('no answer within') });
   });
 });
+
+it('`lead` and `hold` emit `error` once while a quota keeps them from writing, and continue afterward', async () => {
+  const credentials = credentialsOf(USERS);
+  const setQuota = (bytesMax: number) =>
+    credentials.replace(loginsOf(USERS), {
+      ...permissionsOf(USERS),
+      quotas: new Map([['', { bytesMax, enforce: true }]]),
+    });
+  const { port } = await serveStore({}, undefined, { credentials });
+  const store = connect({ nodes: [`127.0.0.1:${port}`], user: 'ops', password: passwordOf('ops') });
+  onTestFinished(() => store.close());
+  const errors: string[] = [];
+  store.on('error', ({ code, message }) => errors.push(`${code} ${/"(\w+)"/.exec(message)?.[1]}`));
+  await hold(store, 'worker', 'up', TTL);
+
+  setQuota(1);
+  await store.delete('worker');
+  const leading = lead({ ...store }, 'leader', TTL, async () => {});
+  await vi.waitFor(() => expect(errors).toHaveLength(2), 60_000);
+  setQuota(10_000);
+  await leading;
+  await vi.waitFor(async () => expect(await store.get('worker')).toBe('up'), 60_000);
+  expect(errors.sort()).toEqual(['QUOTA_EXCEEDED leader', 'QUOTA_EXCEEDED worker']);
+});

@@ -219,3 +219,15 @@ describe('a lock', () => {
     await expect(tryLock(store, 'job', { ttlSeconds: 0 })).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
   });
 });
+
+it('`tryLock` rejects with the reason of its signal, and leaves the lock free', async () => {
+  const store = await newLibraryClient();
+  await expect(tryLock(store, 'job', { ...TTL, signal: AbortSignal.abort('early') })).rejects.toBe('early');
+  expect(await store.get('job')).toBeNull();
+
+  const controller = new AbortController();
+  const taking = tryLock(store, 'job', { ...TTL, signal: controller.signal });
+  controller.abort('late');
+  await expect(taking).rejects.toBe('late');
+  await vi.waitFor(async () => expect(await store.get('job')).toBeNull(), 60_000);
+});

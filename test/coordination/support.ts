@@ -19,7 +19,7 @@ function contextOf(client: Client, clock: Clock): waiters.WaitContext {
 export const takeLock = (client: Client, key: string, request: locks.LockRequest, clock: Clock) =>
   locks.takeLock(contextOf(client, clock), key, request);
 
-export const waitForLock = (client: Client, key: string, options: waiters.WaitOptions, clock: Clock) =>
+export const waitForLock = (client: Client, key: string, options: locks.WaitOptions, clock: Clock) =>
   waiters.waitForLock(contextOf(client, clock), key, options);
 
 export const holdItem = (client: Client, key: string, value: string, options: locks.LockOptions, clock: Clock) =>
