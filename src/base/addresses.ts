@@ -3,6 +3,7 @@ import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { lookupHost } from './names.ts';
+import { canonicalHost } from './node-names.ts';
 
 /** Formats and validates network addresses, checks the origin of HTTP requests, and binds listening ports. */
 
@@ -23,6 +24,44 @@ export function isHost(text: string): boolean {
     text.length <= HOST_LENGTH_MAX &&
     (isIP(text) !== 0 || (HOST_NAME_PATTERN.test(text) && !DIGITS_AND_DOTS_PATTERN.test(text)))
   );
+}
+
+/**
+ * Removes padding, the brackets of an IPv6 address and the final dot of a name. The case is kept, because it is part of
+ * stored member addresses and of directory names. Text that is not a host is returned as it is.
+ */
+export function normalizeHost(text: string): string {
+  const host = text.trim().replace(/^\[(.*:.*)\]$|\.$/, '$1');
+  return isHost(host) ? host : text;
+}
+
+/** Says what `text`, which is not a host, must be instead. */
+export function describeHostRule(text: string): string {
+  const rule = 'a host name or an IP address';
+  if (text.includes('://')) return `${rule} rather than a URL`;
+  if (text.includes('@')) return `${rule} without a user (set the SSH user in ~/.ssh/config)`;
+  return /^([^:]+|\[.*\]):\d+$/.test(text) ? `${rule} without a port` : rule;
+}
+
+function comparableHost(host: string): string {
+  // A URL has the shortest form of an IPv6 address.
+  const url = `http://[${host}]`;
+  return URL.canParse(url) ? new URL(url).hostname.slice(1, -1) : canonicalHost(host);
+}
+
+/** Whether two hosts differ at most in spelling. */
+export function isSameHost(first: string, second: string): boolean {
+  return comparableHost(first) === comparableHost(second);
+}
+
+/** Also true for a short and a full name, such as `db-1` and `db-1.example.com`, which only DNS could tell apart. */
+export function mayBeSameHost(first: string, second: string): boolean {
+  const [a, b] = [`${comparableHost(first)}.`, `${comparableHost(second)}.`];
+  return a.startsWith(b) || b.startsWith(a);
+}
+
+export function isLoopback(host: string): boolean {
+  return /^(127(\.\d+){3}|::1)$/.test(comparableHost(host));
 }
 
 /**

@@ -1,5 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
+import { unquote } from '../base/user-input.ts';
 import { PASSWORD_BYTES_MAX, USER_BYTES_MAX } from '../memcached/login.ts';
 import { filePermissionWarnings } from './problems.ts';
 import { readTextFile } from './text-files.ts';
@@ -40,6 +41,8 @@ export function readAuthFile(path: string): AuthFile {
       warnings.push(
         `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which counts as part of the password`,
       );
+    else if ([user, password, line].some((text) => unquote(text) !== text))
+      warnings.push(`authFile: line ${i + 1} of ${path} has quotes or padding, which count as part of the login`);
     if (COMMENT_MARKER.test(user))
       warnings.push(
         `authFile: line ${i + 1} of ${path} looks like a comment, but is a working login; to disable a user, delete the line`,

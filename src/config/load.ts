@@ -3,6 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
 import { closestMatch, isError, RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
+import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { locateValues, parseJson } from './json.ts';
 import {
@@ -26,7 +27,7 @@ import { readTextFile } from './text-files.ts';
  */
 
 export interface Flags {
-  /** Relative to the working directory. */
+  /** Relative to the working directory, and already normalized. */
   readonly dataDir?: string | undefined;
   readonly logLevel?: string | undefined;
 }
@@ -70,12 +71,10 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   if (flags.dataDir !== undefined) override(['dataDir'], flags.dataDir, '--data-dir');
   if (flags.logLevel !== undefined) override(['logLevel'], flags.logLevel, '--log-level');
 
-  // Paths in the file are relative to the file. Paths from variables and flags are relative to the working directory.
-  const resolvePath = (field: string, value: string) =>
-    resolve(origins.has(field) ? process.cwd() : dirname(path), value);
-  const config = checkConfig(raw, file, origins, resolvePath);
+  const checked = checkConfig(raw, file, origins, dirname(path));
+  const config = Object.freeze({ ...checked.config, file: path });
   const usageWarnings = fromEnvironment.warnings;
-  const warnings = [...usageWarnings, ...duplicateWarnings(text, file), ...crossFieldWarnings(config)];
+  const warnings = [...usageWarnings, ...duplicateWarnings(text, file), ...checked.warnings];
   return { config, file: path, warnings, usageWarnings };
 }
 
@@ -95,26 +94,44 @@ function duplicateWarnings(text: string, file: string): string[] {
 export function validateConfigObject(
   settings: ClusterConfig | Pick<Config, 'cluster' | 'nodes'>,
 ): Pick<LoadedConfig, 'config' | 'warnings'> {
-  const config = checkConfig(settings, 'the given configuration', new Map(), (_, value) => resolve(value));
-  return { config, warnings: crossFieldWarnings(config) };
+  return checkConfig(settings, 'the given configuration', new Map(), '.');
 }
 
+/** Paths are relative to `directory`, except those from variables and flags: they use the working directory. */
 function checkConfig(
   raw: unknown,
   displayName: string,
   origins: ReadonlyMap<string, string>,
-  resolvePath: (field: string, value: string) => string,
-): Config {
+  directory: string,
+): Pick<LoadedConfig, 'config' | 'warnings'> {
   const throwIfAny = (problems: readonly Problem[]) => {
     if (problems.length > 0) throw invalidConfigError(displayName, problems, origins);
   };
   throwIfAny(schemaProblems(raw));
   const parsed = configSchema.parse(raw);
   throwIfAny(crossFieldProblems(parsed));
-  return deepFreeze(withAbsolutePaths(parsed, resolvePath));
+  const warnings: string[] = [];
+  const resolvePath = (field: string, value: string) => {
+    const source = origins.get(field) ?? field;
+    if (source.startsWith('--')) return resolve(value);
+    const isVariable = origins.has(field);
+    const base = isVariable ? '.' : directory;
+    const exists = (path: string) =>
+      parsed.nodes.some(({ id }) => existsSync(resolve(base, path.replaceAll('{id}', `${id}`))));
+    return resolve(base, normalizePath(value, { source, isVariable, exists, warn: (text) => warnings.push(text) }));
+  };
+  const config = deepFreeze(withAbsolutePaths(parsed, resolvePath));
+  return { config, warnings: [...warnings, ...crossFieldWarnings(config)] };
 }
 
 const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
+const PATH_FIELDS = [
+  'dataDir',
+  'authFile',
+  'permissionsFile',
+  'archive.dir',
+  ...TLS_PATHS.map((name) => `tls.${name}`),
+];
 
 type ParsedConfig = ReturnType<typeof configSchema.parse>;
 
@@ -238,7 +255,10 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
       warnings.push(`environment: ${name} is unknown and has no effect${suggestVariableName(name)}`);
       continue;
     }
-    settings.push({ name, path: variable.path, value: variable.parse(value) });
+    const text = unquote(value);
+    // `normalizePath` needs a path as it was written. A blank one is left for the schema to reject.
+    const isPath = PATH_FIELDS.includes(formatPath(variable.path)) && text !== '';
+    settings.push({ name, path: variable.path, value: isPath ? value : variable.parse(text) });
   }
   return { settings, warnings };
 }

@@ -1,7 +1,8 @@
 import * as z from 'zod/mini';
-import { didYouMean, RaftkvError } from '../base/errors.ts';
+import { closestMatch, didYouMean, RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { printable } from '../base/printable.ts';
+import { unquote } from '../base/user-input.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { locateValues, parseJson } from './json.ts';
 import { formatPath, listProblems, type Problem, validateAgainstSchema } from './problems.ts';
@@ -23,6 +24,9 @@ const QUOTAS_MAX = 1000;
 const MISPLACED_VALUES_MAX = 1_000;
 /** For each kind of mistake. Suggesting names is slow, and more would flood the log. */
 const WARNINGS_MAX = 20;
+
+/** Comparing more of a prefix, or more grants than `QUOTAS_MAX`, would stall a node that is reloading the file. */
+const COMPARED_CHARACTERS_MAX = 32;
 
 const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
 const USER_RULE = 'must be an object with read, write, flush or admin';
@@ -134,7 +138,11 @@ export function readPermissionsFile(
   const logins = credentials.map(({ user }) => Buffer.from(user, 'latin1').toString());
   const quotas = new Map(Object.entries(parsed.quotas));
   throwIfAny([...loginProblems(users, logins, tls?.admin === 'mutual'), ...quotaProblems(quotas)]);
-  const warnings = [...likelyMistakes(users, logins), ...likelyQuotaMistakes(quotas, limits.storeBytesMax)];
+  const warnings = [
+    ...likelyMistakes(users, logins),
+    ...likelyQuotaMistakes(quotas, limits.storeBytesMax),
+    ...misspelledQuotas([...quotas.keys()], users),
+  ];
   return {
     permissions: { enforce: parsed.enforce, users, quotas },
     warnings: warnings.map((warning) => printable(`permissionsFile: ${warning}`)),
@@ -200,8 +208,8 @@ function loginProblems(
 function likelyMistakes(users: ReadonlyMap<string, UserEntry>, logins: readonly string[]): string[] {
   const unlisted = [...new Set(logins)].filter((name) => !users.has(name));
   const unknown = [...users.keys()].filter((name) => name !== ANONYMOUS && !logins.includes(name));
-  const patterns = [...users].flatMap(([name, { read, write }]) =>
-    [...read, ...write].filter((prefix) => prefix.endsWith('*')).map((prefix) => ({ name, prefix })),
+  const grants = [...users].flatMap(([name, { read, write }]) =>
+    [...read, ...write].map((prefix) => ({ name, prefix })),
   );
   return [
     ...describeFirst(unlisted, (name) => `user ${name} of authFile is not listed, and so has no permissions`),
@@ -210,8 +218,12 @@ function likelyMistakes(users: ReadonlyMap<string, UserEntry>, logins: readonly 
       (name) => `user ${name} is not in authFile, and so cannot log in${didYouMean(name, unlisted)}`,
     ),
     ...describeFirst(
-      patterns,
+      grants.filter(({ prefix }) => prefix.endsWith('*')),
       ({ name, prefix }) => `the * in prefix "${prefix}" of user ${name} is not a wildcard; remove it`,
+    ),
+    ...describeFirst(
+      grants.filter(({ prefix }) => unquote(prefix) !== prefix || prefix.includes(', ')),
+      ({ name, prefix }) => `prefix "${prefix}" of user ${name} is one prefix, including its spaces and quotes`,
     ),
   ];
 }
@@ -240,4 +252,24 @@ function likelyQuotaMistakes(quotas: ReadonlyMap<string, QuotaEntry>, storeBytes
     );
   }
   return warnings;
+}
+
+/** Finds quotas that match no grant, but nearly do. Grants of all keys say nothing about the prefixes in use. */
+function misspelledQuotas(quotas: readonly string[], users: ReadonlyMap<string, UserEntry>): string[] {
+  const grants = [...new Set([...users.values()].flatMap(({ read, write }) => [...write, ...read]))].filter(Boolean);
+  if (grants.length > QUOTAS_MAX) return [];
+  const overlap = (a: string, b: string) => a.startsWith(b) || b.startsWith(a);
+  const simplify = (prefix: string) => unquote(prefix).toLowerCase().slice(0, COMPARED_CHARACTERS_MAX);
+  const simplified = new Map(grants.map((grant) => [simplify(grant), grant]));
+  // `team2:` is not a typo of `team1:` if that has a quota too.
+  const unlimited = grants.filter((grant) => !quotas.includes(grant)).map(simplify);
+  const isMatched = (quota: string) =>
+    quota.trim() === quota ? grants.some((grant) => overlap(quota, grant)) : grants.includes(quota);
+  const unmatched = quotas.filter((quota) => !quota.endsWith('*') && !isMatched(quota));
+  return unmatched.slice(0, WARNINGS_MAX).flatMap((quota) => {
+    const text = simplify(quota);
+    const similar = [...simplified.keys()].find((grant) => overlap(text, grant)) ?? closestMatch(text, unlimited);
+    if (similar === undefined) return [];
+    return `quota "${quota}" does not limit the keys of the grant "${simplified.get(similar)}"; check its spelling, case and spaces`;
+  });
 }

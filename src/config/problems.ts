@@ -1,9 +1,12 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import * as z from 'zod/mini';
+import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
 import { didYouMean, previewValue } from '../base/errors.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
+import { isSamePath } from '../base/user-input.ts';
 import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
 
 /** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */
@@ -114,7 +117,7 @@ export function crossFieldWarnings(config: Config): string[] {
       `nodes: ${count} nodes survive ${failures}, the same as ${count - 1}; an odd number is better: ${count - 1} or ${count + 1}`,
     );
   }
-  warnings.push(...securityWarnings(config));
+  warnings.push(...hostWarnings(config.nodes), ...directoryWarnings(config), ...securityWarnings(config));
   // Even a single node listens on its peer port.
   if (config.permissionsFile !== undefined && (config.tls?.peers ?? 'plain') === 'plain') {
     warnings.push(
@@ -131,8 +134,24 @@ export function crossFieldWarnings(config: Config): string[] {
   return warnings;
 }
 
-function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || host.startsWith('127.');
+function directoryWarnings({ dataDir, archive }: Config): string[] {
+  const warnings: string[] = [];
+  if (existsSync(join(dataDir, 'meta')))
+    warnings.push(`dataDir: ${dataDir} has one node's files, which are ignored; dataDir must be the parent of node-N`);
+  if (archive?.dir !== undefined && isSamePath(archive.dir, dataDir))
+    warnings.push(`archive.dir: ${archive.dir} is also dataDir, so deleting the data would delete its backup`);
+  return warnings;
+}
+
+function hostWarnings(nodes: Config['nodes']): string[] {
+  const remote = nodes.find(({ host }) => !isLoopback(host));
+  return nodes.flatMap(({ host, peerPort }, i) => {
+    if (remote !== undefined && isLoopback(host))
+      return `nodes[${i}].host: ${host} is a loopback address, which the node on ${remote.host} cannot reach from another machine`;
+    const twin = nodes.slice(0, i).find((other) => other.peerPort === peerPort && mayBeSameHost(other.host, host));
+    if (twin === undefined) return [];
+    return `nodes[${i}].host: ${host} and ${twin.host} look like one machine, but their nodes use the same ports`;
+  });
 }
 
 /**

@@ -1,5 +1,5 @@
 import * as z from 'zod/mini';
-import { isHost, isWildcard } from '../base/addresses.ts';
+import { describeHostRule, isHost, isWildcard, normalizeHost } from '../base/addresses.ts';
 import { LOG_LEVELS } from '../base/logger.ts';
 import { NODE_ID_MAX } from '../base/node-names.ts';
 
@@ -42,14 +42,20 @@ function checkedString(rule: string, accepts: (value: string) => boolean) {
 
 const port = () => boundedInteger('a port number', { min: 1, max: PORT_MAX });
 
-const listenHostSchema = () => z.optional(checkedString('a host name or an IP address', isHost));
+function hostSchema() {
+  const error = ({ input }: { readonly input?: unknown }) =>
+    `must be ${describeHostRule(typeof input === 'string' ? input : '')}`;
+  return z.string({ error }).check(z.overwrite(normalizeHost), z.refine(isHost, { error }));
+}
+
+const listenHostSchema = () => z.optional(hostSchema());
 
 export const nodeSchema = z.strictObject(
   {
     /** The node's id. It never changes. After you remove a node, you can reuse its id with an empty data directory. */
     id: boundedInteger('a whole number', { min: 1, max: NODE_ID_MAX }),
     /** The host name or IP address at which peers, clients and tools reach the node. */
-    host: checkedString('a host name or an IP address', isHost).check(
+    host: hostSchema().check(
       z.refine((host) => !isWildcard(host), {
         error: 'must be an address at which others can reach this node; to listen on all addresses, use listenHost',
       }),
@@ -205,10 +211,7 @@ const archiveSchema = z.strictObject(
     /** An optional port on which the archiver serves `/metrics`, without TLS or authentication. */
     metricsPort: z.optional(port()),
     /** The address to listen on for `metricsPort`; for example, 0.0.0.0 in a container. */
-    metricsListenHost: z._default(
-      checkedString('a host name or an IP address', isHost),
-      ARCHIVE_DEFAULTS.metricsListenHost,
-    ),
+    metricsListenHost: z._default(hostSchema(), ARCHIVE_DEFAULTS.metricsListenHost),
   },
   { error: 'must be an object' },
 );
@@ -307,7 +310,10 @@ export const configSchema = z.strictObject(
 type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T;
 
 /** A validated configuration, with every default filled in. `dataDir` is absolute. */
-export type Config = DeepReadonly<z.output<typeof configSchema>>;
+export type Config = DeepReadonly<z.output<typeof configSchema>> & {
+  /** The absolute path of the configuration file; absent if there is none. */
+  readonly file?: string;
+};
 export type TlsConfig = NonNullable<Config['tls']>;
 export type NodeConfig = Config['nodes'][number];
 

@@ -13,7 +13,7 @@ describe('environment variables', () => {
   });
 
   it('pass a malformed number through for the schema to reject', () => {
-    for (const text of ['', ' 5', '0x10', '1e3', '5s', 'NaN', 'Infinity']) {
+    for (const text of ['', '5 5', '0x10', '1e3', '5s', 'NaN', 'Infinity']) {
       expect(readEnvironment({ RAFTKV_REQUEST_TIMEOUT_MS: text }).settings[0]?.value).toBe(text);
     }
   });

@@ -111,7 +111,7 @@ describe('a valid configuration', () => {
   });
 
   it('warns about passwords sent over the network unencrypted', () => {
-    const nodes = [node(1, { host: '10.0.0.1' }), node(2), node(3)];
+    const nodes = [1, 2, 3].map((id) => node(id, { host: `10.0.0.${id}` }));
     const warning = [expect.stringMatching(/^authFile: without tls for clients/)];
     const tls = { ca: 'a', cert: 'b', key: 'c' };
     expect(load({ ...valid, nodes, authFile: 'p' }).warnings).toEqual(warning);
@@ -126,7 +126,7 @@ describe('a valid configuration', () => {
     expect(warningsOf({ authFile: 'p' })).toEqual([open]);
     expect(warningsOf({ authFile: 'p', tls: { ...tls, peers: 'plain' } })).toEqual([open]);
     expect(warningsOf({ authFile: 'p', nodes: [node(1)] })).toEqual([]);
-    expect(warningsOf({ authFile: 'p', nodes: [node(1, { host: '10.0.0.1' }), node(2), node(3)] })).toEqual([
+    expect(warningsOf({ authFile: 'p', nodes: [1, 2, 3].map((id) => node(id, { host: `10.0.0.${id}` })) })).toEqual([
       expect.stringMatching(/^authFile: without tls for clients, admin, peers: .* unencrypted, and anyone who can/),
     ]);
     for (const admin of ['plain', 'encrypted']) {

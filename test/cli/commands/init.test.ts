@@ -43,7 +43,7 @@ describe('raftkv init', () => {
     const { cluster, nodes } = config;
     const minimal = join(folder, 'minimal.json');
     writeFileSync(minimal, JSON.stringify({ cluster, nodes, dataDir: config.dataDir }));
-    expect(config).toEqual(loadConfig({ file: minimal, environment: {} }).config);
+    expect({ ...config, file: minimal }).toEqual(loadConfig({ file: minimal, environment: {} }).config);
     expect(nodes.map(({ id, clientPort }) => [id, clientPort])).toEqual([
       [1, firstPorts().clientPort],
       [2, firstPorts().clientPort + 1],
