@@ -1,5 +1,7 @@
+import { resolve } from 'node:path';
 import { CommanderError, Help, type Option } from 'commander';
 import { describeVersion } from '../base/package.ts';
+import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
@@ -38,7 +40,17 @@ export async function runCommandLine(program: Command, args: readonly string[]):
   } catch (error) {
     // Commander has already printed its own errors.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
-    printError(describeError(error));
+    const description = describeError(error);
+    printError([description, ...describePathVariables(description)].join('\n'));
     return exitCodeOf(error);
   }
+}
+
+/** Names the variables that supplied the paths in an error, because the user may not know that they are set. */
+function describePathVariables(description: string): string[] {
+  return Object.entries(process.env).flatMap(([name, value = '']) => {
+    const path = name.startsWith('RAFTKV_') ? unquote(value) : '';
+    const [start = ''] = resolve(expandHome(path)).split('{id}');
+    return path !== '' && description.includes(start) ? `Note: ${name} is set to ${JSON.stringify(value)}.` : [];
+  });
 }

@@ -1,6 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod/mini';
+import { isSameHost, mayBeSameHost } from '../../base/addresses.ts';
 import { validateConfigObject } from '../../config/load.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import type { Login } from '../admin/admin-client.ts';
@@ -16,6 +17,8 @@ import {
   PERMISSIONS_FILE,
   PRIVATE_FILE_MODE,
   readOperatorDirectory,
+  resolveMachine,
+  spellingIn,
   UNIT_ARCHIVE,
   USERS_FILE,
 } from '../production/operator-directory.ts';
@@ -46,9 +49,12 @@ export async function bundleCommand(options: BundleOptions): Promise<void> {
 
 /** Returns what the operator has to do next. */
 async function applyChange(operator: OperatorDirectory, options: BundleOptions): Promise<string> {
-  if (options.add !== undefined) return addNode(operator, options.add);
-  if (options.remove !== undefined) return removeNode(operator, options.remove);
-  if (options.archiver !== undefined) return moveArchiver(operator, options.archiver);
+  const hosts = operator.config.nodes.map(({ host }) => host);
+  const machines = [...hosts, operator.manifest.archiver];
+  if (options.add !== undefined) return addNode(operator, resolveMachine(machines, options.add, '--add'));
+  if (options.remove !== undefined) return removeNode(operator, spellingIn(machines, options.remove));
+  if (options.archiver !== undefined)
+    return moveArchiver(operator, resolveMachine(hosts, options.archiver, '--archiver'));
   if (options.newPassword !== undefined) return addPassword(operator, options.newPassword);
   if (options.dropOldPasswords !== undefined) return dropOldPasswords(operator, options.dropOldPasswords);
   return '';
@@ -98,7 +104,7 @@ Then run ./push.sh, and copy the directories in clients again.
 function moveArchiver(operator: OperatorDirectory, host: string): string {
   const { path, config, settings, manifest } = operator;
   const previous = manifest.archiver;
-  if (host === previous) return `${host} already has the archiver.\n`;
+  if (isSameHost(host, previous)) return `${host} already has the archiver.\n`;
   const archive = z.looseObject({}).parse(settings['archive'] ?? {});
   // Any other address was chosen by the operator.
   if (archive['metricsListenHost'] === listenHostFor(previous)) {
@@ -106,6 +112,8 @@ function moveArchiver(operator: OperatorDirectory, host: string): string {
     saveNodes({ ...operator, settings: { ...settings, archive: moved } }, config.nodes);
   }
   replaceFile(join(path, MANIFEST_FILE), jsonText({ ...manifest, archiver: host }), PRIVATE_FILE_MODE);
+  if (mayBeSameHost(host, previous))
+    return `If ${previous} and ${host} are one machine, just run ./push.sh. Otherwise, also move the archive.\n`;
   const directory = archive['dir'] ?? UNIT_ARCHIVE.dir;
   return `The existing backups are still on ${previous}. Move them (skip 2 and 3 if it is lost):
 

@@ -1,7 +1,9 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { OPERATIONS, type WeightedOperation } from '../commands/bench/workload.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { collect, integerParser, nodeOption, withConfigOption } from '../terminal/options.ts';
+import { integerParser, listParser, nodeOption, withConfigOption } from '../terminal/options.ts';
+
+const parseMix = listParser(parseWeightedOperation);
 
 export function addBenchCommand(program: Command): void {
   withConfigOption(program.command('bench'))
@@ -11,7 +13,11 @@ export function addBenchCommand(program: Command): void {
         'protocol, and measures throughput and latency. It uses its own keys and removes them afterward.',
     )
     .addOption(nodeOption('use only this node').conflicts('server'))
-    .option('--server <host:port>', 'use this server instead of the configured nodes; can be repeated', collect<string>)
+    .option(
+      '--server <host:port>',
+      'use this server instead of the configured nodes; can be repeated',
+      listParser(String),
+    )
     .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
     .option('--warmup <seconds>', 'duration of the warm-up before the measurement', integerParser(0, 3_600), 2)
     .option('--connections <number>', 'number of connections, spread across the servers', integerParser(1, 10_000), 64)
@@ -40,14 +46,11 @@ Exits with 1 if any request failed. See docs/reference/benchmarks.md for the met
     .action(lazyAction(async () => (await import('../commands/bench/bench.ts')).benchCommand));
 }
 
-/** Parses an operation mix such as `get=9,set=1`. */
-function parseMix(text: string): readonly WeightedOperation[] {
-  return text.split(',').map((part) => {
-    const [, name, weight] = /^([a-z]+)=([1-9]\d{0,5})$/.exec(part) ?? [];
-    const operation = OPERATIONS.find((each) => each === name);
-    if (operation !== undefined) return { operation, weight: Number(weight) };
-    throw new InvalidArgumentError(
-      `"${part}" is not of the form operation=weight, such as get=9. Operations: ${OPERATIONS.join(', ')}.`,
-    );
-  });
+function parseWeightedOperation(text: string): WeightedOperation {
+  const [, name, weight] = /^([a-z]+)=([1-9]\d{0,5})$/.exec(text) ?? [];
+  const operation = OPERATIONS.find((each) => each === name);
+  if (operation !== undefined) return { operation, weight: Number(weight) };
+  throw new InvalidArgumentError(
+    `"${text}" is not of the form operation=weight, such as get=9. Operations: ${OPERATIONS.join(', ')}.`,
+  );
 }

@@ -1,3 +1,4 @@
+import { unquote } from '../../base/user-input.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
 
@@ -9,7 +10,7 @@ export function addCopyCommand(program: Command): void {
       'Copies all items from a running server into the cluster, preserving their flags and remaining TTL. It is safe to run ' +
         'repeatedly: it copies new and changed items, and keeps items that clients have written to the cluster.',
     )
-    .requiredOption('--from <host:port>', 'the source: memcached 1.5.7 or later, or any raftkv node')
+    .requiredOption('--from <host:port>', 'the source: memcached 1.5.7 or later, or any raftkv node', unquote)
     .option('--from-auth-file <file>', 'file containing user:password, if the source requires a login')
     .option(
       '--from-tls [file]',
@@ -19,6 +20,7 @@ export function addCopyCommand(program: Command): void {
     .option('--overwrite', 'also replace items that clients have written to the cluster', false)
     .option('--dry-run', 'report what would be copied without changing anything', false)
     .option('--json', 'print the output as JSON', false)
+    .rejectRepeats('--from', '--prefix')
     .examples(`
   $ raftkv copy --from 10.0.0.7:11211
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    show what has changed since the last copy

@@ -25,6 +25,7 @@ export function addExportCommand(program: Command): void {
     )
     .addOption(archiveOption())
     .addOption(offlineOption())
+    .rejectRepeats('--prefix')
     .examples(`
   $ raftkv export items.jsonl
   $ raftkv export --prefix config: > config.jsonl

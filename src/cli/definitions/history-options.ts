@@ -1,7 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { formatTime, possibleTimes, TIME_FORMATS } from '../../replay/times.ts';
 import type { Command } from '../terminal/command.ts';
-import { collect, withConfigOption } from '../terminal/options.ts';
+import { listParser, withConfigOption } from '../terminal/options.ts';
 
 /** Options shared by the commands that replay a history. This file loads with `--help`, so it imports little. */
 
@@ -36,7 +36,8 @@ export function offlineOption(): Option {
 
 export const SELECTION_NOTES = `A time is ${TIME_FORMATS}.\nSee docs/guides/undo.md.`;
 
-export function withSelectionOptions(command: Command): Command {
+export function withSelectionOptions(command: Command, { isReadOnly = false } = {}): Command {
+  if (!isReadOnly) command.rejectRepeats('--prefix', '--user');
   return withConfigOption(command)
     .option('--prefix <prefix>', 'select changes to keys that start with this prefix')
     .option('--user <name>', 'select changes made by this user')
@@ -46,7 +47,7 @@ export function withSelectionOptions(command: Command): Command {
     .option(
       '--session <id>',
       'select changes made in this client session, such as those of one undo; can be repeated',
-      (text, previous?: number[]) => collect(parseCounter(text), previous),
+      listParser(parseCounter),
     )
     .addOption(archiveOption());
 }

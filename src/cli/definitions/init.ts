@@ -1,7 +1,8 @@
-import { Option } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
+import { isSameHost } from '../../base/addresses.ts';
 import type { InitOptions } from '../commands/init/init.ts';
 import type { Command } from '../terminal/command.ts';
-import { CLUSTER_NAME, CONFIG_FILE, parseHost, parseId } from '../terminal/options.ts';
+import { CLUSTER_NAME, CONFIG_FILE, listParser, parseHost, parseId } from '../terminal/options.ts';
 import { UsageError } from '../terminal/output.ts';
 
 const PRODUCTION_CLUSTER_NAME = 'production';
@@ -20,7 +21,7 @@ export function addInitCommand(program: Command): void {
         .argParser(parseId)
         .conflicts('hosts'),
     )
-    .option('--hosts <names>', 'comma-separated hosts, with one node on each', parseHosts)
+    .option('--hosts <names>', 'comma-separated hosts, with one node on each; can be repeated', parseHosts)
     .option('--cluster <name>', 'name of the cluster; nodes reject peers with a different cluster name', CLUSTER_NAME)
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients', false)
@@ -52,6 +53,9 @@ async function runInit(
   return (await import('../commands/init/production.ts')).initProductionCommand({ ...options, cluster, out });
 }
 
-function parseHosts(text: string): string[] {
-  return text.split(',').map((host) => host.trim());
+function parseHosts(text: string, previous?: readonly string[]): string[] {
+  const hosts = listParser(parseHost)(text, previous);
+  const repeated = hosts.find((host, i) => hosts.slice(0, i).some((earlier) => isSameHost(earlier, host)));
+  if (repeated !== undefined) throw new InvalidArgumentError(`It names the machine ${repeated} a second time.`);
+  return hosts;
 }

@@ -1,5 +1,5 @@
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { integerParser, parseId, withMemberOptions } from '../terminal/options.ts';
+import { integerParser, parseHost, parseId, withMemberOptions } from '../terminal/options.ts';
 
 /** Defines `raftkv member` and its subcommands. */
 export function addMemberCommands(program: Command): void {
@@ -73,7 +73,7 @@ function withChangeOptions(command: Command): Command {
 
 function withAddressOptions(command: Command): Command {
   return command
-    .option('--host <name>', 'host of the node; overrides the configuration file')
+    .option('--host <name>', 'host of the node; overrides the configuration file', parseHost)
     .option('--client-port <port>', 'client port of the node', integerParser(1, 65_535))
     .option('--peer-port <port>', 'peer port of the node', integerParser(1, 65_535))
     .option('--admin-port <port>', 'admin port of the node', integerParser(1, 65_535));

@@ -1,4 +1,5 @@
 import type { Command, Option } from 'commander';
+import { PATH_PLACEHOLDER } from '../terminal/command.ts';
 
 /**
  * Generates tab completion scripts for bash, zsh and fish from the command definitions, so they always cover every
@@ -30,9 +31,6 @@ interface CompletionScope {
   /** Whether any argument is a file or directory. */
   readonly takesFiles: boolean;
 }
-
-/** Matches the argument names and option placeholders that denote a file or directory. */
-const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
 
 function collectScopes(command: Command, path: string): CompletionScope[] {
   const help = command.createHelp();

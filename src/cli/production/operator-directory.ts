@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import * as z from 'zod/mini';
-import { isHost } from '../../base/addresses.ts';
+import { isHost, isLoopback, isSameHost, mayBeSameHost, normalizeHost } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { thisPlatform } from '../../base/platform.ts';
 import { readAuthFile } from '../../config/auth-file.ts';
@@ -14,6 +14,7 @@ import { readTextFile } from '../../config/text-files.ts';
 import type { Permissions } from '../../server/access/grants.ts';
 import type { Login } from '../admin/admin-client.ts';
 import { type Ports, tlsSettingsFor } from '../files/new-config.ts';
+import { UsageError } from '../terminal/output.ts';
 
 /**
  * The operator's directory holds the original of every file that a production cluster needs:
@@ -36,7 +37,7 @@ const manifestSchema = z.object({
   /** Random. It keeps install.sh from replacing the credentials of a machine that belongs to another cluster. */
   id: z.string(),
   /** The machine that runs the archiver. */
-  archiver: z.string().check(z.refine(isHost)),
+  archiver: z.string().check(z.overwrite(normalizeHost), z.refine(isHost)),
 });
 
 export interface OperatorDirectory {
@@ -66,7 +67,9 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
   // This shell's variables do not apply on the machines.
   const { config, file: configFile, warnings } = loadConfig({ file, environment: {} });
   const path = dirname(configFile);
-  const manifest = readManifest(join(path, MANIFEST_FILE));
+  const hosts = config.nodes.map(({ host }) => host);
+  const { id, archiver } = readManifest(join(path, MANIFEST_FILE));
+  const manifest = { id, archiver: spellingIn(hosts, archiver) };
   const settings = z.looseObject({}).parse(parseJson(readTextFile(configFile), file));
   const { tls } = config;
   if (tls === undefined) throw layoutError(file, 'tls', tlsSettingsFor(CERTS_DIRECTORY));
@@ -83,8 +86,39 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
     ...{ path, configFile, settings, config, tls, manifest },
     logins: users.credentials.map(({ user, password }) => ({ user: decode(user), password: decode(password) })),
     permissions: grants.permissions,
-    warnings: [...warnings, ...users.warnings, ...grants.warnings],
+    warnings: [...warnings, ...machineWarnings(hosts, manifest.archiver), ...users.warnings, ...grants.warnings],
   };
+}
+
+/** A machine needs one spelling, because each gets a bundle, and a second bundle would replace the first one's files. */
+export function spellingIn(machines: readonly string[], host: string): string {
+  return machines.find((machine) => machine === host) ?? machines.find((machine) => isSameHost(machine, host)) ?? host;
+}
+
+function describeAmbiguity(machines: readonly string[], host: string): string | undefined {
+  const other = machines.find((machine) => machine !== host && mayBeSameHost(machine, host));
+  if (other === undefined) return undefined;
+  return `${host} and ${other} look like one machine, where two bundles would overwrite each other; use one name for it, or full names for two machines`;
+}
+
+/** Returns the name under which a host from `flag` gets its bundle. @throws UsageError if it cannot have one */
+export function resolveMachine(machines: readonly string[], host: string, flag: string): string {
+  const name = spellingIn(machines, host);
+  const problem = name.includes('%')
+    ? `${name} has an IPv6 zone, which is valid on only one machine; use a name or a routable address`
+    : describeAmbiguity(machines, name);
+  if (problem !== undefined) throw new UsageError(`${flag}: ${problem}`);
+  return name;
+}
+
+function machineWarnings(hosts: readonly string[], archiver: string): string[] {
+  const warnings = [...hosts, archiver].flatMap((host, i) => {
+    const source = i < hosts.length ? `nodes[${i}].host` : `archiver in ${MANIFEST_FILE}`;
+    const problem = describeAmbiguity(hosts.slice(0, i), host);
+    return problem === undefined ? [] : `${source}: ${problem}`;
+  });
+  if (hosts.every(isLoopback)) warnings.push(`nodes: other machines cannot reach ${hosts.join(', ')}`);
+  return warnings;
 }
 
 function readManifest(file: string): OperatorDirectory['manifest'] {

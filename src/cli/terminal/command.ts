@@ -1,8 +1,24 @@
-import { Command as PlainCommand } from 'commander';
+import {
+  type Argument,
+  type ErrorOptions,
+  InvalidArgumentError,
+  type Option,
+  Command as PlainCommand,
+} from 'commander';
+import { previewValue } from '../../base/errors.ts';
+import { normalizePath, unquote } from '../../base/user-input.ts';
+import { printError } from './output.ts';
 
-/** A Commander command without the implicit `help` subcommand, and with support for examples in its help. */
+/** Matches the argument names and option placeholders that denote a file or directory. */
+export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
+
+/**
+ * A Commander command without the implicit `help` subcommand, and with support for examples in its help. For every
+ * option and argument, it normalizes paths and variables, and reports a value that a repeated option would drop.
+ */
 export class Command extends PlainCommand {
   declare readonly commands: readonly Command[];
+  private unrepeatableFlags: readonly string[] = [];
 
   override createCommand(name?: string): Command {
     return new Command(name).helpCommand(false);
@@ -12,6 +28,64 @@ export class Command extends PlainCommand {
   examples(text: string): this {
     return this.addHelpText('after', `\nExamples:${text}`);
   }
+
+  /** For options where using only the last value would change the wrong data, or leave data out. */
+  rejectRepeats(...flags: string[]): this {
+    this.unrepeatableFlags = flags;
+    return this;
+  }
+
+  override addArgument(argument: Argument): this {
+    if (PATH_PLACEHOLDER.test(argument.name())) argument.argParser((text) => parsePath(text, argument.name()));
+    return super.addArgument(argument);
+  }
+
+  override addOption(option: Option): this {
+    if (!option.required && !option.optional) return super.addOption(option);
+    const { envVar, flags, defaultValue, parseArg = (text: string) => text } = option;
+    const flag = `--${option.name()}`;
+    option.argParser((text, previous: unknown) => {
+      const isVariable = envVar !== undefined && text === process.env[envVar];
+      if (PATH_PLACEHOLDER.test(flags)) return parsePath(text, isVariable ? envVar : flag, isVariable);
+      // A list replaces its default instead of extending it.
+      return parseArg(isVariable ? unquote(text) : text, previous === defaultValue ? undefined : previous);
+    });
+    super.addOption(option);
+    let earlier: string | undefined;
+    return this.on(`option:${option.name()}`, (text: string | null) => {
+      const isList = Array.isArray(this.getOptionValue(option.attributeName()));
+      if (earlier !== undefined && !isList) this.reportRepeat(flag, earlier, text ?? '');
+      earlier = text ?? '';
+    });
+  }
+
+  private reportRepeat(flag: string, earlier: string, later: string): void {
+    if (earlier === later) return;
+    const problem = describeRepeat(flag, earlier, later);
+    if (this.unrepeatableFlags.includes(flag)) this.error(`error: ${problem}; run the command once for each`);
+    printWarning(`${problem}; using the last`);
+  }
+
+  /** Commander only counts excess arguments. They usually come from a space in a path or list. */
+  override error(message: string, options?: ErrorOptions): never {
+    if (options?.code !== 'commander.excessArguments') return super.error(message, options);
+    const excess = previewValue(this.args[this.registeredArguments.length]);
+    return super.error(`${message}\n${excess} is unexpected. Put quotes around a value or list with spaces.`, options);
+  }
+}
+
+export function printWarning(warning: string): void {
+  printError(`raftkv: ${warning}`);
+}
+
+export function describeRepeat(flag: string, earlier: string, later: string): string {
+  return `${flag} takes one value, but got ${previewValue(earlier)} and ${previewValue(later)}`;
+}
+
+/** @throws InvalidArgumentError if the path is blank, as when a script's variable is not set */
+export function parsePath(text: string, source: string, isVariable = false): string {
+  if (unquote(text) === '') throw new InvalidArgumentError('It must be a path, but is empty.');
+  return normalizePath(text, { source, isVariable, warn: printWarning });
 }
 
 /**

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { InvalidArgumentError, Option } from 'commander';
-import { isHost, isWildcard } from '../../base/addresses.ts';
+import { describeHostRule, isHost, isWildcard, normalizeHost } from '../../base/addresses.ts';
+import { previewValue } from '../../base/errors.ts';
 import { LOG_LEVELS } from '../../base/logger.ts';
 import type { Flags } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
@@ -65,8 +66,10 @@ export function parseId(text: string): number {
 }
 
 export function parseHost(text: string): string {
-  if (isHost(text) && !isWildcard(text)) return text;
-  throw new InvalidArgumentError("It must be a machine's name or IP address, without a user or port.");
+  const host = normalizeHost(text);
+  if (isHost(host) && !isWildcard(host)) return host;
+  const rule = isHost(host) ? 'an address at which other machines can reach this one' : describeHostRule(text);
+  throw new InvalidArgumentError(`${previewValue(text)} must be ${rule}.`);
 }
 
 /** Creates the `--node` option, which selects the node that a command contacts. */
@@ -95,6 +98,19 @@ export function requireNode(config: Config, id: number): NodeConfig {
 /** Returns the node selected with `--node`, or all nodes by default. @throws UsageError see `requireNode` */
 export function selectNodes(config: Config, id: number | undefined): readonly NodeConfig[] {
   return id === undefined ? config.nodes : [requireNode(config, id)];
+}
+
+/** Returns the parser of a list, whose items are separated by commas or spaces, or given by repeating the option. */
+export function listParser<Item>(parseItem: (text: string) => Item) {
+  return (text: string, previous: readonly Item[] = []): Item[] => {
+    const items = text
+      .trim()
+      .replace(/\s*,$/, '')
+      .split(/\s*,\s*|\s+/);
+    // In `$A,$B,$C`, an empty item is a variable that is not set.
+    if (items.includes('')) throw new InvalidArgumentError('The list has an empty item.');
+    return [...previous, ...items.map((item) => parseItem(item))];
+  };
 }
 
 /** The parser of an option that can be repeated. */

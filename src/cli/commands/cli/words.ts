@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
+import { describeRepeat, parsePath, printWarning } from '../../terminal/command.ts';
 import { parseId } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -98,22 +99,33 @@ export function parseRequest(text: string): StoreRequest {
   if (words === null) throw new UsageError('a quote is not closed');
   try {
     const options = {
-      ttl: { type: 'string' },
-      file: { type: 'string' },
+      ttl: { type: 'string', multiple: true },
+      file: { type: 'string', multiple: true },
       'keep-ttl': { type: 'boolean' },
       'key-base64': { type: 'boolean' },
       prefix: { type: 'boolean' },
       yes: { type: 'boolean' },
     } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
-    const ttlSeconds = values.ttl === undefined ? undefined : parseId(values.ttl);
+    const ttlSeconds = parseLast('--ttl', values.ttl, parseId);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
-    const fileValue = values.file === undefined ? undefined : readFileSync(values.file);
+    const fileValue = parseLast('--file', values.file, (text) => readFileSync(parsePath(text, '--file')));
     const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, yes } = values;
     return { words: positionals, ttlSeconds, keepTtl, keyBase64, prefix, yes, fileValue };
   } catch (error) {
-    if (error instanceof InvalidArgumentError) throw new UsageError(`--ttl: ${error.message}`);
     if (error instanceof TypeError) throw new UsageError(error.message);
     throw error;
+  }
+}
+
+/** Parses the last value of an option, and warns about the others. @throws UsageError */
+function parseLast<T>(flag: string, texts: readonly string[] | undefined, parse: (text: string) => T): T | undefined {
+  const last = texts?.at(-1);
+  if (texts === undefined || last === undefined) return undefined;
+  for (const text of texts) if (text !== last) printWarning(`${describeRepeat(flag, text, last)}; using the last`);
+  try {
+    return parse(last);
+  } catch (error) {
+    throw error instanceof InvalidArgumentError ? new UsageError(`${flag}: ${error.message}`) : error;
   }
 }

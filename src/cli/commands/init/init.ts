@@ -1,6 +1,8 @@
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { isSameHost } from '../../../base/addresses.ts';
 import { shellQuote } from '../../../base/shell.ts';
+import { isSamePath } from '../../../base/user-input.ts';
 import { loadConfig } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
 import {
@@ -46,7 +48,7 @@ function unusedDataDir(directory: string, others: readonly Config[]): string {
     const name = number === 1 ? DATA_DIR : `${DATA_DIR}-${number}`;
     const path = join(directory, name);
     const hasData = existsSync(path) && readdirSync(path).some((entry) => entry.startsWith('node-'));
-    if (!hasData && !others.some(({ dataDir }) => dataDir === path)) return name;
+    if (!hasData && !others.some(({ dataDir }) => isSamePath(dataDir, path))) return name;
   }
 }
 
@@ -75,7 +77,9 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
   const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
-  const reserved = others.flatMap(({ nodes }) => nodes.filter(({ host }) => host === LOOPBACK).flatMap(portsOf));
+  const reserved = others.flatMap(({ nodes }) =>
+    nodes.filter(({ host }) => isSameHost(host, LOOPBACK)).flatMap(portsOf),
+  );
   // Do not probe ports for remote hosts: what is in use on this machine is irrelevant there.
   const nodes =
     hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ??

@@ -23,6 +23,7 @@ import {
   PRIVATE_DIRECTORY_MODE,
   PRIVATE_FILE_MODE,
   requireFileModes,
+  resolveMachine,
   UNIT_ARCHIVE,
   UNIT_DATA_DIR,
   USERS_FILE,
@@ -54,9 +55,11 @@ const SCRIPT_MODE = 0o700;
 /** Leaves nothing behind if it fails. @throws UsageError; RaftkvError CONFIG_INVALID, FILE_IN_THE_WAY */
 export async function initProductionCommand(options: ProductionOptions): Promise<void> {
   requireFileModes();
-  const { out, cluster, hosts, archiver = hosts?.at(-1), http } = options;
-  if (hosts === undefined || archiver === undefined)
+  const { out, cluster, hosts, archiver: givenArchiver = hosts?.at(-1), http } = options;
+  if (hosts === undefined || givenArchiver === undefined)
     throw new UsageError('--production needs the names of the machines, as in --hosts db-1,db-2,db-3');
+  for (const host of hosts) resolveMachine(hosts, host, '--hosts');
+  const archiver = resolveMachine(hosts, givenArchiver, '--archiver');
   const ports = { ...FIRST_PORTS, ...(http === true && { httpPort: FIRST_HTTP_PORT }) };
   const nodes = hosts.map((host, i) => nodeOn(host, i + 1, ports));
   const settings = productionSettings(cluster, archiver);
@@ -122,7 +125,7 @@ It has every secret, so keep it private and back it up.
 
 ${table.replaceAll(/^/gm, '  ')}
 
-${sharesMachine ? warning : ''}Next, install and start the cluster over SSH:
+${sharesMachine ? warning : ''}Next, install and start the cluster over SSH (~/.ssh/config sets the user):
 
   cd ${shellQuote(out)}
   ./push.sh --package /path/to/raftkv-${readVersion()}.tgz --start
