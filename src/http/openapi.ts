@@ -18,8 +18,10 @@ const VALUE_PROPERTIES = {
 const CAS_SCHEMA = stringSchema('The ETag without quotes.');
 
 /** A JSON object that has all these properties. */
-const jsonObjectContent = (properties: object) => ({
-  'application/json': { schema: { type: 'object', required: Object.keys(properties), properties } },
+const jsonObjectContent = (required: object, optional: object = {}) => ({
+  'application/json': {
+    schema: { type: 'object', required: Object.keys(required), properties: { ...optional, ...required } },
+  },
 });
 
 const BODY_CONTENT_BY_TYPE = {
@@ -66,6 +68,9 @@ const ERROR_BODY_PROPERTIES = {
   error: stringSchema('A human-readable description of the error.'),
   remedy: stringSchema('How to resolve the error.'),
 };
+const LIMIT_PROPERTIES = {
+  reason: stringSchema('STORE_FULL, DISK_FULL or CONNECTIONS_FULL, if that limit was reached.'),
+};
 /** The additional properties of some errors, by status. */
 const PROBLEM_DETAILS: Readonly<Record<number, object>> = {
   409: {
@@ -103,7 +108,10 @@ function describeResponse(
   description: string,
 ) {
   const success = status === 200 && responseBodyType ? BODY_CONTENT_BY_TYPE[responseBodyType] : undefined;
-  const content = status >= 400 ? jsonObjectContent({ ...ERROR_BODY_PROPERTIES, ...PROBLEM_DETAILS[status] }) : success;
+  const content =
+    status >= 400
+      ? jsonObjectContent({ ...ERROR_BODY_PROPERTIES, ...PROBLEM_DETAILS[status] }, LIMIT_PROPERTIES)
+      : success;
   return {
     description,
     ...(statusesWithEtag?.includes(status) && { headers: ETAG_HEADER }),

@@ -2,6 +2,7 @@
  * Responses that do not depend on the store, encoded from after `HTTP/1.1 ` to the end of the body. The reply writer
  * adds the headers that depend on the request.
  */
+import type { ErrorReason } from '../base/errors.ts';
 
 /**
  * The reason phrase of each status and, for errors, the machine-readable code. Codes have the same meaning as in the
@@ -31,6 +32,7 @@ interface HttpErrorDetails {
   readonly error: string;
   /** What the caller can do. */
   readonly remedy: string;
+  readonly reason?: ErrorReason;
   /** Additional headers, each with its line ending. */
   readonly fields?: string;
   /** Additional properties of the JSON body. */
@@ -51,8 +53,8 @@ export function jsonReply(status: Status, body: object, fields = ''): Buffer {
   return encodeHttpResponse(status, `${JSON_HEADERS}${fields}`, Buffer.from(`${JSON.stringify(body)}\n`));
 }
 
-export function errorReply({ status, error, remedy, fields, details }: HttpErrorDetails): Buffer {
-  return jsonReply(status, { code: STATUSES[status][1], error, remedy, ...details }, fields);
+export function errorReply({ status, error, remedy, reason, fields, details }: HttpErrorDetails): Buffer {
+  return jsonReply(status, { code: STATUSES[status][1], error, remedy, reason, ...details }, fields);
 }
 
 export function badRequestReply(error: string, remedy = 'GET /openapi.json describes all requests.'): Buffer {
@@ -97,7 +99,8 @@ export function conditionFailed(ifMatch: string): Buffer {
 
 export function connectionLimitReply(why: string): Buffer {
   const remedy = 'Close or reuse connections, try another node, or raise connectionsMax.';
-  return errorReply({ status: 503, error: `nothing was changed: ${why}`, remedy, fields: 'connection: close\r\n' });
+  const error = `nothing was changed: ${why}`;
+  return errorReply({ status: 503, error, remedy, reason: 'CONNECTIONS_FULL', fields: 'connection: close\r\n' });
 }
 
 export const TOO_MANY_CONNECTIONS_REPLY = connectionLimitReply('too many connections are open');

@@ -16,6 +16,7 @@ export const READ_OUT_OF_SERVICE = 'SERVER_ERROR node is out of service';
 export const TOO_MANY_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions';
 export const TOO_MANY_USER_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions for this user';
 export const TOO_MANY_CONNECTIONS = 'ERROR Too many open connections';
+export const OUT_OF_MEMORY = 'SERVER_ERROR out of memory storing object';
 export const WRITE_REFUSED_DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 
 /** Starts the message of the `SERVER_ERROR` for a connection that exceeds its user's `connectionsMax`. */

@@ -1,11 +1,6 @@
 import { hostAndPort } from '../../base/addresses.ts';
-import { RaftkvError } from '../../base/errors.ts';
-import {
-  CONNECTION_LIMIT_REMEDY,
-  isDenial,
-  isNodeFailure,
-  reportsConnectionLimit,
-} from '../../client/nodes/outcomes.ts';
+import { type ErrorReason, RaftkvError } from '../../base/errors.ts';
+import { failureError, isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
 import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
@@ -23,6 +18,7 @@ export async function withAnyNode<T>(
   use: (server: TextConnection) => Promise<T>,
 ): Promise<T> {
   const failures: string[] = [];
+  let reason: ErrorReason | undefined;
   for (const node of nodes) {
     let server: TextConnection | undefined;
     try {
@@ -31,16 +27,14 @@ export async function withAnyNode<T>(
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code !== 'PEER_UNREACHABLE') throw error;
       const endpoint = hostAndPort(node.address.host, node.address.port);
+      reason ??= error.reason;
       failures.push(`  ${error.message.startsWith(endpoint) ? '' : `${endpoint}: `}${error.message}`);
     } finally {
       server?.close();
     }
   }
-  throw new RaftkvError(
-    'PEER_UNREACHABLE',
-    `no node could complete the request:\n${failures.join('\n')}`,
-    failures.some(reportsConnectionLimit) ? CONNECTION_LIMIT_REMEDY : NODE_REMEDIES.connection,
-  );
+  const message = `no node could complete the request:\n${failures.join('\n')}`;
+  throw failureError('PEER_UNREACHABLE', { message, reason }, NODE_REMEDIES.connection);
 }
 
 /** Connects to a configured node. @throws RaftkvError see `connectServer` */

@@ -70,7 +70,7 @@ function explainFullStore(error: unknown): unknown {
   if (!(error instanceof RaftkvError)) return error;
   if (error.code === 'QUOTA_EXCEEDED')
     return new RaftkvError(error.code, error.message, `${error.remedy} Then run the command again.`);
-  if (!error.message.includes('out of memory')) return error;
+  if (error.reason !== 'STORE_FULL') return error;
   const remedy =
     'Other clients cannot store items either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
     'the command again.';

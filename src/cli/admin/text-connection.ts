@@ -4,7 +4,7 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
-import { CONNECTION_LIMIT_REMEDY, reportsConnectionLimit } from '../../client/nodes/outcomes.ts';
+import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
@@ -109,9 +109,12 @@ async function logInIfRequired(server: TextConnection, access: ServerAccess): Pr
   const endpoint = hostAndPort(address.host, address.port);
   const request = async (text: string) => {
     const line = await requestLine(server, text);
-    if (!reportsConnectionLimit(line)) return line;
-    const message = `${endpoint} rejected the connection: ${keyText(line)}`;
-    throw new RaftkvError('PEER_UNREACHABLE', message, CONNECTION_LIMIT_REMEDY);
+    const reason = reasonOfReply(line);
+    if (reason === undefined) return line;
+    throw failureError('PEER_UNREACHABLE', {
+      message: `${endpoint} rejected the connection: ${keyText(line)}`,
+      reason,
+    });
   };
   const probe = access.verify === undefined ? loginProbe(login) : operatorProbe(login);
   if (!(await request(probe)).startsWith(LOGIN_REQUIRED)) return;

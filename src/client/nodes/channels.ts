@@ -3,6 +3,7 @@ import type { RaftkvError } from '../../base/errors.ts';
 import { Channel, type ControlRequest } from './channel.ts';
 import type { CloseInfo } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
+import type { Failure } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
@@ -78,9 +79,9 @@ export class Channels<Call> {
    * Retires both channels and moves on to the next node. The `busy` connections stay open for up to one call timeout,
    * because responses may still arrive.
    */
-  switchNode(reason: string, isFailure: boolean, busy: readonly Channel<Call>[]): void {
+  switchNode(failure: Failure, isFailure: boolean, busy: readonly Channel<Call>[]): void {
     const { current } = this;
-    if (current !== null) this.selector.moveOnFrom(current.node, reason, isFailure);
+    if (current !== null) this.selector.moveOnFrom(current.node, failure, isFailure);
     for (const channel of this.active) {
       this.retire(channel);
       if (!this.#connections.has(channel.connection)) continue;

@@ -5,7 +5,7 @@
 import { connect as connectTcp, isIP, type LookupFunction, Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { type Clock, defer } from '../../base/clock.ts';
-import type { RaftkvError } from '../../base/errors.ts';
+import { type ErrorReason, type RaftkvError, reasonOf } from '../../base/errors.ts';
 import { NODE_HAS_STOPPED, UNAUTHENTICATED } from '../../memcached/reply-texts.ts';
 import {
   asOperator,
@@ -20,6 +20,7 @@ import {
   parseClusterNotice,
   SHORT_GREETING,
 } from './greeting.ts';
+import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 import { IdleTimer } from './timers.ts';
 
@@ -74,9 +75,8 @@ export interface Destination {
   readonly lookup: LookupFunction;
 }
 
-export interface CloseInfo {
-  /** Includes the node's label. */
-  readonly reason: string;
+/** The message includes the node's label. */
+export interface CloseInfo extends Failure {
   /** `rejected`: the node answered the greeting with an error, for example because it has too many connections. */
   readonly cause: 'closed-by-client' | 'failed' | 'rejected' | 'login-refused';
 }
@@ -223,7 +223,7 @@ export class Connection<Request> {
     socket.setNoDelay(true);
     socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
     socket.on('data', (chunk) => this.#handleData(chunk));
-    socket.on('error', (error) => this.fail(error.message));
+    socket.on('error', (error) => this.#close('failed', error.message, reasonOf(error)));
     socket.on('close', () => this.#handleClose());
     // The socket buffers this until it has connected.
     socket.write(isOperator ? asOperator(greeting) : greeting);
@@ -240,8 +240,8 @@ export class Connection<Request> {
     }
   }
 
-  #close(cause: CloseInfo['cause'], reason: string): CloseInfo {
-    this.#closeInfo ??= { cause, reason: `${this.#destination.label}: ${reason}` };
+  #close(cause: CloseInfo['cause'], message: string, reason?: ErrorReason): CloseInfo {
+    this.#closeInfo ??= { cause, message: `${this.#destination.label}: ${message}`, reason };
     for (const timer of [this.#greetingTimer, this.#responseTimer, this.#slowResponseTimer]) timer.stop();
     this.#cancelDrainTimeout();
     this.#socket.destroy();
@@ -310,7 +310,11 @@ export class Connection<Request> {
     if (line === 'STORED' && this.#state === 'logging-in') return;
     const match = GREETING_REPLY.exec(line);
     if (match === null) {
-      this.#close(line.startsWith('CLIENT_ERROR') ? 'login-refused' : 'rejected', `the node answered "${line}"`);
+      this.#close(
+        line.startsWith('CLIENT_ERROR') ? 'login-refused' : 'rejected',
+        describeReply(line),
+        reasonOfReply(line),
+      );
       return;
     }
     const [, id = ''] = match;

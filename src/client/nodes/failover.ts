@@ -19,7 +19,7 @@
  * - `dispatcher.ts`: sends calls.
  * - `shutdown.ts`: ends the session.
  */
-import type { RaftkvError } from '../../base/errors.ts';
+import type { ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { Call, type RequestEffect, type ResponseShape } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
 import { Channels } from './channels.ts';
@@ -33,6 +33,7 @@ import {
   isNodeFailure,
   notDoneError,
   permissionDeniedError,
+  reasonOfReply,
   refusedError,
 } from './outcomes.ts';
 import { PendingCalls } from './pending-calls.ts';
@@ -165,7 +166,7 @@ class FailoverSender implements GracefulSender {
         this.#settings.onSession?.(this.#window.session);
         break;
       case 'delayed':
-        this.#channels.selector.lastFailure = result.reason;
+        this.#channels.selector.lastFailure = { message: result.reason };
         break;
       case 'session-lost':
         if (this.#shutdown === null) this.#handshake.start(channel);
@@ -244,16 +245,17 @@ class FailoverSender implements GracefulSender {
     }
     // This attempt was rejected before the log, so the response says nothing about an earlier attempt.
     call.endAttempt('voided');
-    this.#calls.fail(call, reason, kind === 'denied' ? permissionDeniedError(line) : notDoneError(reason));
+    const error = kind === 'denied' ? permissionDeniedError(line) : notDoneError(reason, reasonOfReply(line));
+    this.#calls.fail(call, reason, error);
   }
 
   // Timeouts and connection events
 
   #handleCallTimeout(call: Call): void {
-    const cause = call.isBlocked
-      ? 'earlier calls for the same key are still pending'
-      : this.#channels.selector.lastFailure;
-    this.#calls.fail(call, `no answer within ${this.#settings.timeoutMs} ms; ${cause}`);
+    const { lastFailure } = this.#channels.selector;
+    const cause = call.isBlocked ? 'earlier calls for the same key are still pending' : lastFailure.message;
+    const message = `no answer within ${this.#settings.timeoutMs} ms; ${cause}`;
+    this.#calls.fail(call, message, notDoneError(message, lastFailure.reason));
     this.#dispatcher.dispatch();
   }
 
@@ -281,15 +283,15 @@ class FailoverSender implements GracefulSender {
     this.#dispatchAll();
   }
 
-  #handleClosed(channel: Channel<Call>, { reason, cause }: CloseInfo): void {
+  #handleClosed(channel: Channel<Call>, { message, reason, cause }: CloseInfo): void {
     const inFlight = this.#calls.inFlightOn(channel);
     // A node may close one connection because it is idle, and keep serving the other.
     const wasIdle = channel.state === 'ready' && inFlight.length === 0 && this.#channels.active.length === 2;
     if (wasIdle) this.#channels.retire(channel);
-    else this.#failOver(channel, reason);
-    for (const call of inFlight) this.#calls.recover(call, 'response-lost', reason);
+    else this.#failOver(channel, message, reason);
+    for (const call of inFlight) this.#calls.recover(call, 'response-lost', message);
     if (cause === 'login-refused') {
-      const error = accessRefusedError(reason);
+      const error = accessRefusedError(message);
       this.#calls.failAll(error.message, error);
     }
     this.#dispatchAll();
@@ -303,13 +305,13 @@ class FailoverSender implements GracefulSender {
   }
 
   /** Stops sending to the node of `channel`. Its outstanding responses are accepted until their calls time out. */
-  #failOver(channel: Channel<Call>, reason: string): void {
+  #failOver(channel: Channel<Call>, message: string, reason?: ErrorReason): void {
     if (channel.state === 'retired') return;
     const busy = this.#channels.active.filter((each) => this.#calls.inFlightOn(each).length > 0);
     if (!this.#window.hasSession && busy.some(({ name }) => name === 'writes')) this.#calls.startWriteEpoch();
     this.#calls.discardSessionReads();
     // With nothing to send, the node has only closed an idle connection, which is not a failure.
-    this.#channels.switchNode(reason, this.#calls.size > 0 || this.#shutdown !== null, busy);
+    this.#channels.switchNode({ message, reason }, this.#calls.size > 0 || this.#shutdown !== null, busy);
   }
 
   #dispatchAll(): void {

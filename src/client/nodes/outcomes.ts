@@ -1,24 +1,39 @@
 /** Classifies a node's error responses, and creates the errors that tell the application what happened to a call. */
-import { RaftkvError } from '../../base/errors.ts';
+import { type ErrorCode, type ErrorReason, RaftkvError } from '../../base/errors.ts';
 import * as texts from '../../memcached/reply-texts.ts';
 
 export function describeReply(line: string): string {
   return `the node answered "${line}"`;
 }
 
-export const CONNECTION_LIMIT_REMEDY =
-  'Close the clients that are no longer needed, or raise connectionsMax. `raftkv usage` shows who has the connections.';
-
-/** Whether a response, or a reason that quotes one, reports the connection limit of a node or a user. */
-export function reportsConnectionLimit(text: string): boolean {
-  return [texts.TOO_MANY_CONNECTIONS, `SERVER_ERROR ${texts.TOO_MANY_USER_CONNECTIONS_PREFIX}`].some((reply) =>
-    text.includes(reply),
-  );
+/** Why an attempt failed. A `RaftkvError` is one. */
+export interface Failure {
+  readonly message: string;
+  readonly reason?: ErrorReason | undefined;
 }
 
-export function notDoneError(reason: string): RaftkvError {
-  const remedy = reportsConnectionLimit(reason) ? CONNECTION_LIMIT_REMEDY : 'Try again.';
-  return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, remedy);
+/** The only code that recognizes a limit in a response. Everything else uses `RaftkvError.reason`. */
+export function reasonOfReply(line: string): ErrorReason | undefined {
+  if (line === texts.OUT_OF_MEMORY) return 'STORE_FULL';
+  if (line === texts.WRITE_REFUSED_DISK_FULL) return 'DISK_FULL';
+  const isUserAtLimit = line.startsWith(`SERVER_ERROR ${texts.TOO_MANY_USER_CONNECTIONS_PREFIX}`);
+  return isUserAtLimit || line === texts.TOO_MANY_CONNECTIONS ? 'CONNECTIONS_FULL' : undefined;
+}
+
+const LIMIT_REMEDIES: Record<ErrorReason, string> = {
+  STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
+  DISK_FULL: 'Free disk space on the nodes, and try again.',
+  CONNECTIONS_FULL:
+    'Close the clients that are no longer needed, or raise connectionsMax. `raftkv usage` shows who has the connections.',
+};
+
+/** Creates an error with the remedy for the limit that was reached, or with `remedy` if none was. */
+export function failureError(code: ErrorCode, { message, reason }: Failure, remedy = ''): RaftkvError {
+  return new RaftkvError(code, message, reason === undefined ? remedy : LIMIT_REMEDIES[reason], undefined, reason);
+}
+
+export function notDoneError(why: string, reason?: ErrorReason): RaftkvError {
+  return failureError('NOT_DONE', { message: `nothing was changed: ${why}`, reason }, 'Try again.');
 }
 
 /** In the global registry, because a lock from the ES module build may use a client from the CommonJS build. */
@@ -40,11 +55,11 @@ export function isTransactionsUnsupported(error: unknown): boolean {
   return TRANSACTIONS_UNSUPPORTED_BRAND in Object(error);
 }
 
-export function outcomeUnknownError(reason: string): RaftkvError {
+export function outcomeUnknownError(why: string, reason?: ErrorReason): RaftkvError {
   const remedy =
     'The write may have taken effect, or may still do so, even after you read the item. ' +
     'Only a conditional write is safe to retry: the same add, or cas with the original CAS value.';
-  return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${reason}`, remedy);
+  return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${why}`, remedy, undefined, reason);
 }
 
 export function accessRefusedError(reason: string): RaftkvError {
@@ -64,23 +79,23 @@ export function permissionDeniedError(line: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf(texts.PERMISSION_DENIED_PREFIX)), remedy);
 }
 
-/** @param line a response that `classifyReply` calls `refused` */
-export function refusedError(line: string): RaftkvError {
-  const message = line.replace('SERVER_ERROR ', '');
+/** @param line a response that `classifyReply` calls `refused`, or the reply that made a transaction fail */
+export function refusedError(line: string, message = describeReply(line)): RaftkvError {
+  const text = line.replace('SERVER_ERROR ', '');
   const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
-  return message.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
-    ? new RaftkvError('QUOTA_EXCEEDED', message, remedy)
-    : new RaftkvError('REQUEST_REFUSED', describeReply(line));
+  return text.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
+    ? new RaftkvError('QUOTA_EXCEEDED', text, remedy)
+    : failureError('REQUEST_REFUSED', { message, reason: reasonOfReply(line) });
 }
 
-export function unreachableError(reason: string): RaftkvError {
-  if (reportsConnectionLimit(reason)) return new RaftkvError('PEER_UNREACHABLE', reason, CONNECTION_LIMIT_REMEDY);
-  return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');
+export function unreachableError(message: string, reason?: ErrorReason): RaftkvError {
+  const remedy = 'The client keeps retrying. `raftkv status` shows what is wrong.';
+  return failureError('PEER_UNREACHABLE', { message, reason }, remedy);
 }
 
 /** The error for a connection that has closed. */
-export function connectionError({ cause, reason }: { readonly cause: string; readonly reason: string }): RaftkvError {
-  return cause === 'login-refused' ? accessRefusedError(reason) : unreachableError(reason);
+export function connectionError({ cause, message, reason }: Failure & { readonly cause: string }): RaftkvError {
+  return cause === 'login-refused' ? accessRefusedError(message) : unreachableError(message, reason);
 }
 
 /** Unlike other errors with the code NOT_DONE, this one is not worth retrying. */
@@ -111,7 +126,7 @@ export function classifyReply(line: string): ReplyKind {
   if (OUT_OF_SEQUENCE.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
   if (NODE_UNAVAILABLE_REPLIES.includes(line)) return 'unavailable';
-  return line === texts.WRITE_REFUSED_DISK_FULL ? 'disk-full' : 'refused';
+  return reasonOfReply(line) === 'DISK_FULL' ? 'disk-full' : 'refused';
 }
 
 /** Whether the response shows that this node can't serve requests, although another one might. */

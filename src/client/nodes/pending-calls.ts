@@ -108,7 +108,7 @@ export class PendingCalls {
     this.#remove(call);
     this.dropAbandonedWrites();
     const mayTakeEffect = call.mayHaveExecuted || this.#window.has(call);
-    call.reject(!call.isRead && mayTakeEffect ? outcomeUnknownError(reason) : error);
+    call.reject(!call.isRead && mayTakeEffect ? outcomeUnknownError(reason, error.reason) : error);
   }
 
   failAll(reason: string, error?: RaftkvError): void {

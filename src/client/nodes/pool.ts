@@ -17,7 +17,7 @@ import { type ClientObserver, type ClientSettings, Connection, type ConnectionEv
 import { type Endpoint, Endpoints } from './endpoints.ts';
 import type { ClusterIdentity } from './greeting.ts';
 import { HealthCheck } from './health-check.ts';
-import { connectionError, unreachableError } from './outcomes.ts';
+import { connectionError, type Failure, unreachableError } from './outcomes.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
 
@@ -133,12 +133,12 @@ export class NodePool {
   }
 
   /** Records that a sender or subscription has left `node`. Only the first to do so is reported to the observer. */
-  reportNodeLost(node: Endpoint, reason: string, isFailure: boolean): void {
+  reportNodeLost(node: Endpoint, { message, reason }: Failure, isFailure: boolean): void {
     const state = this.#stateOf(node);
     if (!state.isConnected) return;
     state.isConnected = false;
-    this.#failoverStart = { node, reason };
-    if (isFailure) this.#notifyObserver((observer) => observer.onError(unreachableError(reason)));
+    this.#failoverStart = { node, reason: message };
+    if (isFailure) this.#notifyObserver((observer) => observer.onError(unreachableError(message, reason)));
   }
 
   /** Opens a connection that becomes ready only if the node belongs to the client's cluster. */
@@ -206,7 +206,7 @@ export class NodePool {
 
   #handleConnectFailed(node: Endpoint, error: RaftkvError): void {
     this.#startBackoff(node);
-    this.reportNodeLost(node, error.message, false);
+    this.reportNodeLost(node, error, false);
     this.#notifyObserver((observer) => observer.onError(error));
     for (const listener of this.#listeners) listener.onConnectFailed?.(error);
   }

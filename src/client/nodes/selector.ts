@@ -9,6 +9,7 @@
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection, ConnectionEvents } from './connection.ts';
 import { byStanding, type Endpoint } from './endpoints.ts';
+import type { Failure } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 import { backoffMs } from './timers.ts';
 
@@ -22,9 +23,11 @@ interface SelectorEvents {
   onClusterMismatch(error: RaftkvError): void;
 }
 
+const NO_FAILURE: Failure = { message: 'no node has answered yet' };
+
 export class NodeSelector {
   /** Explains timeouts. */
-  lastFailure = 'no node has answered yet';
+  lastFailure = NO_FAILURE;
   readonly #pool: NodePool;
   readonly #events: SelectorEvents;
   readonly #removeListener: () => void;
@@ -50,7 +53,7 @@ export class NodeSelector {
       },
       onConnectFailed: (error) => {
         if (!this.#isWaitingForPool) return;
-        this.lastFailure = error.message;
+        this.lastFailure = error;
         events.onConnectFailed(error);
       },
       onNodeFailed: (node, alternative, reason) => {
@@ -84,14 +87,16 @@ export class NodeSelector {
   recordSuccess(): void {
     if (this.#failedNodes.length > 0) this.#failedNodes = [];
     this.#consecutiveBackoffs = 0;
+    // A limit that the client has got past does not explain a later timeout.
+    if (this.lastFailure.reason !== undefined) this.lastFailure = NO_FAILURE;
   }
 
   /** Moves on from `node`. Only a failure counts toward the backoff; closing an idle connection is not one. */
-  moveOnFrom(node: Endpoint, reason: string, isFailure: boolean): void {
-    this.lastFailure = reason;
+  moveOnFrom(node: Endpoint, failure: Failure, isFailure: boolean): void {
+    this.lastFailure = failure;
     if (isFailure) this.#failedNodes.push(node);
     if (node === this.#currentNode) this.#currentNode = this.#pool.endpoints.nextAfter(node);
-    this.#pool.reportNodeLost(node, reason, isFailure);
+    this.#pool.reportNodeLost(node, failure, isFailure);
   }
 
   close(): void {

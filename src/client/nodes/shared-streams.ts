@@ -147,7 +147,7 @@ export class SharedStreams {
     const wasInUse = this.#streams.size > this.#fallbacks.size;
     this.#connection = null;
     this.#awaitingRetry.clear();
-    if (connection !== null) this.#selector?.moveOnFrom(connection.node, error.message, wasInUse);
+    if (connection !== null) this.#selector?.moveOnFrom(connection.node, error, wasInUse);
     connection?.close();
     this.#reportDisconnected(error);
     if (connection === null) return;

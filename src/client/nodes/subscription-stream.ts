@@ -99,7 +99,7 @@ export class SubscriptionStream {
   #failOver(error: RaftkvError): void {
     const current = this.#currentConnection;
     this.#currentConnection = null;
-    if (current !== null) this.#selector.moveOnFrom(current.node, error.message, true);
+    if (current !== null) this.#selector.moveOnFrom(current.node, error, true);
     current?.connection.destroy();
     this.#events.onDisconnected(error);
     if (current !== null) this.#connect();

@@ -36,13 +36,19 @@ export async function watchStream(
     const node = untried.find((each) => pool.isAvailable(each)) ?? untried[0];
     if (node === undefined) throw error;
     tried.add(node);
-    const { hasStarted, refusal, fatal, cause, reason } = await streamFromNode(pool, node, request, onLine, signals);
+    const { hasStarted, refusal, fatal, cause, message, reason } = await streamFromNode(
+      pool,
+      node,
+      request,
+      onLine,
+      signals,
+    );
     if (fatal !== null) throw fatal.error;
     if (isAborted()) return;
-    if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${reason}`, 'Watch again.');
+    if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${message}`, 'Watch again.');
     if (isDenial(refusal)) throw permissionDeniedError(refusal);
-    if (cause === 'login-refused') error = accessRefusedError(reason);
-    else if (error.code !== 'ACCESS_REFUSED') error = notDoneError(reason);
+    if (cause === 'login-refused') error = accessRefusedError(message);
+    else if (error.code !== 'ACCESS_REFUSED') error = notDoneError(message, reason);
   }
 }
 

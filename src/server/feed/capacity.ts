@@ -18,7 +18,7 @@ interface CapacityUsage {
 
 export interface CapacityProblem {
   readonly resource: Resource;
-  /** Must not contain "; ", which separates the problems in a status. */
+  /** Must not contain "; ", at which the commands of version 0.4.0 split the problems in a status. */
   readonly message: string;
 }
 

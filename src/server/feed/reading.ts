@@ -10,6 +10,8 @@ import type { CapacityProblem, Resource } from './capacity.ts';
 export interface NodeStatus extends ReplicaStatus {
   /** The resources whose exhaustion makes this node reject requests; absent before version 0.4.0. */
   readonly full?: readonly Resource[];
+  /** `healthProblem` without the problems of `full`; absent before version 0.5.0. */
+  readonly replicaProblem?: string;
 }
 
 /**
@@ -117,6 +119,7 @@ function extendStatus(
   return {
     ...status,
     full,
+    replicaProblem: status.healthProblem,
     refusesWrites: status.refusesWrites || full.includes('store'),
     healthProblem: messages.filter((message) => message !== '').join('; '),
     warnings: [...status.warnings, ...warnings],

@@ -36,7 +36,12 @@ import { JsonPage, serverSentEventsFormat } from './http-pages.ts';
 
 /** The HTTP API (docs/reference/http-api.md). */
 
-const DISK_FULL = notDoneReply('the disks are full');
+const DISK_FULL = errorReply({
+  status: 503,
+  error: 'nothing was changed: the disks are full',
+  remedy: 'Free disk space on the nodes, and try again.',
+  reason: 'DISK_FULL',
+});
 
 const FAILURE_REPLIES: Protocol['failures'] = {
   reads: {
@@ -237,7 +242,12 @@ function writeStreamHead(slot: Slot, context: ReplyContext): void {
 
 const STORE_FULL_REMEDY = 'Delete items, or raise limits.storeBytesMax on every node.';
 const TOO_LARGE_REMEDY = 'Send less data, or raise limits.itemBytesMax on every node.';
-const STORE_FULL = errorReply({ status: 507, error: 'the store is full', remedy: STORE_FULL_REMEDY });
+const STORE_FULL = errorReply({
+  status: 507,
+  error: 'the store is full',
+  remedy: STORE_FULL_REMEDY,
+  reason: 'STORE_FULL',
+});
 const TOO_LARGE = errorReply({ status: 413, error: 'the item is too large', remedy: TOO_LARGE_REMEDY });
 
 function writeResult(slot: Slot, context: ReplyContext): void {

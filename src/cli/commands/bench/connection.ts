@@ -1,6 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { reportsConnectionLimit } from '../../../client/nodes/outcomes.ts';
+import { reasonOf } from '../../../base/errors.ts';
+import { type Failure, reasonOfReply } from '../../../client/nodes/outcomes.ts';
 import { holdUntilVerified } from '../../admin/cluster-check.ts';
 import {
   LOGIN_REQUIRED,
@@ -22,7 +23,7 @@ interface ConnectionEvents {
   onRead(): void;
   /** Whether any request awaits a reply. Only then does the idle timeout close the connection. */
   hasPendingRequests(): boolean;
-  onClosed(reason: string, isLoginRejected: boolean): void;
+  onClosed(failure: Failure, isLoginRejected: boolean): void;
 }
 
 export interface LoadConnection {
@@ -49,7 +50,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
   let hasSentLogin = false;
   let isReady = false;
   let isLoginRejected = false;
-  let reason = 'the server closed the connection';
+  let failure: Failure = { message: 'the server closed the connection' };
   const scan = createReplyScanner((outcome, line) => {
     if (isReady) {
       events.onReply(outcome, line);
@@ -61,11 +62,12 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
       socket.write(loginRequest(login), 'latin1');
       return;
     }
+    const reason = reasonOfReply(line);
     // Any other error in reply to the probe is fine: a server that lacks this command may support the rest.
-    isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
+    isReady = reason === undefined && (hasSentLogin ? outcome === 'done' : !needsLogin);
     if (isReady) return;
-    isLoginRejected = !reportsConnectionLimit(line);
-    reason = line;
+    isLoginRejected = reason === undefined;
+    failure = { message: line, reason };
     socket.destroy();
   });
   const read = (length: number): boolean => {
@@ -73,7 +75,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     try {
       scan(readBuffer.subarray(0, length));
     } catch (error) {
-      reason = error instanceof Error ? error.message : String(error);
+      failure = { message: error instanceof Error ? error.message : String(error) };
       socket.destroy();
     }
     if (socket.destroyed) return false;
@@ -87,12 +89,13 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     tls === null ? connectTcp(options) : connectTls({ ...serverNameOf(address), ...tls, ...options });
   holdUntilVerified(socket, access);
   socket.on('error', (error) => {
-    reason = error.message;
+    const isOutOfFiles = 'code' in error && error.code === 'EMFILE';
+    failure = { message: error.message, reason: isOutOfFiles ? 'CONNECTIONS_FULL' : reasonOf(error) };
   });
-  socket.on('close', () => events.onClosed(reason, isLoginRejected));
+  socket.on('close', () => events.onClosed(failure, isLoginRejected));
   socket.setTimeout(IDLE_TIMEOUT_MS, () => {
     if (isReady && !events.hasPendingRequests()) return;
-    reason = `no reply within ${IDLE_TIMEOUT_MS / 1000} s`;
+    failure = { message: `no reply within ${IDLE_TIMEOUT_MS / 1000} s` };
     socket.destroy();
   });
   // A server at its connection limit accepts and then closes. A reply to the probe proves this connection is usable.

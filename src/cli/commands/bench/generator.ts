@@ -1,5 +1,5 @@
 import { hostAndPort } from '../../../base/addresses.ts';
-import { RaftkvError } from '../../../base/errors.ts';
+import { type ErrorReason, RaftkvError } from '../../../base/errors.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { type LoadConnection, openLoadConnection } from './connection.ts';
 import type { Outcome } from './reply-scanner.ts';
@@ -38,7 +38,7 @@ const IDLE_PHASE: LoadPhase = { pipelineDepth: 0, nextRequest: () => null, onRep
 /**
  * Opens `count` connections, spread across the servers. A connection that breaks later reconnects to the next server,
  * so a run can measure the impact of a node failure.
- * @throws RaftkvError ACCESS_REFUSED; PEER_UNREACHABLE if no server is usable
+ * @throws RaftkvError ACCESS_REFUSED; PEER_UNREACHABLE if no server is usable, or a connection limit is reached
  */
 export async function createGenerator(servers: readonly ServerAccess[], count: number): Promise<LoadGenerator> {
   const states: ConnectionState[] = Array.from({ length: count }, () => ({ connection: null, requests: [] }));
@@ -117,14 +117,14 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
         finishIfDone();
       },
       hasPendingRequests: () => state.requests.length > 0,
-      onClosed(cause, isLoginRejected) {
+      onClosed({ message, reason }, isLoginRejected) {
         open.delete(connection);
         state.connection = null;
-        const reason = `${formatAddress(access)}: ${cause}`;
-        onConnectResult(isLoginRejected ? loginError(reason) : unreachableError(reason));
+        const cause = `${formatAddress(access)}: ${message}`;
+        onConnectResult(isLoginRejected ? loginError(cause) : connectError(cause, reason));
         const lost = state.requests.splice(0);
         inFlight -= lost.length;
-        for (const request of lost) phase.onReply(request, 'error', reason, performance.now());
+        for (const request of lost) phase.onReply(request, 'error', cause, performance.now());
         finishIfDone();
         if (!isClosed) setTimeout(() => connect(state, server + 1, onConnectResult), RECONNECT_DELAY_MS);
       },
@@ -140,8 +140,10 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   const failures = await Promise.all(
     states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult), servers)),
   );
-  const [failure] = failures.filter((each) => each !== null);
-  if (failure !== undefined && (failure.code === 'ACCESS_REFUSED' || !failures.includes(null))) {
+  // With fewer connections than requested, the result would describe a different load.
+  const isFatal = (each: RaftkvError | null) => each?.code === 'ACCESS_REFUSED' || each?.reason === 'CONNECTIONS_FULL';
+  const failure = failures.find(isFatal) ?? (failures.includes(null) ? null : failures[0]);
+  if (failure) {
     close();
     throw failure;
   }
@@ -188,7 +190,12 @@ function loginError(cause: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', `the login was rejected: ${cause}`, 'Check the user and the password.');
 }
 
-function unreachableError(cause: string): RaftkvError {
+function connectError(cause: string, reason: ErrorReason | undefined): RaftkvError {
+  if (reason === 'CONNECTIONS_FULL') {
+    const remedy =
+      'Reduce --connections, or raise connectionsMax on the servers and the open file limit (ulimit -n) on both sides.';
+    return new RaftkvError('PEER_UNREACHABLE', `the connection limit was reached: ${cause}`, remedy, undefined, reason);
+  }
   return new RaftkvError(
     'PEER_UNREACHABLE',
     `no server is available: ${cause}`,

@@ -1,5 +1,6 @@
 import { createHistogram, performance, type RecordableHistogram } from 'node:perf_hooks';
 import { RaftkvError } from '../../../base/errors.ts';
+import { refusedError } from '../../../client/nodes/outcomes.ts';
 import type { LoadGenerator } from './generator.ts';
 import { createSchedule } from './schedule.ts';
 import type { Operation, Request, Workload } from './workload.ts';
@@ -80,8 +81,9 @@ export async function runBenchmark(generator: LoadGenerator, options: RunOptions
   const removeFailure = await runSequence(generator, 'removing the items', workload.cleanupRequests(), options, null);
   if (measured !== null) return { ...measured, isCleanedUp: removeFailure === null };
   if (storeFailure === null || signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before the measurement');
-  const remedy = 'The store must have capacity for all items. Reduce --keys or --value-bytes.';
-  throw new RaftkvError('REQUEST_REFUSED', `the benchmark items could not be stored: ${storeFailure}`, remedy);
+  const error = refusedError(storeFailure);
+  const remedy = error.reason === 'STORE_FULL' ? 'Reduce --keys or --value-bytes.' : error.remedy;
+  throw new RaftkvError('REQUEST_REFUSED', `the benchmark items could not be stored: ${storeFailure}`, remedy, error);
 }
 
 /**

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
 import { isatty } from 'node:tty';
 import { systemClock, systemRandom } from '../../../base/clock.ts';
-import { RaftkvError } from '../../../base/errors.ts';
+import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { assembleClient } from '../../../client/client.ts';
-import { CONNECTION_LIMIT_REMEDY, reportsConnectionLimit } from '../../../client/nodes/outcomes.ts';
 import type { Config } from '../../../config/schema.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
@@ -91,7 +91,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   };
   const run = async () => {
     const ask = isatty(STANDARD_INPUT) ? promptForLine : undefined;
-    if (words.length > 0) return runWith('')(buildRequest(words, options), new AbortController().signal, ask);
+    if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);
   };
@@ -119,12 +119,13 @@ async function readClusterTimeMs(config: Config): Promise<number | undefined> {
 }
 
 /** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
-function buildRequest(words: readonly string[], options: CliOptions): StoreRequest {
+async function buildRequest(words: readonly string[], options: CliOptions): Promise<StoreRequest> {
   const { ttl, keepTtl, keyBase64, prefix, yes, file } = options;
   const flags = { ttlSeconds: ttl, keepTtl, keyBase64, prefix, yes };
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
   if (file === undefined && !isFromStdin) return { words, ...flags };
-  const fileValue = readFileSync(file === undefined || file === '-' ? STANDARD_INPUT : file);
+  // A synchronous read of standard input would keep PID 1 from handling signals.
+  const fileValue = file === undefined || file === '-' ? await buffer(process.stdin) : readFileSync(file);
   return { words: isFromStdin ? words.slice(0, -1) : words, ...flags, fileValue };
 }
 
@@ -140,11 +141,9 @@ async function runAndPrint(
   const result = await runStoreCommand(request, { ...context, show })
     .catch(rethrowWithoutLibraryRemedy)
     .catch((error: unknown) => {
-      // `raftkv status` does not show a user's connection limit.
-      const remedy = reportsConnectionLimit(String(error))
-        ? CONNECTION_LIMIT_REMEDY
-        : 'Run `raftkv status` to diagnose the problem.';
-      return rethrowWithRemedy('NOT_DONE', remedy)(error);
+      // A limit has its own remedy, and `raftkv status` does not show a user's connection limit.
+      if (reasonOf(error) !== undefined) throw error;
+      return rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.')(error);
     });
   const { text, value, isSuccess } = result;
   if (asJson) show(result);

@@ -121,6 +121,14 @@ describe('a benchmark', () => {
     expect(replica.view.entries().next().done).toBe(true);
   });
 
+  it('names the connection limit if it cannot open all its connections', async () => {
+    const { port } = await serveStore({ connectionsMax: 2 });
+    await expect(newGenerator([port], 8)).rejects.toMatchObject({
+      reason: 'CONNECTIONS_FULL',
+      remedy: expect.stringMatching(/--connections.*connectionsMax.*ulimit/),
+    });
+  });
+
   it('requires a reachable server and the correct password', async () => {
     const credentials = createCredentials([{ user: 'ada', password: 'lovelace' }]);
     const { port } = await serveStore({}, undefined, { credentials });
