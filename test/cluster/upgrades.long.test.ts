@@ -24,7 +24,7 @@ import { listFilesRecursively } from '../support/stored-data.ts';
  */
 const runs = Array.from({ length: Number(process.env['RAFTKV_RUNS'] ?? 1) }, (_, i) => i + 1);
 const ALL = [1, 2, 3];
-/** Four builds take minutes on a busy machine. */
+/** Five builds take minutes on a busy machine. */
 const BUILDS_MS_MAX = 600_000;
 
 /** 0.1.0. */
@@ -32,11 +32,13 @@ const FIRST_COMMIT = '06fd9c8';
 /** 0.2.0, and the highest cluster level that it supports. */
 const SECOND = { release: 'second', commit: '8078beaf', level: 5 } as const;
 /** 0.3.0. */
-const PREVIOUS = { release: 'previous', commit: '3b77787d', level: 6 } as const;
+const THIRD = { release: 'third', commit: '3b77787d', level: 6 } as const;
+/** 0.4.0. */
+const PREVIOUS = { release: 'previous', commit: 'b8bb6808', level: 7 } as const;
 /** The releases whose peer protocol version is still supported. */
-const ROLLING = [SECOND, PREVIOUS];
+const ROLLING = [SECOND, THIRD, PREVIOUS];
 
-type Release = 'first' | 'second' | 'previous' | 'this' | 'next';
+type Release = 'first' | 'second' | 'third' | 'previous' | 'this' | 'next';
 
 let folder: string;
 let cluster: Cluster;

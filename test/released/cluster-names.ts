@@ -94,6 +94,7 @@ async function useRoutes(session: Session, follower: number): Promise<void> {
 async function useCommands(session: Session): Promise<void> {
   await session.exitCode('status');
   await session.exitCode('status --strict');
+  await session.exitCode('status --wait');
   await session.exitCode('status --nonsense');
   await session.run('check --json');
   await session.run('upgrade finish --json');
@@ -139,6 +140,7 @@ async function useClient(session: Session): Promise<void> {
   await session.run('cli --json set a 1 --keep-ttl');
   await session.run('cli --json get a');
   await session.run('cli --json get a none');
+  await session.run('cli --json get YQ== --key-base64');
   await session.run('cli --json add a 1');
   await session.run('cli --json cas a 9 1');
   await session.run('cli --json incr a 2');

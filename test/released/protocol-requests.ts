@@ -184,6 +184,13 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'list lamp:green e',
   'follow lamp:green e',
   'mn login',
+
+  'follow lamp:green v I1',
+  'follow lamp:green I1\r\nunfollow 1\r\nunfollow 1',
+  'unfollow 0',
+  'mn operator',
+  'mn notice cluster',
+  'mn notice cluster operator login',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */

@@ -14,7 +14,11 @@ import type { Facts, Names } from './names.ts';
 import { namesInMetrics, Session } from './session.ts';
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
-const USERS = { ops: { write: [''], flush: true, admin: 'full' }, shop: { write: ['shop:'], read: ['config:'] } };
+const USERS = {
+  ops: { write: [''], flush: true, admin: 'full' },
+  shop: { write: ['shop:'], read: ['config:'], connectionsMax: 100 },
+};
+const QUOTAS = { 'shop:drafts:': { bytesMax: 1 } };
 const PASSWORD = 'secret';
 /** Longer than the shortest stall that a node reports. */
 const STALL_MS = 400;
@@ -29,6 +33,7 @@ export async function namesOfTools(): Promise<Names> {
   const [metricsPort = 0] = block.ports;
   const session = await startSession(metricsPort);
   await usePermissions(session);
+  await useQuotas(session);
   await useArchive(session, metricsPort);
   await useUndo(session);
   await useExports(session);
@@ -44,7 +49,7 @@ async function startSession(metricsPort: number): Promise<Session> {
   const cluster = await createCluster({ nodes: 1, settings });
   onTestFinished(() => cluster.stop());
   writeFileSync(join(cluster.folder, settings.authFile), `ops:${PASSWORD}\nshop:${PASSWORD}\n`, { mode: 0o600 });
-  writeFileSync(join(cluster.folder, settings.permissionsFile), JSON.stringify({ users: USERS }));
+  writeFileSync(join(cluster.folder, settings.permissionsFile), JSON.stringify({ users: USERS, quotas: QUOTAS }));
   await cluster.start(1);
   await cluster.serving(1);
   const session = new Session(cluster, { authorization: `Basic ${btoa(`ops:${PASSWORD}`)}` });
@@ -73,6 +78,16 @@ async function usePermissions(session: Session): Promise<void> {
   await session.get('/status', 1, ' with permissionsFile', (name) => name.startsWith('access'));
 }
 
+async function useQuotas(session: Session): Promise<void> {
+  const reply = await send(session, 'shop', 'set shop:drafts:1 0 0 1\r\n1');
+  session.names['text protocol with quotas'] = { set: reply.split(':', 1) };
+  await session.exitCode('cli set shop:drafts:1 1');
+  const metrics = Object.entries(namesInMetrics(await (await session.fetch('/metrics', 1)).text()));
+  session.names['GET /metrics with quotas'] = Object.fromEntries(
+    metrics.filter(([name]) => /^raftkv_(quota|user)_/.test(name)),
+  );
+}
+
 async function useArchive(session: Session, metricsPort: number): Promise<void> {
   const { cluster } = session;
   const args = [BIN, 'archive', 'run', '--config', cluster.operatorFile];
@@ -89,7 +104,9 @@ async function useArchive(session: Session, metricsPort: number): Promise<void> 
   await send(session, 'ops', 'set shop:d 0 0 1\r\n2');
   await until('the archive', async () => (await cluster.command('archive', 'status')).code === 0 || undefined);
   await session.run('archive status --json');
+  await session.run('archive status --quick --json');
   await session.run('archive verify --json');
+  await session.run('archive verify --offline --json');
   await session.run('snapshot save --at latest <backup>', { '<backup>': join(cluster.folder, 'backup') });
   const metrics = await fetch(`http://127.0.0.1:${metricsPort}/metrics`);
   session.names['GET /metrics of the archiver'] = namesInMetrics(await metrics.text());
@@ -104,6 +121,7 @@ async function useUndo(session: Session): Promise<void> {
   await session.run('changes --json');
   await session.run('changes --values --json');
   await session.run('undo --user shop --json');
+  await session.run('undo --prefix shop: --user shop --split-transactions --json');
   await session.run('undo --user shop --apply --json');
   await session.exitCode('undo');
   await session.exitCode('export --at 2001-01-01T00:00:00Z');
@@ -119,6 +137,7 @@ async function useExports(session: Session): Promise<void> {
   await session.run('import <export> --overwrite --json', paths);
   await session.run('import <other>', paths);
   await session.run('usage --json');
+  await session.run('cli --json delete shop:d --prefix --yes');
 }
 
 /** On a busy machine, a sample may see no request at all, and is then repeated. */
