@@ -204,7 +204,7 @@ function portUnavailableError(
   setting: string,
 ): RaftkvError {
   const remedies: Record<string, string> = {
-    EADDRINUSE: `Stop the process that is using the port, or give this node a different ${setting} in cluster.json. \`raftkv status\` shows whether this node is already running.`,
+    EADDRINUSE: `Another program, or another project's cluster, is using the port. Stop it, or give this node a different ${setting} in cluster.json.`,
     EADDRNOTAVAIL:
       'No network interface on this machine has that address. If the node is reached through an external address, ' +
       'for example behind a load balancer or in a container, set listenHost to 0.0.0.0 or to a local address.',

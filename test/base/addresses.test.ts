@@ -151,7 +151,7 @@ describe('listening', () => {
   });
 
   it.each([
-    ['EADDRINUSE', /Stop the process that is using the port/],
+    ['EADDRINUSE', /Another program, or another project.s cluster, is using the port/],
     ['EADDRNOTAVAIL', /set listenHost to 0\.0\.0\.0/],
     ['EAFNOSUPPORT', /does not support that address family.* Set listenHost/],
     ['EINVAL', /Check the host and the peerPort/],
