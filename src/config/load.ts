@@ -93,8 +93,9 @@ function duplicateWarnings(text: string, file: string): string[] {
  */
 export function validateConfigObject(
   settings: ClusterConfig | Pick<Config, 'cluster' | 'nodes'>,
+  flagsByField: Readonly<Record<string, string>> = {},
 ): Pick<LoadedConfig, 'config' | 'warnings'> {
-  return checkConfig(settings, 'the given configuration', new Map(), '.');
+  return checkConfig(settings, 'the given configuration', new Map(Object.entries(flagsByField)), '.');
 }
 
 /** Paths are relative to `directory`, except those from variables and flags: they use the working directory. */

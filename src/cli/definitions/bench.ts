@@ -1,4 +1,5 @@
 import { InvalidArgumentError, Option } from 'commander';
+import { parseAddress } from '../../client/arguments.ts';
 import { OPERATIONS, type WeightedOperation } from '../commands/bench/workload.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { integerParser, listParser, nodeOption, withConfigOption } from '../terminal/options.ts';
@@ -16,7 +17,7 @@ export function addBenchCommand(program: Command): void {
     .option(
       '--server <host:port>',
       'use this server instead of the configured nodes; can be repeated',
-      listParser(String),
+      listParser(parseServer),
     )
     .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
     .option('--warmup <seconds>', 'duration of the warm-up before the measurement', integerParser(0, 3_600), 2)
@@ -44,6 +45,15 @@ export function addBenchCommand(program: Command): void {
 With --rate, latency includes the time that a request waits to be sent because the servers are slow.
 Exits with 1 if any request failed. See docs/reference/benchmarks.md for the methodology.`)
     .action(lazyAction(async () => (await import('../commands/bench/bench.ts')).benchCommand));
+}
+
+function parseServer(text: string): string {
+  try {
+    parseAddress(text);
+    return text;
+  } catch {
+    throw new InvalidArgumentError('Each server must be host:port, as in 10.0.0.1:11211.');
+  }
 }
 
 function parseWeightedOperation(text: string): WeightedOperation {

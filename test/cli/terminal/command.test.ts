@@ -117,6 +117,17 @@ describe("an option's variable", () => {
   });
 });
 
+describe('an invalid value', () => {
+  it.each([
+    ['init --cluster a/b --hosts a --out ~/c.json', '--cluster (cluster): must be'],
+    ['bench --server http://a:1 --config ~/c.json', "'--server <host:port>' argument 'http://a:1'"],
+    ['member add 4 --host me@a --config ~/c.json', "'--host <name>' argument 'me@a'"],
+  ])('is reported with its flag in %s', async (line, problem) => {
+    expect((await runCommandInProcess(line.split(' '))).stderr).toContain(problem);
+    expect(readdirSync(home)).toEqual([]);
+  });
+});
+
 describe('a list of hosts', () => {
   it.each(['a, b.test., [fd00::1]', 'a b.test fd00::1', 'a,b.test,fd00::1,', 'a\r\nb.test\r\nfd00::1\r\n'])(
     'may be written as %j',

@@ -1,9 +1,9 @@
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSameHost } from '../../../base/addresses.ts';
 import { shellQuote } from '../../../base/shell.ts';
 import { isSamePath } from '../../../base/user-input.ts';
-import { loadConfig } from '../../../config/load.ts';
+import { loadConfig, validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
 import {
   ARCHIVE_DIR,
@@ -93,14 +93,12 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
     ...(tls && { tls: tlsSettingsFor('certs') }),
     ...(archive && { archive: archiveSettingsFor(dataDir) }),
   };
+  validateConfigObject(
+    { cluster, nodes },
+    { cluster: '--cluster', nodes: hosts === undefined ? '--nodes' : '--hosts' },
+  );
   writeFileSync(out, formatConfig(settings, nodes), { flag: 'wx' });
-  try {
-    const { warnings } = loadConfig({ file: out, environment: {} });
-    for (const warning of warnings) printError(warning);
-  } catch (error) {
-    rmSync(out);
-    throw error;
-  }
+  for (const warning of loadConfig({ file: out, environment: {} }).warnings) printError(warning);
   if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
   print(describeCreatedConfig(out, nodes, { isLocal: hosts === undefined, tls, archive }));

@@ -63,7 +63,7 @@ export async function initProductionCommand(options: ProductionOptions): Promise
   const ports = { ...FIRST_PORTS, ...(http === true && { httpPort: FIRST_HTTP_PORT }) };
   const nodes = hosts.map((host, i) => nodeOn(host, i + 1, ports));
   const settings = productionSettings(cluster, archiver);
-  const { config } = validateConfigObject({ ...settings, nodes });
+  const { config } = validateConfigObject({ ...settings, nodes }, { cluster: '--cluster', nodes: '--hosts' });
   createDirectory(out);
   try {
     const write = (name: string, text: string, mode = PRIVATE_FILE_MODE) =>
