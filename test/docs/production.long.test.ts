@@ -202,7 +202,9 @@ describe.skipIf(skipReason !== '')('an operator who follows the guides', () => {
   });
 
   it('undoes a mistake', async () => {
-    await operate('raftkv cli set app:prices:tea 0');
+    await operate(
+      '(umask 077; grep ^app: users.txt > ../app.txt); RAFTKV_AUTH_FILE=../app.txt raftkv cli set app:prices:tea 0',
+    );
     await operate(`${blocksOf('production', 'Change the cluster')[1]} --apply`);
     expect(await readWith('credentials', 'app:prices:tea')).toMatch(/^(null|undefined)\n$/);
   });
