@@ -12,11 +12,11 @@ export interface NodeOptions {
   /** The path of cluster.json, or its contents as an object. Environment variables do not override it. */
   readonly config: string | ClusterConfig;
   /** Wait to be added to an existing cluster instead of bootstrapping a new one. */
-  readonly join?: boolean;
+  readonly join?: boolean | undefined;
   /** Receives the node's log messages. A pino logger works. By default, nothing is logged. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | undefined;
   /** Cancels startup; `startNode` then rejects with the signal's reason. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** A node running in this process. */
@@ -44,9 +44,9 @@ export interface LocalNode {
 
 export interface ClusterOptions {
   /** The number of nodes, from 1 to 7. Default: 3. */
-  readonly nodes?: number;
+  readonly nodes?: number | undefined;
   /** Settings for all nodes, as in cluster.json. */
-  readonly settings?: Omit<ClusterConfig, 'cluster' | 'dataDir' | 'nodes' | 'tls' | 'authFile' | 'archive'>;
+  readonly settings?: Omit<ClusterConfig, 'cluster' | 'dataDir' | 'nodes' | 'tls' | 'authFile' | 'archive'> | undefined;
 }
 
 /** A cluster of local processes with temporary data, for tests. */
