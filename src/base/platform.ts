@@ -86,7 +86,10 @@ const WINDOWS: Platform = {
   hasPreciseTimers: false,
   hasByteTerminals: false,
   shell: 'powershell',
-  hostsFile: `${process.env['SystemRoot'] ?? 'C:\\Windows'}\\System32\\drivers\\etc\\hosts`,
+  // Read on demand, because Deno needs a permission for each environment variable.
+  get hostsFile() {
+    return `${process.env['SystemRoot'] ?? 'C:\\Windows'}\\System32\\drivers\\etc\\hosts`;
+  },
   temporaryDirectoryVariable: 'TEMP',
 };
 
