@@ -25,8 +25,8 @@ export function runChild(): void {
     process.exit(0);
   };
   onParentExit(cleanUpAndExit);
-  // The terminal sends these to the whole process group. Only the parent decides whether to shut down.
-  for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP'] as const) process.on(signal, () => {});
+  // The terminal and nodemon send these to the parent's children too. Only the parent decides whether to shut down.
+  for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR2'] as const) process.on(signal, () => {});
 
   reduceFullGcFrequency();
 

@@ -5,11 +5,11 @@
 import { isNativeError } from 'node:util/types';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
-import { explainFileError } from '../base/file-errors.ts';
 import { silentLogger } from '../base/logger.ts';
 import { loadConfig, nodeDirectory, validateConfigObject } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
+import { explainNodeError } from '../offline/directory.ts';
 import type { LocalNode, NodeOptions } from './types.ts';
 
 /** How long a failed node may take to close its files. A hung disk must not keep the failure from being reported. */
@@ -91,7 +91,7 @@ function readConfig(config: NodeOptions['config']) {
 }
 
 function toError(thrown: unknown, directory: string): Error {
-  const error = explainFileError(thrown, directory) ?? thrown;
+  const error = explainNodeError(thrown, directory);
   // Under Jest, errors from Node.js belong to another realm.
   return error instanceof Error || isNativeError(error) ? error : new Error(String(error));
 }

@@ -61,20 +61,22 @@ export function sendToParent(message: NodeMessage): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }
 
+/** Set by `raftkv spawn` for its children. An IPC channel alone proves nothing: PM2 and nodemon open one too. */
+export const SPAWNER_VARIABLE = '_RAFTKV_SPAWNER';
+
+export function isSpawned(): boolean {
+  return process.send !== undefined && process.env[SPAWNER_VARIABLE] !== undefined;
+}
+
 /** What `raftkv spawn` asks of a node or the archiver. These are not signals, because Windows cannot send any. */
 export type SpawnerCommand = 'stop' | 'reload';
 
-/**
- * Handles the spawner's commands, including those sent before this call, which Node.js queues. Returns a function that
- * removes the handlers.
- */
-export function onSpawnerCommands({ stop, reload }: Record<SpawnerCommand, () => void>): () => void {
-  const listener = (message: unknown) => {
+/** Handles the spawner's commands, including those sent before this call, which Node.js queues. */
+export function onSpawnerCommands({ stop, reload }: Record<SpawnerCommand, () => void>): void {
+  process.on('message', (message) => {
     if (message === 'stop') stop();
     if (message === 'reload') reload();
-  };
-  process.on('message', listener);
-  return () => void process.off('message', listener);
+  });
 }
 
 /** Calls `callback` once the parent process has exited, for any reason. */

@@ -13,14 +13,15 @@ import {
 import { dirname, join } from 'node:path';
 import { systemClock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
+import { explainFileError } from '../base/file-errors.ts';
 import type { Logger } from '../base/logger.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { type Disk, type DiskFile, fileDisk } from '../storage/disk/disk.ts';
 import { runStepsSync } from '../storage/lock/held-lock.ts';
 import { type DataDirLock, LOCK_DIRECTORY, lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
-import { currentRecord } from '../storage/lock/protocol.ts';
-import { assessHolder, describeHolder } from '../storage/lock/record.ts';
-import { lockFiles, systemInfo } from '../storage/lock/system.ts';
+import { currentRecord, lockedError } from '../storage/lock/protocol.ts';
+import { assessHolder, type HolderStatus, type LockRecord } from '../storage/lock/record.ts';
+import { lockFiles, type SystemInfo, systemInfo } from '../storage/lock/system.ts';
 import { META_FILE_NAME, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { checkFormatsSupported } from './formats.ts';
 
@@ -53,20 +54,43 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
 }
 
 export interface LocalLockHolder {
-  readonly description: string;
-  /** False if an unrelated process may have reused the pid. Only a changing `beat` then proves the holder alive. */
-  readonly isCertain: boolean;
-  readonly beat: number;
+  readonly record: LockRecord;
+  readonly status: Exclude<HolderStatus, 'free' | 'unknown'>;
+  /** The error that an attempt to acquire the lock would report. */
+  readonly error: RaftkvError;
 }
 
-/** Returns the running process on this machine that holds a directory's lock, or null. Read-only. */
-export function findLocalLockHolder(directory: string, { place, stateOf } = systemInfo()): LocalLockHolder | null {
+/** Returns the process on this machine that may hold a directory's lock, or null. Read-only. */
+export function findLocalLockHolder(directory: string, system?: SystemInfo): LocalLockHolder | null {
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   if (!existsSync(lockDirectory)) return null;
+  const { pid, place, stateOf } = system ?? systemInfo(thisPlatform, lockDirectory);
   const record = runStepsSync(currentRecord(), lockFiles(lockDirectory));
   const status = assessHolder(record, place, stateOf);
   if (record === null || status === 'free' || status === 'unknown') return null;
-  return { description: describeHolder(record), isCertain: status === 'alive', beat: record.beat };
+  return { record, status, error: lockedError(lockDirectory, record, status, pid) };
+}
+
+/**
+ * Explains why a node has failed. A node opens its admin port before it takes the lock, so a port conflict may mean that
+ * the node is already running, or suspended.
+ */
+export function explainNodeError(thrown: unknown, directory: string): unknown {
+  try {
+    if (!(thrown instanceof RaftkvError) || thrown.code !== 'PORT_UNAVAILABLE')
+      return explainFileError(thrown, directory) ?? thrown;
+    const holder = findLocalLockHolder(directory);
+    if (holder === null || holder.status === 'likely') return thrown;
+    return new RaftkvError(
+      thrown.code,
+      `${thrown.message}; ${holder.error.message}`,
+      holder.error.remedy,
+      thrown.cause,
+    );
+  } catch {
+    // The lock is unreadable.
+    return thrown;
+  }
 }
 
 /**
@@ -77,6 +101,7 @@ export async function lockForTool(directory: string): Promise<DataDirLock> {
   const lock = await lockDataDir(directory, {
     clock: systemClock,
     logger: toolLogger,
+    role: 'offline command',
     onLost(error) {
       throw error;
     },

@@ -122,7 +122,7 @@ describe('a directory', () => {
     async () => {
       expect(findLocalLockHolder(directory)).toBeNull();
       const lock = await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} });
-      expect(findLocalLockHolder(directory)?.description).toContain(`process ${process.pid} on host`);
+      expect(findLocalLockHolder(directory)?.record.holder.pid).toBe(process.pid);
       await lock.release();
       expect(findLocalLockHolder(directory)).toBeNull();
     },

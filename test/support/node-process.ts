@@ -2,7 +2,7 @@ import { type ChildProcess, execFile, fork } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
-import { isNodeMessage, type NodeMessage } from '../../src/node/messages.ts';
+import { isNodeMessage, type NodeMessage, SPAWNER_VARIABLE } from '../../src/node/messages.ts';
 
 /**
  * Runs a node as a child process: `node bin/raftkv.js node --id N`. The node reports its events over the IPC channel,
@@ -46,7 +46,8 @@ export function startNodeProcess(
   bin: string = BIN,
 ): NodeProcess {
   const [execPath = process.execPath, ...execArgv] = [...launcher, process.execPath, ...nodeFlags];
-  const child = fork(bin, ['node', '--id', `${id}`, ...args], { silent: true, execPath, execArgv });
+  const env = { ...process.env, [SPAWNER_VARIABLE]: '1' };
+  const child = fork(bin, ['node', '--id', `${id}`, ...args], { silent: true, env, execPath, execArgv });
   running.add(child);
   const events = new EventEmitter().setMaxListeners(0);
   const seen = new Set<EventKind>();

@@ -1,13 +1,13 @@
 import { execFile } from 'node:child_process';
 import type { Logger as PinoLogger } from 'pino';
 import { RaftkvError } from '../../base/errors.ts';
-import { explainFileError } from '../../base/file-errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { findNode, loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { fatalMessage, sendToParent } from '../../node/messages.ts';
+import { fatalMessage, isSpawned, sendToParent } from '../../node/messages.ts';
 import { readOpenFilesMax, reduceFullGcFrequency, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
+import { explainNodeError } from '../../offline/directory.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type NodeOptions, requireNode } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
@@ -16,8 +16,8 @@ import { installSignalHandlers } from '../terminal/signals.ts';
 /**
  * `raftkv node`: runs one node in the foreground.
  *
- *   SIGTERM, SIGINT, SIGQUIT, spawner stop or exit, terminal closed → graceful shutdown with a timeout → exit 0
- *   SIGHUP → reload passwords, certificates and the log level
+ *   request to stop (see `signals.ts`) → graceful shutdown with a timeout → exit 0
+ *   request to reload → reload passwords, certificates and the log level
  *   removed from the cluster → log it, graceful shutdown → exit 0
  *   fatal error, uncaught exception → log it with its code → exit 1
  *
@@ -30,9 +30,6 @@ import { installSignalHandlers } from '../terminal/signals.ts';
  */
 const SHUTDOWN_TIMEOUT_MS = 5_000;
 
-/** True unless this process was forked by `raftkv spawn`. */
-const isStandalone = process.send === undefined;
-
 /** Resolves once the node is running; the process then runs until signaled. Throws UsageError or `runNode`'s errors. */
 export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promise<void> {
   reduceFullGcFrequency();
@@ -43,7 +40,7 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     requireNode(config, options.id);
     const logger = await createNodeLogger(config, options.id);
     // The spawner has already printed the configuration warnings.
-    const shown = isStandalone ? warnings : [];
+    const shown = isSpawned() ? [] : warnings;
     for (const warning of [...shown, ...resourceWarnings(config, openFilesMax)]) logger.warn({}, warning);
     await runNodeUntilExit(config, options, logger, runNode);
   } catch (error) {
@@ -62,7 +59,7 @@ async function runNodeUntilExit(
 ): Promise<void> {
   const { id, join = false } = options;
   const exitWithError = (thrown: unknown) => {
-    const error = explainFileError(thrown, nodeDirectory(config, id)) ?? thrown;
+    const error = explainNodeError(thrown, nodeDirectory(config, id));
     const fatal = fatalMessage(error);
     const { code, message, remedy } = fatal;
     logger.error(error instanceof RaftkvError ? { code, remedy } : { code, err: error }, message);
@@ -83,7 +80,7 @@ async function runNodeUntilExit(
   const stop = async (reason: string) => {
     if (stopReason !== '') {
       // A second signal forces an immediate exit, except under a spawner, which sends SIGKILL instead.
-      if (!isStandalone) return;
+      if (isSpawned()) return;
       logger.warn({}, `${reason} again: exiting immediately`);
       process.exit(EXIT_FAILURE);
     }
@@ -101,13 +98,13 @@ async function runNodeUntilExit(
     reloadLogLevel(logger, options);
     running?.reload();
   };
-  installSignalHandlers((reason) => void stop(reason), reload, isStandalone);
+  installSignalHandlers('server', (reason) => void stop(reason), reload);
 
   const onEvent = (event: NodeEvent) => {
     if (event.kind === 'fatal') return exitWithError(event.error);
     logEvent(logger, config, id, event);
     sendToParent(event);
-    if (event.kind === 'listening' && isStandalone) notifySystemd(logger);
+    if (event.kind === 'listening' && !isSpawned()) notifySystemd(logger);
     if (event.kind === 'removed' && stopReason === '') void stop('removed from the cluster');
   };
   try {

@@ -1,4 +1,3 @@
-import { fileURLToPath } from 'node:url';
 import type { Command } from '../terminal/command.ts';
 import { type CommonOptions, withCommonOptions } from '../terminal/options.ts';
 
@@ -17,9 +16,7 @@ export function addSpawnCommand(program: Command): void {
   $ raftkv spawn --data-dir /tmp/scratch --log-level debug
   $ RAFTKV_ELECTION_TIMEOUT_MS=1000 raftkv spawn > cluster.log     one JSON object per line`)
     .action(async (options: CommonOptions, command: Command) => {
-      // Fork the script that started this process, because it ignores SIGUSR1 earlier in startup than this file does.
-      const script = process.argv[1] ?? fileURLToPath(import.meta.url);
       const isDefault = command.getOptionValueSource('config') === 'default';
-      await (await import('../commands/spawn/spawn.ts')).spawnCommand(options, script, isDefault);
+      await (await import('../commands/spawn/spawn.ts')).spawnCommand(options, isDefault);
     });
 }

@@ -1,30 +1,164 @@
 import { closeSync, openSync } from 'node:fs';
 import { constants } from 'node:os';
 import { isatty } from 'node:tty';
-import { type Clock, systemClock } from '../../base/clock.ts';
+import { systemClock } from '../../base/clock.ts';
 import { thisPlatform } from '../../base/platform.ts';
-import { onParentExit, onSpawnerCommands } from '../../node/messages.ts';
+import { isSpawned, onParentExit, onSpawnerCommands } from '../../node/messages.ts';
 import { isOutOfDescriptors } from '../../storage/disk/disk.ts';
 import { processExists } from '../../storage/lock/system.ts';
 
-/** Signal handling for the CLI, including detection of a closed terminal or an exited npm parent. */
+/**
+ * Decides, for every command, what a signal, a closed terminal and an exited parent mean. Commands only say how they
+ * stop. A request to stop goes to the command's graceful handler if it has one. Otherwise, the cleanups run and the
+ * process terminates.
+ */
 
-/** The controlling terminal. Opening it fails if the process has none. */
-const OWN_TERMINAL = '/dev/tty';
+type SignalActions = { readonly [Signal in NodeJS.Signals]?: 'stop' | 'reload' | 'ignore' };
 
-const STANDARD_STREAMS = [0, 1, 2];
+const COMMAND: SignalActions = { SIGINT: 'stop', SIGTERM: 'stop', SIGBREAK: 'stop', SIGHUP: 'stop' };
+/** By default, SIGUSR1 opens the inspector to any local user, and the other two skip the graceful shutdown. */
+const STRAY_SIGNALS: SignalActions = { SIGUSR1: 'ignore', SIGUSR2: 'ignore', SIGALRM: 'ignore' };
+const SERVER: SignalActions = { ...COMMAND, ...STRAY_SIGNALS, SIGQUIT: 'stop', SIGHUP: 'reload' };
+/** nodemon restarts its command with SIGUSR2. */
+const SPAWNER: SignalActions = { ...SERVER, SIGUSR2: 'stop' };
+/** The terminal signals the whole process group, and the spawner stops its children in the right order. */
+const SPAWNED: SignalActions = { ...SERVER, SIGINT: 'ignore', SIGQUIT: 'ignore', SIGBREAK: 'ignore' };
 
 /**
- * Distinguishes the two meanings of SIGHUP: the terminal was closed, or an operator wants a reload. Call this at
- * startup, then call the returned function on SIGHUP to learn whether the terminal was closed.
- *
- * A process with no standard stream attached to a terminal is meant to outlive the terminal, as under `nohup`. (`nohup`
- * also ignores the signal, but Node.js resets that.)
+ * A signal that follows the first within this time is a copy of it. Ctrl-C signals the whole process group, and npm,
+ * npx and sudo also forward the signal to their child, which takes a while on a busy machine.
  */
-function watchTerminal(): () => boolean {
-  if (!thisPlatform.canSendSignals) return () => true;
-  const usedTerminal = STANDARD_STREAMS.some((descriptor) => isatty(descriptor)) && hasTerminal();
-  return () => usedTerminal && !hasTerminal();
+export const FORWARDED_SIGNAL_MS_MAX = 1_000;
+/** Polling interval, since there is no event for a parent's exit. A command keeps writing until the next check. */
+const PARENT_CHECK_INTERVAL_MS = 250;
+/** Shells report death by a signal as this exit code plus the signal's number. */
+const SIGNAL_EXIT_CODE_BASE = 128;
+/** The controlling terminal. Opening it fails if the process has none. */
+const OWN_TERMINAL = '/dev/tty';
+const STANDARD_STREAMS = [0, 1, 2];
+
+interface GracefulHandler {
+  readonly actions: SignalActions;
+  stop(reason: string): void;
+  /** Called for each further signal that is not a forwarded copy. */
+  repeat(signal: NodeJS.Signals): void;
+  reload?(): void;
+  stoppedAtMs?: number;
+}
+
+let graceful: GracefulHandler | undefined;
+const cleanups = new Set<() => void>();
+/**
+ * The controlling terminal at startup. `detached`: no standard stream uses it, so the process is meant to outlive it,
+ * as under `nohup`. (`nohup` also ignores SIGHUP, but Node.js resets that.)
+ */
+let terminal: 'attached' | 'detached' | 'none' | undefined;
+let npmWatch: NodeJS.Timeout | undefined;
+
+/** Call at startup, while the terminal and the parent are still those that launched the process. */
+export function watchLauncher(): void {
+  if (terminal !== undefined) return;
+  const isAttached = STANDARD_STREAMS.some((descriptor) => isatty(descriptor));
+  terminal = hasTerminal() ? (isAttached ? 'attached' : 'detached') : 'none';
+  if (!isSpawned() && isForegroundOfScript(process.env['npm_lifecycle_script'] ?? '', process.argv[2] ?? ''))
+    npmWatch = watchNpm();
+  updateListeners();
+}
+
+/** Runs `cleanup` before a request to stop terminates the process. Returns a function that unregisters it. */
+export function beforeInterruption(cleanup: () => void): () => void {
+  cleanups.add(cleanup);
+  updateListeners();
+  return () => {
+    cleanups.delete(cleanup);
+    updateListeners();
+  };
+}
+
+/** The first request to stop only runs `stop`, and a repeated signal terminates. Returns a function that undoes this. */
+export function onFirstInterruption(stop: (reason: string) => void): () => void {
+  return setGracefulHandler({ actions: COMMAND, stop, repeat: terminate });
+}
+
+/**
+ * Installs the handlers of a command that serves until it is stopped. A repeated signal calls `stop` again.
+ * @param kind `server` is a node or the archiver, which also stops when its parent's IPC channel closes
+ */
+export function installSignalHandlers(
+  kind: 'server' | 'spawner',
+  stop: (reason: string) => void,
+  reload: () => void,
+): void {
+  const actions = kind === 'spawner' ? SPAWNER : isSpawned() ? SPAWNED : SERVER;
+  watchLauncher();
+  setGracefulHandler({ actions, stop, repeat: stop, reload });
+  if (kind === 'spawner' || process.send === undefined) return;
+  onSpawnerCommands({ stop: () => requestStop('spawner stopping'), reload });
+  onParentExit(() => requestStop(isSpawned() ? 'spawner exited' : 'parent exited'));
+}
+
+function setGracefulHandler(handler: GracefulHandler): () => void {
+  const previous = graceful;
+  graceful = handler;
+  updateListeners();
+  return () => {
+    graceful = previous;
+    updateListeners();
+  };
+}
+
+/** Listens only where the default action is wrong, because a listener cannot interrupt synchronous work. */
+function updateListeners(): void {
+  // The kernel discards the signals that PID 1 does not handle.
+  const mustHandleStop = cleanups.size > 0 || process.pid === 1;
+  const actions = graceful?.actions ?? (mustHandleStop ? COMMAND : {});
+  for (const signal of Object.keys(SERVER) as NodeJS.Signals[]) {
+    const isNeeded = signal in actions || (signal === 'SIGHUP' && terminal === 'detached');
+    if (!isNeeded) process.off(signal, onSignal);
+    else if (!process.listeners(signal).includes(onSignal)) process.on(signal, onSignal);
+  }
+}
+
+function onSignal(signal: NodeJS.Signals): void {
+  const action = (graceful?.actions ?? COMMAND)[signal];
+  const isHangup = signal === 'SIGHUP' && !isSpawned() && isTerminalClosed();
+  if (isHangup && terminal !== 'detached') requestStop('terminal closed', signal);
+  else if (isHangup) {
+    // The same signal has killed npm or npx, even under `nohup`.
+    clearInterval(npmWatch);
+    graceful?.reload?.();
+  } else if (action === 'stop') requestStop(signal, signal);
+  else if (action === 'reload') graceful?.reload?.();
+}
+
+function requestStop(reason: string, signal: NodeJS.Signals = 'SIGTERM'): void {
+  if (graceful === undefined) terminate(signal);
+  else if (graceful.stoppedAtMs === undefined) {
+    graceful.stoppedAtMs = systemClock.monotonicMs();
+    graceful.stop(reason);
+  } else if (reason === signal && systemClock.monotonicMs() - graceful.stoppedAtMs > FORWARDED_SIGNAL_MS_MAX) {
+    // Only a signal repeats the request. npm may exit, or the terminal close, because of the first one.
+    graceful.repeat(signal);
+  }
+}
+
+function terminate(signal: NodeJS.Signals): void {
+  // While this listener is installed, a forwarded copy of the signal cannot cut the cleanups short.
+  const ignore = () => {};
+  process.on(signal, ignore);
+  try {
+    for (const cleanup of [...cleanups]) cleanup();
+  } finally {
+    process.removeAllListeners(signal);
+    // A shell script stops on Ctrl-C only if its command died by the signal. PID 1 survives its own signal.
+    if (thisPlatform.canSendSignals) process.kill(process.pid, signal);
+    process.exit(SIGNAL_EXIT_CODE_BASE + constants.signals[signal]);
+  }
+}
+
+/** On SIGHUP, tells a closed terminal from a signal that an operator sent. Windows has only the former. */
+function isTerminalClosed(): boolean {
+  return !thisPlatform.canSendSignals || ((terminal === 'attached' || terminal === 'detached') && !hasTerminal());
 }
 
 function hasTerminal(): boolean {
@@ -37,105 +171,28 @@ function hasTerminal(): boolean {
   }
 }
 
-/** Polling interval, since there is no event for a parent's exit. One second frees the ports soon enough. */
-const PARENT_CHECK_INTERVAL_MS = 1_000;
-
-/** Values of `npm_command` for `npx` and for scripts. `npm run` is `run` since npm 11 and `run-script` before. */
-const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
-
 /**
- * If npm or npx started this process, calls `onExit` when the parent exits. Killing npx terminates npx and its shell
- * but not the shell's child, which would keep holding the ports. A `package.json` script that ends in `&` backgrounds
- * this process on purpose, so it is not watched.
+ * Whether the script that npm or npx is running waits for this `raftkv <command>`. Every descendant inherits npm's
+ * variables, so the script itself must name the command. For npx, it is only the program's name.
  */
-export function watchForNpmExit(environment: NodeJS.ProcessEnv, clock: Clock, onExit: () => void): void {
-  const { npm_command: command, npm_lifecycle_script: script = '' } = environment;
-  if (command === undefined || !NPM_COMMANDS.includes(command) || /&\s*$/.test(script)) return;
+export function isForegroundOfScript(script: string, command: string): boolean {
+  const invocations = script.matchAll(/(?:^|[\s/\\"';&|(])raftkv(?:\.js)?["']?(?:\s+([\w-]+)|$)/g);
+  const own = [...invocations].find(([, name = command]) => name === command);
+  // `&` starts a background job, unless it is part of `&&` or of a redirection such as `2>&1`.
+  return own !== undefined && !/(?<![&<>])&(?!&)/.test(script.slice(own.index + own[0].length));
+}
+
+/** Killing npm or npx terminates its shell, but not the shell's child, which would keep running unnoticed. */
+function watchNpm(): NodeJS.Timeout {
   const parentPid = process.ppid;
-  const check = () => {
+  let wasOrphan = false;
+  return setInterval(() => {
+    // Acting one check late lets a signal that also killed the parent arrive first.
+    if (wasOrphan) {
+      clearInterval(npmWatch);
+      requestStop('npm exited');
+    }
     // Unix gives an orphan a new parent, whereas Windows keeps reporting the old pid.
-    if (process.ppid === parentPid && processExists(parentPid)) clock.after(PARENT_CHECK_INTERVAL_MS, check);
-    else onExit();
-  };
-  clock.after(PARENT_CHECK_INTERVAL_MS, check);
-}
-
-/**
- * A signal that follows the first within this time is a copy of it. Ctrl-C signals the whole process group, and npm,
- * npx and sudo also forward the signal to their child, which takes a while on a busy machine.
- */
-export const FORWARDED_SIGNAL_MS_MAX = 1_000;
-
-const INTERRUPTIONS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const;
-/** Shells report death by a signal as this exit code plus the signal's number. */
-const SIGNAL_EXIT_CODE_BASE = 128;
-
-type SignalHandler = (signal: NodeJS.Signals) => void;
-
-/** Returns a function that calls `onFirst` once, and then `onRepeat` for each signal that is not a forwarded copy. */
-function firstThenRepeats<Cause>(onFirst: (cause: Cause) => void, onRepeat: (cause: Cause) => void) {
-  let firstAtMs: number | undefined;
-  return (cause: Cause): void => {
-    if (firstAtMs === undefined) {
-      firstAtMs = systemClock.monotonicMs();
-      onFirst(cause);
-    } else if (systemClock.monotonicMs() - firstAtMs > FORWARDED_SIGNAL_MS_MAX) onRepeat(cause);
-  };
-}
-
-function onInterruption(handler: SignalHandler): () => void {
-  for (const signal of INTERRUPTIONS) process.on(signal, handler);
-  return () => {
-    for (const signal of INTERRUPTIONS) process.off(signal, handler);
-  };
-}
-
-function exitBySignal(signal: NodeJS.Signals): void {
-  if (thisPlatform.canSendSignals) process.kill(process.pid, signal);
-  else process.exit(SIGNAL_EXIT_CODE_BASE + constants.signals[signal]);
-}
-
-/** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
-export function beforeInterruption(callback: () => void): () => void {
-  const unwatch = onInterruption((signal) => {
-    // While the handler is installed, a forwarded copy of the signal cannot cut the callback short.
-    callback();
-    unwatch();
-    exitBySignal(signal);
-  });
-  return unwatch;
-}
-
-/** Like `beforeInterruption`, but the first signal only runs `callback`, and a repeated one terminates the process. */
-export function onFirstInterruption(callback: SignalHandler): () => void {
-  const unwatch = onInterruption(
-    firstThenRepeats(callback, (signal) => {
-      unwatch();
-      exitBySignal(signal);
-    }),
-  );
-  return unwatch;
-}
-
-/**
- * Installs the shutdown and reload handlers, for signals and for the spawner's commands, in a command that runs nodes.
- * @param isStandalone false under a spawner, which handles the signals sent to the whole process group
- */
-export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
-  // Only a signal repeats the request. npm may exit, or the terminal close, because of the first one.
-  const request = firstThenRepeats(stop, (reason) => reason.startsWith('SIG') && stop(reason));
-  process.on('SIGTERM', () => request('SIGTERM'));
-  // Ctrl-C, Ctrl-\, Ctrl-Break and a terminal hangup signal the whole process group.
-  for (const signal of ['SIGINT', 'SIGQUIT', 'SIGBREAK'] as const)
-    process.on(signal, () => isStandalone && request(signal));
-  const isTerminalClosed = watchTerminal();
-  process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? request('terminal closed') : reload()));
-  if (isStandalone) watchForNpmExit(process.env, systemClock, () => request('npm exited'));
-  else {
-    onSpawnerCommands({ stop: () => request('spawner stopping'), reload });
-    onParentExit(() => request('spawner exited'));
-  }
-  // Ignore these signals, which other tools may send. By default, SIGUSR1 starts the inspector, letting any local user
-  // run code in this process, and the other two terminate it without a graceful shutdown.
-  for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});
+    wasOrphan = process.ppid !== parentPid || !processExists(parentPid);
+  }, PARENT_CHECK_INTERVAL_MS).unref();
 }

@@ -33,6 +33,8 @@ export interface HeldLockOptions {
   readonly identity: ProcessIdentity;
   /** Called once, with DATA_DIR_LOST. The process must exit without writing or sending anything else. */
   readonly onLost: (error: RaftkvError) => void;
+  /** Called once, when the lock has been released or lost. */
+  readonly onEnd?: () => void;
 }
 
 /** A data directory lock that this process has acquired. It renews itself until it is released or lost. */
@@ -83,7 +85,7 @@ export class HeldLock {
     await this.#pendingRenewal;
     if (this.#state !== 'held') return;
     this.#state = 'released';
-    await runSteps(release(this.#generation, this.#nextRecord()), this.#options.files);
+    await runSteps(release(this.#generation, this.#nextRecord()), this.#options.files).finally(this.#options.onEnd);
   }
 
   #scheduleHeartbeat(): void {
@@ -163,6 +165,7 @@ export class HeldLock {
     if (this.#state === 'lost') return false;
     this.#state = 'lost';
     this.#cancelTimer();
+    this.#options.onEnd?.();
     this.#options.onLost(error);
     return false;
   }

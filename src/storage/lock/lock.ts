@@ -3,11 +3,12 @@ import { join } from 'node:path';
 import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
+import { thisPlatform } from '../../base/platform.ts';
 import type { Disk } from '../disk/disk.ts';
 import { HeldLock, runSteps } from './held-lock.ts';
 import { acquire, HEARTBEAT_MS, TAKEOVER_WAIT_MS } from './protocol.ts';
-import { describeHolder, type ProcessIdentity } from './record.ts';
-import { lockFiles, type SystemInfo, systemInfo } from './system.ts';
+import { describeHolder, type HolderRole, type ProcessIdentity } from './record.ts';
+import { keepOpen, lockFiles, type SystemInfo, systemInfo } from './system.ts';
 
 /**
  * Ensures that only one process uses a data directory, even if its volume is shared across containers or hosts. Under
@@ -16,6 +17,7 @@ import { lockFiles, type SystemInfo, systemInfo } from './system.ts';
  * - Two processes never act as the holder at the same time. A process that loses the lock is notified through `onLost`
  *   and must exit.
  * - If the holder dies, a process on the same kernel and in the same pid namespace can acquire the lock immediately.
+ * - If the holder verifiably has the lock open, such a process is rejected immediately.
  * - Any other process watches the holder's lock record. It is rejected if the record changes, and takes over if the
  *   record stays unchanged for `TAKEOVER_WAIT_MS`.
  *
@@ -40,6 +42,8 @@ export interface LockOptions {
   readonly onLost: (error: RaftkvError) => void;
   /** Aborts the wait for a holder that may be dead. `lockDataDir` then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
+  /** What the holder is, unless it is a node. */
+  readonly role?: HolderRole;
   /** Overrides the pid, host name and process lookup, for tests. Defaults to the real system. */
   readonly system?: SystemInfo;
 }
@@ -49,12 +53,12 @@ export interface LockOptions {
  * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock
  */
 export async function lockDataDir(directory: string, options: LockOptions): Promise<HeldLock> {
-  const { clock, logger, onLost, system = systemInfo() } = options;
   const lockDirectory = join(directory, LOCK_DIRECTORY);
+  const { clock, logger, onLost, role, system = systemInfo(thisPlatform, lockDirectory) } = options;
   const files = lockFiles(lockDirectory);
   const { pid, host, place, started } = system;
   const since = new Date(clock.wallMs()).toISOString();
-  const identity: ProcessIdentity = { pid, host, since, id: randomUUID(), place, started };
+  const identity: ProcessIdentity = { pid, host, since, id: randomUUID(), place, started, ...(role && { role }) };
   const contender = {
     lockDirectory,
     identity,
@@ -63,7 +67,7 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
     onWatch(record: Parameters<typeof describeHolder>[0]) {
       logger.warn(
         { holder: record?.holder ?? null, heartbeatMs: HEARTBEAT_MS },
-        `the data directory was last used by ${describeHolder(record)}; waiting up to ${TAKEOVER_WAIT_MS / 1000} s to see whether that process is alive`,
+        `the data directory was last used by ${describeHolder(record)}; waiting up to ${TAKEOVER_WAIT_MS / 1000} s to see whether it is still in use`,
       );
     },
   };
@@ -72,7 +76,7 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
     options.signal?.throwIfAborted();
   };
   const acquired = await runSteps(acquire(contender), files, wait);
-  return new HeldLock({ directory, files, clock, logger, identity, onLost }, acquired);
+  return new HeldLock({ directory, files, clock, logger, identity, onLost, onEnd: keepOpen(lockDirectory) }, acquired);
 }
 
 /**

@@ -5,6 +5,7 @@ import {
   assessHolder,
   describeHolder,
   formatRecord,
+  type HolderStatus,
   LOCK_VERSIONS,
   type LockRecord,
   type ProcessIdentity,
@@ -102,8 +103,9 @@ export function* acquire(contender: Contender): LockSteps<Acquisition> {
       const verdict = assessHolder(record, contender.identity.place, contender.stateOf);
       // We already watched this holder in an earlier attempt, and its record has changed since.
       const hasHeartbeat = record !== null && record.holder.id === watched?.holder.id;
-      if (verdict === 'alive' || (verdict !== 'free' && hasHeartbeat))
-        throw lockedError(contender.lockDirectory, record);
+      const isHeld = verdict === 'alive' || verdict === 'suspended' || (verdict !== 'free' && hasHeartbeat);
+      if (record !== null && isHeld)
+        throw lockedError(contender.lockDirectory, record, verdict, contender.identity.pid);
       if (verdict !== 'free') {
         watched = record;
         contender.onWatch(record);
@@ -245,11 +247,26 @@ function* write(generation: number, text: string): LockSteps<boolean> {
   return (yield { kind: 'write', name: lockFileName(generation), text }) as boolean;
 }
 
-function lockedError(lockDirectory: string, record: LockRecord | null): RaftkvError {
-  return new RaftkvError(
-    'DATA_DIR_LOCKED',
-    `the data directory is in use by ${describeHolder(record)} (${lockDirectory})`,
-    `Stop process ${record?.holder.pid} first. If it is a node of another cluster, correct dataDir in the configuration of one of them. ` +
-      `If this is a copy of its directory, remove ${lockDirectory}.`,
-  );
+/** Explains who holds a lock, and what to do about it. */
+export function lockedError(
+  lockDirectory: string,
+  record: LockRecord,
+  status: HolderStatus,
+  ownPid: number,
+): RaftkvError {
+  const use = status === 'suspended' ? 'locked by a suspended process:' : 'in use by';
+  const message = `the data directory is ${use} ${describeHolder(record)} (${lockDirectory})`;
+  return new RaftkvError('DATA_DIR_LOCKED', message, remedyFor(record.holder, status, ownPid));
+}
+
+function remedyFor({ pid, role }: ProcessIdentity, status: HolderStatus, ownPid: number): string {
+  if (status === 'suspended')
+    return `Resume it with \`fg\` in its terminal, or with \`kill -CONT ${pid}\`. Then use it or stop it.`;
+  const isLocal = status !== 'unknown';
+  if (isLocal && pid === ownPid) return 'That is this process. Close the node that it started earlier.';
+  const holder = isLocal ? `process ${pid}` : `process ${pid} in its container or on its host`;
+  if (role === 'archiver')
+    return `Only one archiver can write to a directory. Stop ${holder}, or use another directory.`;
+  if (role === 'offline command') return `Wait for that command to finish, or stop ${holder}.`;
+  return `Stop ${holder} first. If it is a node of another cluster, correct dataDir in the configuration of one of them.`;
 }

@@ -33,7 +33,11 @@ export interface ProcessIdentity {
   readonly place: PidScope;
   /** Detects pid reuse: the process start time on Linux, the marker's name on Windows, or null if unavailable. */
   readonly started: string | null;
+  /** For messages only. Absent for a node, and in records of versions before 0.5. */
+  readonly role?: HolderRole;
 }
+
+export type HolderRole = 'archiver' | 'offline command';
 
 /**
  * The scope within which a pid identifies a process: one boot of a kernel and one of its pid namespaces. Namespace ids
@@ -46,8 +50,14 @@ export type PidScope = { readonly boot: string; readonly pidNamespace: string } 
 export type ProcessState =
   | { readonly kind: 'dead' }
   | { readonly kind: 'unknown' }
-  /** `started` is the process start time, or null if unavailable. */
-  | { readonly kind: 'alive'; readonly started: string | null };
+  | {
+      readonly kind: 'alive';
+      /** The process start time, or null if unavailable. */
+      readonly started: string | null;
+      /** Whether the process is known to have this lock directory open, as a holder does. */
+      readonly hasLockOpen?: boolean;
+      readonly isSuspended?: boolean;
+    };
 
 /** Looks up a process in this pid scope by the `pid` and `started` of its identity. */
 export type ProcessLookup = (pid: number, started?: string | null) => ProcessState;
@@ -89,9 +99,10 @@ function isLockRecord(value: unknown): value is LockRecord {
   if (!isObject(value) || !isObject(value['holder'])) return false;
   const { state, beat } = value;
   if (state !== 'claiming' && state !== 'held' && state !== 'released') return false;
-  const { pid, host, since, id, place, started } = value['holder'];
+  const { pid, host, since, id, place, started, role } = value['holder'];
   if (typeof beat !== 'number' || typeof pid !== 'number') return false;
   if (place !== null && !(isObject(place) && isString(place['boot']) && isString(place['pidNamespace']))) return false;
+  if (role !== undefined && !isString(role)) return false;
   return isString(host) && isString(since) && isString(id) && (started === null || isString(started));
 }
 
@@ -103,11 +114,13 @@ function isObject(value: unknown): value is Record<string, unknown> {
 
 /**
  * - `free`: neither the record's process nor an earlier holder still uses the data directory.
- * - `alive`: the record's process is running.
- * - `likely`: a local process has the record's pid, but the pid may have been reused. Only heartbeats prove it alive.
+ * - `alive`, `suspended`: the record's process has this lock open. It may have a write in flight, so it keeps the lock
+ *   even without heartbeats.
+ * - `likely`: a local process has the record's pid. Only heartbeats prove that it uses this directory, because the pid
+ *   may have been reused, the holder may have been a worker thread, or the directory may be a copy.
  * - `unknown`: the only way to find out is to watch the record for heartbeats.
  */
-export type HolderStatus = 'free' | 'alive' | 'likely' | 'unknown';
+export type HolderStatus = 'free' | 'alive' | 'suspended' | 'likely' | 'unknown';
 
 /**
  * Determines whether the process in a lock record still holds the lock.
@@ -129,13 +142,13 @@ export function assessHolder(record: LockRecord | null, ownScope: PidScope, stat
     (processState.started !== null && started !== null && processState.started !== started);
   // The claimant is dead, but the holder before it may not have noticed the claim and may still be running.
   if (hasExited) return record.state === 'claiming' ? 'unknown' : 'free';
-  // Without both start times, we cannot rule out that the pid has been reused by another process.
-  return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'likely';
+  if (processState.hasLockOpen !== true) return 'likely';
+  return processState.isSuspended === true ? 'suspended' : 'alive';
 }
 
 /** Returns terminal-safe text such as "process 4711 on host db1, since 2026-01-31T12:00:00.000Z". */
 export function describeHolder(record: LockRecord | null): string {
   if (record === null) return 'an unknown process';
-  const { pid, host, since } = record.holder;
-  return `process ${pid} on host ${printable(host)}, since ${printable(since)}`;
+  const { pid, host, since, role } = record.holder;
+  return `${role === undefined ? '' : `an ${printable(role)}, `}process ${pid} on host ${printable(host)}, since ${printable(since)}`;
 }

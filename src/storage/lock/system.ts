@@ -24,14 +24,19 @@ export interface SystemInfo {
   readonly stateOf: ProcessLookup;
 }
 
-export function systemInfo({ processInfoSource }: Platform = thisPlatform): SystemInfo {
+/** @param lockDirectory the lock that `stateOf` looks for among a process's open files */
+export function systemInfo({ processInfoSource }: Platform = thisPlatform, lockDirectory?: string): SystemInfo {
   const { pid } = process;
   if (processInfoSource === 'markers') return markerSystemInfo();
   const place = PID_SCOPE_READERS[processInfoSource]();
   const detailsOf = processInfoSource === 'proc' ? readProcStat : () => null;
   const ownState = place === null ? null : detailsOf(pid);
   const started = ownState?.kind === 'alive' ? ownState.started : null;
-  return { pid, host: hostname(), place, started, stateOf: (otherPid) => stateOf(otherPid, detailsOf) };
+  const stateOf = (otherPid: number): ProcessState => {
+    if (!processExists(otherPid)) return { kind: 'dead' };
+    return detailsOf(otherPid, lockDirectory) ?? { kind: 'alive', started: null };
+  };
+  return { pid, host: hostname(), place, started, stateOf };
 }
 
 /** All Windows processes report the same scope, because it is the marker that proves a process to be local. */
@@ -79,11 +84,6 @@ function macosPidScope(): PidScope {
   }
 }
 
-function stateOf(pid: number, detailsOf: (pid: number) => ProcessState | null): ProcessState {
-  if (!processExists(pid)) return { kind: 'dead' };
-  return detailsOf(pid) ?? { kind: 'alive', started: null };
-}
-
 export function processExists(pid: number): boolean {
   try {
     return process.kill(pid, 0);
@@ -94,7 +94,7 @@ export function processExists(pid: number): boolean {
 }
 
 /** Reads a process's state from /proc. Returns null if it is unavailable or the process has just exited. */
-function readProcStat(pid: number): ProcessState | null {
+function readProcStat(pid: number, lockDirectory?: string): ProcessState | null {
   try {
     const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8');
     // Field 2 is the executable name in parentheses and may contain any character. The state is field 3 and the start
@@ -103,10 +103,35 @@ function readProcStat(pid: number): ProcessState | null {
     const state = fields[0] ?? '';
     // The main thread of a killed process becomes a zombie while other threads may still be writing to the disk.
     const isDead = state === 'X' || (state === 'Z' && fs.readdirSync(`/proc/${pid}/task`).length <= 1);
-    return isDead ? { kind: 'dead' } : { kind: 'alive', started: fields[19] ?? null };
+    if (isDead) return { kind: 'dead' };
+    const hasLockOpen = lockDirectory !== undefined && hasOpen(pid, lockDirectory);
+    return { kind: 'alive', started: fields[19] ?? null, hasLockOpen, isSuspended: state === 'T' };
   } catch {
     return null;
   }
+}
+
+function hasOpen(pid: number, path: string): boolean {
+  try {
+    const { dev, ino } = fs.statSync(path, { bigint: true });
+    return fs.readdirSync(`/proc/${pid}/fd`).some((descriptor) => {
+      const file = fs.statSync(`/proc/${pid}/fd/${descriptor}`, { bigint: true, throwIfNoEntry: false });
+      return file?.dev === dev && file.ino === ino;
+    });
+  } catch {
+    // Another user's descriptors are private.
+    return false;
+  }
+}
+
+/**
+ * Keeps a lock directory open, to show local processes that this one holds it. Node.js closes the descriptor if a worker
+ * thread dies, and no process has a copy of the directory open. Returns a function that closes it.
+ */
+export function keepOpen(lockDirectory: string): () => void {
+  if (!thisPlatform.hasDescriptorPaths) return () => {};
+  const descriptor = fs.openSync(lockDirectory, 'r');
+  return () => fs.closeSync(descriptor);
 }
 
 /** Returns the file operations for a lock directory, creating the directory if necessary. */

@@ -8,6 +8,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { FORWARDED_SIGNAL_MS_MAX } from '../../../src/cli/terminal/signals.ts';
+import { SPAWNER_VARIABLE } from '../../../src/node/messages.ts';
 import { bundleProgram } from '../../support/bundle.ts';
 import { HAS_TERMINAL } from '../../support/terminal.ts';
 import { createQueue, fakeConfig, type Queue } from '../fake-cluster.ts';
@@ -54,7 +55,7 @@ function run(
 ): Run {
   const [command = '', ...args] = [...launcher, process.execPath, program, file, String(id), behavior];
   const child = spawn(command, args, {
-    env: { ...process.env, ...environment },
+    env: { ...process.env, ...environment, ...(spawner && { [SPAWNER_VARIABLE]: '1' }) },
     stdio: ['pipe', 'pipe', 'pipe', ...(spawner ? (['ipc'] as const) : [])],
   });
   processes.push(child);
@@ -99,7 +100,7 @@ describe.concurrent('raftkv node', () => {
   });
 
   it('stops when the npx process that started it is killed', { tags: 'long' }, async () => {
-    const node = run('behaves', { launcher: SHELL, environment: { npm_command: 'exec' } });
+    const node = run('behaves', { launcher: SHELL, environment: { npm_lifecycle_script: 'raftkv' } });
     await node.until('serving');
     node.child.kill('SIGTERM');
     expect(await node.until('stopping')).toMatchObject({ reason: 'npm exited' });

@@ -595,6 +595,7 @@ describe('raftkv snapshot', () => {
   it('save leaves nothing behind when interrupted by Ctrl-C', async () => {
     const bytes = await makeBackup();
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
+    vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
     const server = createServer((request, response) => {
       if (request.url === '/status') return void response.end('{}');
       response.writeHead(200, { 'content-length': bytes.length });

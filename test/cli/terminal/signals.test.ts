@@ -1,58 +1,61 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { installSignalHandlers, onFirstInterruption, watchForNpmExit } from '../../../src/cli/terminal/signals.ts';
-import { createManualClock } from '../../support/manual-clock.ts';
+import { beforeInterruption, isForegroundOfScript, onFirstInterruption } from '../../../src/cli/terminal/signals.ts';
 
-it('watches npm if npm started this process, unless a script left it in the background', () => {
-  const watched = [
-    {},
-    { npm_command: 'exec', npm_lifecycle_script: 'raftkv' },
-    { npm_command: 'run-script', npm_lifecycle_script: 'raftkv spawn' },
-    { npm_command: 'run-script', npm_lifecycle_script: 'raftkv spawn & ' },
-    { npm_command: 'run', npm_lifecycle_script: 'raftkv spawn' },
-    { npm_command: 'start', npm_lifecycle_script: 'node bin/raftkv.js spawn' },
-    { npm_command: 'install' },
-  ].map((environment) => {
-    const { clock, pending } = createManualClock();
-    watchForNpmExit(environment, clock, () => {});
-    return pending();
-  });
-  expect(watched).toEqual([0, 1, 1, 0, 1, 1, 0]);
+it.each([
+  'raftkv',
+  '"raftkv"',
+  'raftkv spawn',
+  'node bin/raftkv.js spawn',
+  'npm run build && raftkv spawn > db.log 2>&1 && echo done',
+  'vite & raftkv spawn',
+  'concurrently "raftkv spawn" vite',
+])('stops with npm when the script is: %s', (script) => {
+  expect(isForegroundOfScript(script, 'spawn')).toBe(true);
 });
 
-/** Returns a function that delivers SIGINT at the given times to the handlers installed from now on. */
-function fakeSignals() {
-  const on = vi.spyOn(process, 'on').mockReturnThis();
+it.each([
+  '',
+  'raftkv spawn & ',
+  'raftkv spawn&',
+  'raftkv spawn > db.log 2>&1 & raftkv status --wait',
+  '(raftkv spawn &) && vitest',
+  'sh scripts/start-raftkv.sh',
+  'raftkv init && ./start.sh',
+  'node start.js',
+])('outlives npm when the script is: %s', (script) => {
+  expect(isForegroundOfScript(script, 'spawn')).toBe(false);
+});
+
+/** Records how the process would end. `interruptAt` delivers SIGINT at the given times. */
+function fakeProcess() {
+  const events: string[] = [];
+  const others = process.listeners('SIGINT');
   const now = vi.spyOn(systemClock, 'monotonicMs');
-  vi.stubEnv('npm_command', undefined);
-  onTestFinished(() => void vi.restoreAllMocks().unstubAllEnvs());
-  return (...timesMs: number[]) => {
+  vi.spyOn(process, 'kill').mockReturnValue(true);
+  vi.spyOn(process, 'exit').mockImplementation((code) => events.push(`exit ${code}`) as never);
+  const interruptAt = (...timesMs: number[]) => {
     for (const timeMs of timesMs) {
       now.mockReturnValue(timeMs);
-      for (const [signal, handler] of on.mock.calls) if (signal === 'SIGINT') handler(signal);
+      for (const listener of process.listeners('SIGINT')) if (!others.includes(listener)) listener('SIGINT');
     }
   };
+  return { events, interruptAt };
 }
 
-it('does not mistake the Ctrl-C that npm forwards to a server for a second one', () => {
-  const interruptAt = fakeSignals();
-  const stop = vi.fn();
-  installSignalHandlers(stop, () => {});
+it('finishes gracefully after a Ctrl-C that npx forwards, and cleans up and exits only on a second one', () => {
+  const { events, interruptAt } = fakeProcess();
+  onTestFinished(beforeInterruption(() => events.push('cleanup')));
+  onTestFinished(onFirstInterruption(() => events.push('finish')));
   interruptAt(0, 50);
-  expect(stop).toHaveBeenCalledOnce();
+  expect(events).toEqual(['finish']);
   interruptAt(2_000);
-  expect(stop).toHaveBeenCalledTimes(2);
+  expect(events).toEqual(['finish', 'cleanup', 'exit 130']);
 });
 
-it('lets a bulk write finish after a Ctrl-C that npx forwards, and ends it on a second one', () => {
-  const interruptAt = fakeSignals();
-  const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
-  const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
-  const finish = vi.fn();
-  onFirstInterruption(finish);
-  interruptAt(0, 50);
-  expect([finish.mock.calls, kill.mock.calls, exit.mock.calls]).toEqual([[['SIGINT']], [], []]);
-  interruptAt(2_000);
-  if (process.platform === 'win32') expect(exit).toHaveBeenCalledExactlyOnceWith(130);
-  else expect(kill).toHaveBeenCalledExactlyOnceWith(process.pid, 'SIGINT');
+it('runs every cleanup, and exits even if it survives its own signal', () => {
+  const { events, interruptAt } = fakeProcess();
+  for (const name of ['first', 'second']) onTestFinished(beforeInterruption(() => events.push(name)));
+  interruptAt(0);
+  expect(events).toEqual(['first', 'second', 'exit 130']);
 });

@@ -290,6 +290,11 @@ export class LockProcess {
     const found = this.#world.processes.find(
       (each) => !each.isDead && each.pid === pid && each.machine.place === this.machine.place,
     );
-    return found === undefined ? { kind: 'dead' } : { kind: 'alive', started: found.identity.started };
+    if (found === undefined) return { kind: 'dead' };
+    return {
+      kind: 'alive',
+      started: found.identity.started,
+      hasLockOpen: found.identity.started !== null && found.lock !== null,
+    };
   }
 }

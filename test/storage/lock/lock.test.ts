@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -99,11 +99,34 @@ describe('the data directory lock', () => {
 
   it('excludes even the holding process until it is released', async () => {
     const first = await lock();
-    await expect(lock()).rejects.toMatchObject({ code: 'DATA_DIR_LOCKED' });
+    await expect(lock()).rejects.toMatchObject({
+      code: 'DATA_DIR_LOCKED',
+      ...(systemInfo().place && { remedy: expect.stringContaining('That is this process') }),
+    });
     expect(first.check()).toBe(true);
     await first.release();
     expect(first.check()).toBe(false);
     await lock();
+  });
+
+  it.runIf(platformHas('/proc'))('stays with a suspended process, and says how to resume it', async () => {
+    const { child } = await contender();
+    child.kill('SIGSTOP');
+    const refusal = {
+      code: 'DATA_DIR_LOCKED',
+      message: expect.stringContaining(`a suspended process: process ${child.pid} `),
+      remedy: expect.stringContaining('`fg`'),
+    };
+    await vi.waitFor(() => expect(lock()).rejects.toMatchObject(refusal), { timeout: 60_000 });
+  });
+
+  it.runIf(platformHas('/proc'))('leaves no descriptor open after its release', async () => {
+    const countOpen = () =>
+      readdirSync('/proc/self/fd').filter((name) => existsSync(`/proc/self/fd/${name}/0000000001`)).length;
+    const mine = await lock();
+    expect(countOpen()).toBe(1);
+    await mine.release();
+    expect(countOpen()).toBe(0);
   });
 
   it.runIf(platformHas('/proc'))('does not mistake a later process with the same pid for the holder', async () => {
@@ -160,7 +183,7 @@ describe.runIf(platformHas('/proc'))('system process information', () => {
       boot: expect.stringMatching(/^[0-9a-f-]{36}$/),
       pidNamespace: expect.stringContaining('pid:'),
     });
-    expect(stateOf(pid)).toEqual({ kind: 'alive', started });
+    expect(stateOf(pid)).toMatchObject({ kind: 'alive', started });
     expect(started).toMatch(/^\d+$/);
   });
 

@@ -6,7 +6,6 @@ import { repeat, systemClock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { loadConfig } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config } from '../../../config/schema.ts';
-import { onSpawnerCommands } from '../../../node/messages.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../../../storage/lock/lock.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
@@ -22,8 +21,8 @@ import { openMetricsPort } from './metrics.ts';
 /**
  * `raftkv archive run`: archives the cluster in the foreground.
  *
- *   SIGTERM, SIGINT, spawner stop or exit → fetch the last entries, finish the open file → exit 0
- *   SIGHUP → reload the nodes' addresses, the password, the certificates and the log level
+ *   request to stop (see `signals.ts`) → fetch the last entries, finish the open file → exit 0
+ *   request to reload → reload the nodes' addresses, the password, the certificates and the log level
  */
 
 /** How long a shutdown waits for the last entries. Whatever is left is fetched after the next start. */
@@ -45,8 +44,13 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
   for (const warning of usageWarnings) logger.warn({}, warning);
   if (conflict !== undefined) logger.warn({}, conflict);
   const source = await createReloadingSource(config, () => load().config.nodes, logger);
-  // Waiting for the lock can outlast the spawner's shutdown timeout, and there is nothing to finish yet.
-  const removeStartupHandlers = onSpawnerCommands({ stop: () => process.exit(EXIT_OK), reload: source.reload });
+  // While waiting for the lock, there is nothing to finish.
+  let stop: (reason: string) => void = () => process.exit(EXIT_OK);
+  const reload = () => {
+    reloadLogLevel(logger, options);
+    void source.reload();
+  };
+  installSignalHandlers('server', (reason) => stop(reason), reload);
   const lock = await lockArchive(directory, logger);
   try {
     const { keepDays, bytesMax, metricsListenHost } = config.archive ?? ARCHIVE_DEFAULTS;
@@ -58,13 +62,10 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
     const metricsPort = config.archive?.metricsPort;
     if (metricsPort !== undefined)
       await openMetricsPort(metricsListenHost, metricsPort, () => archiver.status(), logger);
-    removeStartupHandlers();
-    const signal = handleSignals(archiver, logger, () => {
-      reloadLogLevel(logger, options);
-      void source.reload();
-    });
+    const stopped = new AbortController();
+    stop = createStop(archiver, logger, stopped);
     logger.info({ directory, keepDays, bytesMax, metricsPort }, 'started');
-    await archiver.run(signal);
+    await archiver.run(stopped.signal);
     logger.info({ archivedIndex: archiver.status().archivedIndex }, 'stopped');
   } finally {
     await lock.release();
@@ -104,23 +105,15 @@ async function lockArchive(directory: string, logger: Logger) {
   };
   return fileDisk
     .makeDirectory(directory)
-    .then(() => lockDataDir(directory, { clock: systemClock, logger, onLost }))
+    .then(() => lockDataDir(directory, { clock: systemClock, logger, onLost, role: 'archiver' }))
     .catch((error: unknown) => Promise.reject(explainDirectoryError(error, directory, process.env)))
-    .catch(rethrowWithRemedy('DISK_FULL', "Free some space, for example by moving the archive's oldest .log file."))
-    .catch(
-      rethrowWithRemedy(
-        'DATA_DIR_LOCKED',
-        'Only one archiver can write to a directory. Stop the other one, or use --archive.',
-      ),
-    );
+    .catch(rethrowWithRemedy('DISK_FULL', "Free some space, for example by moving the archive's oldest .log file."));
 }
 
-/** Returns a signal that is aborted when the archiver should stop. */
-function handleSignals(archiver: Archiver, logger: Logger, reload: () => void): AbortSignal {
-  const isStandalone = process.send === undefined;
-  const stopped = new AbortController();
+/** Returns a function that fetches the last entries and then aborts `stopped`. */
+function createStop(archiver: Archiver, logger: Logger, stopped: AbortController): (reason: string) => void {
   let isStopping = false;
-  const stop = (reason: string) => {
+  return (reason) => {
     if (isStopping) return;
     isStopping = true;
     logger.info({ reason }, 'stopping');
@@ -130,6 +123,4 @@ function handleSignals(archiver: Archiver, logger: Logger, reload: () => void): 
     });
     void archiver.drain(DRAIN_MS_MAX).then(() => stopped.abort());
   };
-  installSignalHandlers(stop, reload, isStandalone);
-  return stopped.signal;
 }

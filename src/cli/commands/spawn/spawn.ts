@@ -3,10 +3,13 @@ import { styleText } from 'node:util';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import type { Logger } from '../../../base/logger.ts';
+import { packageFile } from '../../../base/package.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { findLocalLockHolder } from '../../../offline/directory.ts';
-import { systemInfo } from '../../../storage/lock/system.ts';
+import { HEARTBEAT_MS } from '../../../storage/lock/protocol.ts';
+import { describeHolder } from '../../../storage/lock/record.ts';
+import type { SystemInfo } from '../../../storage/lock/system.ts';
 import { createLocalCluster, ignoreInGit } from '../../files/new-config.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
@@ -24,11 +27,10 @@ const SPAWNER_NAME = 'raftkv';
 
 /**
  * Resolves once the node processes have been started.
- * @param script the CLI's entry point, which is forked for each node
  * @param isDefault whether `config` is the default path rather than the user's choice; a missing file is created only
  * in that case
  */
-export async function spawnCommand(given: CommonOptions, script: string, isDefault: boolean): Promise<void> {
+export async function spawnCommand(given: CommonOptions, isDefault: boolean): Promise<void> {
   const isNew = isDefault && !existsSync(given.config);
   const options = isNew ? { ...given, config: LOCAL_CONFIG_FILE } : given;
   if (isNew) await createLocalCluster(LOCAL_CONFIG_FILE);
@@ -59,7 +61,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
   const spawner = startSpawner({
     config,
-    script,
+    script: packageFile('bin/raftkv.js'),
     argumentsFor: (id) =>
       id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
     clock: systemClock,
@@ -96,7 +98,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
     reloadLogLevel(logger, options);
     spawner.reload();
   };
-  installSignalHandlers((reason) => void stop(reason), reload);
+  installSignalHandlers('spawner', (reason) => void stop(reason), reload);
   // The reader has closed the pipe, as in `raftkv spawn | head`.
   process.stdout.once('error', () => void stop('closed output'));
 }
@@ -108,30 +110,38 @@ function archiverArguments(file: string, { logLevel }: CommonOptions): string[] 
 /** How long to wait for a previous cluster to exit. A node whose spawner was killed shuts down within 5 s. */
 const STOPPING_MS_MAX = 6_000;
 const STOPPING_CHECK_INTERVAL_MS = 250;
+/** How long to wait for a heartbeat before leaving it to each node to watch its lock. */
+const HEARTBEAT_WAIT_MS = 2 * HEARTBEAT_MS;
 
 /**
  * Guards against starting the same cluster twice. Resolves as soon as any node's data directory is unlocked, which is
- * normally immediately.
+ * normally immediately. Only a node's heartbeat proves that the cluster is running.
  * @throws RaftkvError DATA_DIR_LOCKED if all data directories stay locked
  */
 export async function requireClusterStopped(
   config: Config,
   clock: Clock,
   logger: Logger,
-  system = systemInfo(),
+  system?: SystemInfo,
 ): Promise<void> {
   const findHolders = () => config.nodes.map(({ id }) => findLocalLockHolder(nodeDirectory(config, id), system));
   const initial = findHolders();
+  let hasWarned = false;
   for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {
-    const holders = findHolders();
-    if (holders.includes(null)) return;
-    const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]?.description}`;
-    if (waitedMs >= STOPPING_MS_MAX) {
-      if (holders.some((holder, i) => !holder?.isCertain && holder?.beat === initial[i]?.beat)) return;
+    const holders = findHolders().filter((holder) => holder !== null);
+    const [first] = holders;
+    if (first === undefined || holders.length < config.nodes.length) return;
+    const active = holders.filter(({ record }, i) => record.beat !== initial[i]?.record.beat);
+    const isUnproven = holders.some((holder) => holder.status === 'likely' && !active.includes(holder));
+    if (isUnproven && waitedMs >= HEARTBEAT_WAIT_MS) return;
+    const node = active.find(({ record }) => record.holder.role === undefined);
+    if (node !== undefined) {
+      const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[holders.indexOf(node)]?.id} is ${describeHolder(node.record)}`;
       const remedy = 'Use the running cluster (see `raftkv status`), or stop it first.';
-      throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
-    }
-    if (waitedMs === 0) logger.warn({}, `${what}; waiting ${STOPPING_MS_MAX / 1000} s in case it is stopping`);
+      if (waitedMs >= STOPPING_MS_MAX) throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
+      if (!hasWarned) logger.warn({}, `${what}; waiting up to ${STOPPING_MS_MAX / 1000} s in case it is stopping`);
+      hasWarned = true;
+    } else if (waitedMs >= STOPPING_MS_MAX || holders.every(({ status }) => status === 'suspended')) throw first.error;
     await new Promise<void>((resolve) => void clock.after(STOPPING_CHECK_INTERVAL_MS, resolve));
   }
 }

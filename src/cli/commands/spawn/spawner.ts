@@ -6,6 +6,7 @@ import type { Logger } from '../../../base/logger.ts';
 import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import type { Config } from '../../../config/schema.ts';
+import { SPAWNER_VARIABLE } from '../../../node/messages.ts';
 import { SpawnedCluster } from './spawned-cluster.ts';
 import { type ChildId, childFields, Supervisor } from './supervisor.ts';
 
@@ -82,6 +83,7 @@ const DEBUGGER_ARGUMENTS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) 
 function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: ChildId) {
   const child = fork(script, [...argumentsFor(nodeId)], {
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    env: { ...process.env, [SPAWNER_VARIABLE]: '1' },
     detached: thisPlatform.killsChildrenOnExit,
     execArgv: [...process.execArgv, ...DEBUGGER_ARGUMENTS],
   });

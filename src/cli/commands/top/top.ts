@@ -4,6 +4,7 @@ import { loadClientConfig } from '../../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../../admin/feed-client.ts';
 import { canRedraw, widthOf } from '../../terminal/capabilities.ts';
 import { print } from '../../terminal/output.ts';
+import { onFirstInterruption } from '../../terminal/signals.ts';
 import { addSamples, NO_SAMPLES } from './metrics.ts';
 import { renderScreen, type ScreenState, UNLIMITED_SIZE } from './screen.ts';
 import { openTerminal } from './terminal.ts';
@@ -75,7 +76,7 @@ async function showScreen(subscribe: Subscribe): Promise<void> {
     draw();
   };
   const terminal = openTerminal(process.stdin, process.stdout, onKey, draw);
-  for (const signal of ['SIGTERM', 'SIGHUP', 'SIGINT'] as const) process.once(signal, end);
+  const unwatch = onFirstInterruption(end);
   try {
     draw();
     for await (const event of subscribe(stop.signal)) {
@@ -85,6 +86,7 @@ async function showScreen(subscribe: Subscribe): Promise<void> {
     }
   } finally {
     terminal.close();
+    unwatch();
   }
 }
 

@@ -296,6 +296,7 @@ describe('raftkv member add', () => {
     const waiting = membersBody([...three, learner9(0, { state: 'unreachable' })]);
     const added = membersBody([...three, memberView(9)]);
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
+    vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
     const answer = serves([membersBody(three), waiting, waiting, added]);
     let views = 0;
     await cluster((asked) => {

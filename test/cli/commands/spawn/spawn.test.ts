@@ -8,6 +8,7 @@ import { requireClusterStopped } from '../../../../src/cli/commands/spawn/spawn.
 import { nodeDirectory } from '../../../../src/config/load.ts';
 import { findLocalLockHolder } from '../../../../src/offline/directory.ts';
 import { type DataDirLock, lockDataDir } from '../../../../src/storage/lock/lock.ts';
+import type { HolderRole } from '../../../../src/storage/lock/record.ts';
 import type { SystemInfo } from '../../../../src/storage/lock/system.ts';
 import { createManualClock, fakeConfig } from '../../fake-cluster.ts';
 
@@ -27,31 +28,66 @@ const config = () => ({ ...fakeConfig(2), dataDir });
 /** A machine on which every pid is in use. */
 function fakeSystem(started: string | null): SystemInfo {
   const place = { boot: 'boot', pidNamespace: 'pids' };
-  return { pid: process.pid, host: 'laptop', place, started, stateOf: () => ({ kind: 'alive', started }) };
+  return {
+    pid: process.pid,
+    host: 'laptop',
+    place,
+    started,
+    stateOf: () => ({ kind: 'alive', started, hasLockOpen: started !== null }),
+  };
 }
 const WITH_START_TIMES = fakeSystem('1');
 
 /** Locks a node's data directory, as its process would. */
-async function useNode(id: number, system = WITH_START_TIMES, clock = systemClock): Promise<void> {
+async function useNode(id: number, system = WITH_START_TIMES, clock = systemClock, role?: HolderRole): Promise<void> {
   const directory = nodeDirectory(config(), id);
   mkdirSync(directory);
-  locks.push(await lockDataDir(directory, { clock, system, logger: silentLogger, onLost() {} }));
+  locks.push(await lockDataDir(directory, { clock, system, logger: silentLogger, onLost() {}, ...(role && { role }) }));
+}
+
+/** Makes the holder of node 1's directory renew its lock. */
+async function sendHeartbeat(clock: ReturnType<typeof createManualClock>, system: SystemInfo): Promise<void> {
+  const readBeat = () => findLocalLockHolder(nodeDirectory(config(), 1), system)?.record.beat ?? 0;
+  const before = readBeat();
+  (await clock.timerSet.next()).fire();
+  await vi.waitFor(() => expect(readBeat()).toBeGreaterThan(before), { timeout: 60_000 });
 }
 
 describe('a second spawner for the same cluster', () => {
   it('waits a few seconds for the running nodes, then reports which process holds the lock', async () => {
-    await useNode(1);
+    const [nodeClock, clock] = [createManualClock(), createManualClock()];
+    await useNode(1, WITH_START_TIMES, nodeClock);
     await useNode(2);
-    const clock = createManualClock();
     const warnings: string[] = [];
     const logger: Logger = { ...silentLogger, warn: (_fields, message) => void warnings.push(message) };
     const refusal = requireClusterStopped(config(), clock, logger, WITH_START_TIMES).catch((error: unknown) => error);
+    await sendHeartbeat(nodeClock, WITH_START_TIMES);
     while (clock.nowMs < 6_000) (await clock.timerSet.next()).fire();
     expect(await refusal).toMatchObject({
       code: 'DATA_DIR_LOCKED',
       message: expect.stringContaining(`already running with the data in ${dataDir}: node 1 is process ${process.pid}`),
     });
-    expect(warnings).toEqual([expect.stringContaining('waiting 6 s in case it is stopping')]);
+    expect(warnings).toEqual([expect.stringContaining('waiting up to 6 s in case it is stopping')]);
+  });
+
+  it.each([
+    ['a hung node', undefined, 'in use by process'],
+    ['an offline command', 'offline command', 'in use by an offline command, process'],
+    ['an archiver', 'archiver', 'in use by an archiver, process'],
+  ] as const)('does not take %s for a running cluster', async (_, role, message) => {
+    const [holderClock, clock] = [createManualClock(), createManualClock()];
+    await useNode(1, WITH_START_TIMES, holderClock, role);
+    const warn = vi.fn();
+    const refusal = requireClusterStopped(
+      { ...fakeConfig(1), dataDir },
+      clock,
+      { ...silentLogger, warn },
+      WITH_START_TIMES,
+    ).catch((error: unknown) => error);
+    if (role !== undefined) await sendHeartbeat(holderClock, WITH_START_TIMES);
+    while (clock.nowMs < 6_000) (await clock.timerSet.next()).fire();
+    expect(await refusal).toMatchObject({ code: 'DATA_DIR_LOCKED', message: expect.stringContaining(message) });
+    expect(warn).not.toHaveBeenCalled();
   });
 
   it.each([
@@ -66,13 +102,8 @@ describe('a second spawner for the same cluster', () => {
         () => 'started',
         (error) => error.code,
       );
-      if (hasHeartbeat) {
-        const readBeat = () => findLocalLockHolder(nodeDirectory(config(), 1), system)?.beat ?? 0;
-        const before = readBeat();
-        (await nodeClock.timerSet.next()).fire();
-        await vi.waitFor(() => expect(readBeat()).toBeGreaterThan(before), { timeout: 60_000 });
-      }
-      while (clock.nowMs < 6_000) (await clock.timerSet.next()).fire();
+      if (hasHeartbeat) await sendHeartbeat(nodeClock, system);
+      while (clock.nowMs < (hasHeartbeat ? 6_000 : 2_000)) (await clock.timerSet.next()).fire();
       expect(await result).toBe(outcome);
     },
   );
