@@ -36,9 +36,13 @@ export function parseTime(text: string, nowMs: number): number | null {
 export function possibleTimes(text: string, nowMs: number): number[] {
   const trimmed = text.trim();
   if (trimmed === '') return [];
-  if (trimmed === 'now') return [nowMs];
-  const times = DURATION.test(trimmed) ? [nowMs - durationMs(trimmed)] : parseTimestamp(trimmed, nowMs);
+  const times = isRelativeTime(trimmed) ? [nowMs - durationMs(trimmed)] : parseTimestamp(trimmed, nowMs);
   return times.map((timeMs) => Math.max(0, timeMs));
+}
+
+/** Whether the text is `now` or a duration, whose meaning depends on whose clock is used. */
+export function isRelativeTime(text: string): boolean {
+  return text.trim() === 'now' || DURATION.test(text.trim());
 }
 
 function durationMs(text: string): number {

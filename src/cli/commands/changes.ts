@@ -7,7 +7,7 @@ import { formatKey, formatState, formatUser, stateJson } from '../history/format
 import { type ArchiveOptions, historyOptionsOf } from '../history/locate.ts';
 import { warnOfPendingFlush, withHistory } from '../history/replay-access.ts';
 import {
-  checkEmptySelectors,
+  checkSelectors,
   describeNoMatch,
   describeSelection,
   type SelectionOptions,
@@ -39,11 +39,11 @@ export async function changesCommand(
   options: ChangesOptions,
   command: Command,
 ): Promise<void> {
-  const selection = selectionOf(options, key);
-  checkEmptySelectors({ ...options, key }, 'warn');
+  checkSelectors({ ...options, key }, 'warn');
   const source = historyOptionsOf(options, command);
   exitWhenOutputCloses();
-  await withHistory(source, async (history, progress) => {
+  await withHistory(source, async (history, progress, { skew }) => {
+    const selection = selectionOf(options, skew, key);
     checkCoverage(history, selection);
     const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
     printError(`Listing changes${describeSelection(selection)} (time zone: ${zone}).`);

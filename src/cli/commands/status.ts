@@ -19,6 +19,7 @@ import {
   type NodeReport,
   requireStatusAccess,
 } from '../admin/node-status.ts';
+import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
@@ -173,6 +174,8 @@ function healthProblemsOf(
   if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
   if (!reports.some(hasFull('store')))
     problems.push(...findStoreProblems(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
+  const { aheadMs } = measureSkew(filterByClusterId(reports, clusterId), Date.now());
+  if (aheadMs > 0) problems.push(`${describeLead(aheadMs)}; see docs/guides/troubleshooting.md, "A clock is wrong"`);
   const connected = reports.flatMap(({ node, response }) =>
     members?.includes(node.id) && response?.replica?.clusterId === clusterId
       ? [{ id: node.id, ...response.replica }]

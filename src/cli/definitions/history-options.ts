@@ -1,15 +1,21 @@
 import { InvalidArgumentError, Option } from 'commander';
-import { formatTime, possibleTimes, TIME_FORMATS } from '../../replay/times.ts';
+import { formatTime, isRelativeTime, possibleTimes, TIME_FORMATS } from '../../replay/times.ts';
 import type { Command } from '../terminal/command.ts';
 import { listParser, withConfigOption } from '../terminal/options.ts';
 
 /** Options shared by the commands that replay a history. This file loads with `--help`, so it imports little. */
 
-/** Parses a time to milliseconds since the Unix epoch. */
-function parseTimeOption(text: string): number {
+export interface TimeOption {
+  /** In milliseconds since the Unix epoch. */
+  readonly timeMs: number;
+  /** Whether the time was counted back from this machine's clock; see `resolveTime`. */
+  readonly isRelative: boolean;
+}
+
+function parseTimeOption(text: string): TimeOption {
   const [timeMs, laterMs] = possibleTimes(text, Date.now());
   if (timeMs === undefined) throw new InvalidArgumentError(`It must be ${TIME_FORMATS}.`);
-  if (laterMs === undefined) return timeMs;
+  if (laterMs === undefined) return { timeMs, isRelative: isRelativeTime(text) };
   throw new InvalidArgumentError(
     `That local time occurs twice, because the clocks go back. Use ${formatTime(timeMs)} or ${formatTime(laterMs)}.`,
   );
@@ -21,7 +27,7 @@ function parseCounter(text: string): number {
   throw new InvalidArgumentError('It must be a positive integer.');
 }
 
-/** Creates the `--at` option, whose value is a time in milliseconds or `latest`. */
+/** Creates the `--at` option, whose value is a `TimeOption` or `latest`. */
 export function atOption(description: string): Option {
   return new Option('--at <time>', description).argParser((text) => (text === 'latest' ? text : parseTimeOption(text)));
 }

@@ -28,12 +28,17 @@ const NEW_SNAPSHOT_MS_MAX = 30 * 60_000;
  * members are replaced or moved.
  * @param currentAccess called for each survey, so that it can return reloaded credentials
  */
-export function createClusterSource(config: Config, currentAccess: () => OperatorAccess): Source {
+export function createClusterSource(
+  config: Config,
+  currentAccess: () => OperatorAccess,
+  onReports?: (reports: readonly NodeReport[]) => void,
+): Source {
   let reports: readonly NodeReport[] = [];
   return {
     async survey() {
       const access = currentAccess();
       reports = await discoverMembers(config, access, reports);
+      onReports?.(reports);
       return surveyOf(access, reports);
     },
   };

@@ -8,7 +8,9 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { type History, rangeAt } from '../../replay/history.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
+import type { TimeOption } from '../definitions/history-options.ts';
 import { printError } from '../terminal/output.ts';
+import { type ClockSkew, leadMs, NO_SKEW, resolveTime, skewWarnings } from './clocks.ts';
 import {
   type ArchiveFolder,
   chooseFolder,
@@ -35,7 +37,7 @@ export interface HistoryOptions {
   /** Read the archive alone, even if the cluster is running. */
   readonly offline?: boolean | undefined;
   /** The only moment that the caller needs. A time may be in the folder of an earlier cluster id. */
-  readonly at?: number | 'latest';
+  readonly at?: TimeOption | 'latest';
   /** Fail unless the history is that of the running cluster and reaches the present, as `undo` needs. */
   readonly requirePresent?: boolean;
   /** Receives the description of the source, and warnings. Defaults to standard error. */
@@ -50,11 +52,14 @@ export interface OpenHistory {
   readonly otherFolders: readonly ArchiveFolder[];
   /** Whether the last range includes every write that was acknowledged before the call. */
   readonly reachesPresent: boolean;
+  readonly skew: ClockSkew;
   /** Removes the temporary files. The history cannot be read afterward. */
   close(): void;
 }
 
-interface Opened extends Omit<OpenHistory, 'otherFolders'> {
+type ResolvedAt = number | 'latest' | undefined;
+
+interface Opened extends Omit<OpenHistory, 'otherFolders' | 'skew'> {
   readonly description: string;
 }
 
@@ -65,9 +70,11 @@ interface Opened extends Omit<OpenHistory, 'otherFolders'> {
  *   FORMAT_UNSUPPORTED, DISK_FULL; UsageError
  */
 export async function openHistory(options: HistoryOptions): Promise<OpenHistory> {
-  const { at, onNote = printError } = options;
+  const { onNote = printError } = options;
   const startedAtMs = Date.now();
   const cluster = await connect(options, onNote);
+  const nodesSkew = cluster?.skew ?? NO_SKEW;
+  const at = typeof options.at === 'object' ? resolveTime(options.at, nodesSkew) : options.at;
   const { folders, current } = await readArchive(options, cluster?.survey.clusterId ?? '', onNote);
   // After a rollback, two folders span the same time. Clients were using the one that ended first.
   const covering = typeof at === 'number' ? folders.find((each) => covers(each, at)) : undefined;
@@ -76,13 +83,16 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
   const { description, ...opened } =
     folder !== null && (covering !== undefined || cluster === null)
       ? openFolder(folder)
-      : await openWithNodes(cluster, folder, options, startedAtMs).catch((error: unknown) =>
-          fallBackToFolder(error, folder, cluster, options),
+      : await openWithNodes(cluster, folder, { ...options, at }, startedAtMs + nodesSkew.offsetMs).catch(
+          (error: unknown) => fallBackToFolder(error, folder, cluster, options),
         );
   const otherFolders = folders.filter((each) => each !== folder);
   onNote(`Source: cluster id ${opened.history.clusterId}, from ${description}.`);
   for (const other of otherFolders) onNote(describeOtherFolder(other));
-  return { ...opened, otherFolders };
+  const archiveAheadMs = leadMs(opened.history.ranges.at(-1)?.lastTimeMs ?? 0, Date.now() + nodesSkew.offsetMs);
+  const skew = opened.reachesPresent ? nodesSkew : { ...nodesSkew, aheadMs: archiveAheadMs };
+  for (const warning of skewWarnings(skew)) onNote(warning);
+  return { ...opened, otherFolders, skew };
 }
 
 function covers({ history }: ArchiveFolder, timeMs: number): boolean {
@@ -97,7 +107,7 @@ function openFolder(folder: ArchiveFolder): Opened {
 async function openWithNodes(
   cluster: RunningCluster | null,
   folder: ArchiveFolder | null,
-  { at, requirePresent, onNote = printError }: HistoryOptions,
+  { at, requirePresent, onNote = printError }: Omit<HistoryOptions, 'at'> & { readonly at: ResolvedAt },
   startedAtMs: number,
 ): Promise<Opened> {
   if (cluster === null || cluster.survey.clusterId === '') throw noNodeError(cluster?.survey ?? NO_SURVEY);
@@ -127,7 +137,7 @@ async function openWithNodes(
 }
 
 /** Whether a node still has entries from before the archive's newest range, and the caller may need them. */
-function shouldLookBack({ survey }: RunningCluster, { history }: ArchiveFolder, at: HistoryOptions['at']): boolean {
+function shouldLookBack({ survey }: RunningCluster, { history }: ArchiveFolder, at: ResolvedAt): boolean {
   const range = history.ranges.at(-1);
   if (range === undefined || at === 'latest' || (at !== undefined && at >= range.firstTimeMs)) return false;
   return survey.nodes.some((node) => node.appliedIndex > 0 && baseIndexOf(node) < range.firstIndex);

@@ -5,6 +5,8 @@ import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { accessDeniedError, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
+import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
 
 /** The running cluster, as the commands that read an archive see it. */
@@ -14,13 +16,22 @@ export interface RunningCluster {
   readonly source: Source;
   /** Taken when the command started. */
   readonly survey: Survey;
+  readonly skew: ClockSkew;
 }
 
 /** @throws RaftkvError if the operator's credentials cannot be read, but not if the cluster is down */
 export async function surveyCluster(config: Config): Promise<RunningCluster> {
   const access = await loadOperatorAccess(config);
-  const source = createClusterSource(config, () => access);
-  return { config, access, source, survey: await source.survey() };
+  let reports: readonly NodeReport[] = [];
+  const onReports = (received: readonly NodeReport[]) => {
+    reports = received;
+  };
+  const source = createClusterSource(config, () => access, onReports);
+  const startedAtMs = Date.now();
+  const survey = await source.survey();
+  // Without a leader, the few nodes that respond may be the ones with wrong clocks.
+  const skew = hasLeader(survey) ? measureSkew(filterByClusterId(reports, survey.clusterId), startedAtMs) : NO_SKEW;
+  return { config, access, source, survey, skew };
 }
 
 export function hasLeader({ nodes }: Survey): boolean {

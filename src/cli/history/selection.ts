@@ -2,7 +2,9 @@ import { previewValue } from '../../base/errors.ts';
 import { indexOfChange } from '../../replay/change-tracer.ts';
 import type { Selection } from '../../replay/changes.ts';
 import { formatTime } from '../../replay/times.ts';
+import type { TimeOption } from '../definitions/history-options.ts';
 import { printError, UsageError } from '../terminal/output.ts';
+import { type ClockSkew, resolveTime } from './clocks.ts';
 import { formatKey, formatUser } from './format.ts';
 
 /** Turns the options of `raftkv changes` and `raftkv undo` into a selection, and describes it back to the user. */
@@ -13,20 +15,14 @@ export interface SelectionOptions {
   readonly lastEntry?: number;
   readonly prefix?: string;
   readonly user?: string;
-  /** In milliseconds since the Unix epoch. */
-  readonly since?: number;
-  readonly until?: number;
+  readonly since?: TimeOption;
+  readonly until?: TimeOption;
 }
 
 /** @throws UsageError */
-export function selectionOf(options: SelectionOptions, key?: string): Selection {
-  const { change: ids, session: sessions, lastEntry: lastIndex, prefix, user, since, until } = options;
-  const invalidId = ids?.find((id) => indexOfChange(id) === null);
-  if (invalidId !== undefined)
-    throw new UsageError(
-      `--change: ${previewValue(invalidId)} is not a change id, such as 5512.0; see \`raftkv changes\``,
-    );
-  if (key !== undefined && prefix !== undefined) throw new UsageError('specify either a key or --prefix, not both');
+export function selectionOf(options: SelectionOptions, skew: ClockSkew, key?: string): Selection {
+  const { change: ids, session: sessions, lastEntry: lastIndex, prefix, user } = options;
+  const [since, until] = [options.since, options.until].map((time) => time && resolveTime(time, skew));
   if (since !== undefined && until !== undefined && since > until)
     throw new UsageError(`--since (${formatTime(since)}) is later than --until (${formatTime(until)})`);
   return {
@@ -41,11 +37,21 @@ export function selectionOf(options: SelectionOptions, key?: string): Selection 
   };
 }
 
-/** An empty selector usually comes from an unset shell variable. @throws UsageError if `response` is `reject` */
-export function checkEmptySelectors(
-  { prefix, user, key }: SelectionOptions & { readonly key?: string | undefined },
+/**
+ * Checks what can be checked before the history is opened.
+ * @param response what to do about an empty selector, which usually comes from an unset shell variable
+ * @throws UsageError
+ */
+export function checkSelectors(
+  { change: ids, prefix, user, key }: SelectionOptions & { readonly key?: string | undefined },
   response: 'warn' | 'reject',
 ): void {
+  const invalidId = ids?.find((id) => indexOfChange(id) === null);
+  if (invalidId !== undefined)
+    throw new UsageError(
+      `--change: ${previewValue(invalidId)} is not a change id, such as 5512.0; see \`raftkv changes\``,
+    );
+  if (key !== undefined && prefix !== undefined) throw new UsageError('specify either a key or --prefix, not both');
   const problems = [
     ...(prefix === '' ? ['--prefix is empty, which matches every key'] : []),
     ...(user === '' ? ['--user is empty, which matches no user'] : []),

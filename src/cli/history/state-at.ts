@@ -6,6 +6,8 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { History } from '../../replay/history.ts';
 import { type Replayed, replay } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
+import type { TimeOption } from '../definitions/history-options.ts';
+import { clockAheadError, resolveTime } from './clocks.ts';
 import { type ArchiveFolder, endTimeOf } from './locate.ts';
 import type { HistoryOptions, OpenHistory } from './open-history.ts';
 import { withHistory } from './replay-access.ts';
@@ -17,9 +19,12 @@ export interface PastState extends Replayed, Pick<History, 'clusterName' | 'clus
   readonly timeMs: number;
 }
 
-/** @throws RaftkvError HISTORY_UNAVAILABLE, ARCHIVE_DAMAGED; see `withHistory` and `replay` */
-export function readStateAt(source: HistoryOptions, at: number | 'latest'): Promise<PastState> {
-  return withHistory({ ...source, at }, async (history, { onProgress }, opened) => {
+/** @throws RaftkvError HISTORY_UNAVAILABLE, ARCHIVE_DAMAGED, CLOCK_WRONG; see `withHistory` and `replay` */
+export function readStateAt(source: HistoryOptions, option: TimeOption | 'latest'): Promise<PastState> {
+  return withHistory({ ...source, at: option }, async (history, { onProgress }, opened) => {
+    if (option !== 'latest' && option.isRelative && opened.skew.aheadMs > 0)
+      throw clockAheadError(opened.skew, 'Pass --at latest, or a time as `raftkv changes` lists it.');
+    const at = option === 'latest' ? option : resolveTime(option, opened.skew);
     const replayed = await replay(history, at === 'latest' ? { index: latestIndex(opened) } : { timeMs: at }, {
       onProgress,
     });

@@ -2,6 +2,7 @@ import { countText } from '../../../base/format.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { parsePrefix } from '../../admin/listing.ts';
+import type { TimeOption } from '../../definitions/history-options.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
@@ -24,7 +25,7 @@ export interface ExportOptions extends ArchiveOptions {
   readonly prefix?: string;
   readonly backup?: string;
   /** Unix time in milliseconds, or the end of the history. */
-  readonly at?: number | 'latest';
+  readonly at?: TimeOption | 'latest';
 }
 
 const STANDARD_OUTPUT = '-';

@@ -1,5 +1,6 @@
 import type { StateMachine } from '../../../kv/state-machine.ts';
 import { formatTime } from '../../../replay/times.ts';
+import type { TimeOption } from '../../definitions/history-options.ts';
 import { readBackup } from '../../history/backup-file.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';
@@ -17,7 +18,11 @@ export async function readBackupFile(file: string, sink: ItemSink): Promise<stri
 }
 
 /** @throws RaftkvError see `readStateAt` */
-export async function readPastMoment(source: HistoryOptions, at: number | 'latest', sink: ItemSink): Promise<string> {
+export async function readPastMoment(
+  source: HistoryOptions,
+  at: TimeOption | 'latest',
+  sink: ItemSink,
+): Promise<string> {
   const { stateMachine, clusterName, timeMs } = await readStateAt(source, at);
   readItemsAt(stateMachine, timeMs, sink);
   return `cluster ${clusterName} as of ${formatTime(timeMs)} (entry ${stateMachine.appliedIndex})`;

@@ -6,6 +6,7 @@ import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { LineFile } from '../../files/line-file.ts';
+import { clockOffsetMs } from '../../history/clocks.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine, type ProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
@@ -36,7 +37,10 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
   await verifyCluster(nodes);
-  const { itemBytesMax } = await readLimits(nodes);
+  const startedAtMs = Date.now();
+  const { itemBytesMax, nowMs } = await readLimits(nodes);
+  // Either clock may be wrong, and the faster one would drop live items.
+  const offsetMs = Math.min(0, clockOffsetMs(nowMs, startedAtMs));
   const writes = new LineFile();
   const sender = connectNodes(nodes);
   const name = file === STANDARD_INPUT ? 'the input' : file;
@@ -45,6 +49,7 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   const job: ImportJob = {
     target: new ImportTarget(sender, config.authFile !== undefined),
     shouldOverwrite: options.overwrite,
+    nowMs: () => Date.now() + offsetMs,
     writes,
     tally: new OutcomeTally(),
   };

@@ -38,6 +38,8 @@ export class OutcomeTally {
 export interface ImportJob {
   readonly target: ImportTarget;
   readonly shouldOverwrite: boolean;
+  /** Returns the time by which items count as expired. */
+  nowMs(): number;
   /** The planned writes. Each line has the key, the CAS value to replace or `NO_CAS`, and the packed item. */
   readonly writes: LineFile;
   /** The items whose outcome is final. */
@@ -57,18 +59,18 @@ const OVERWRITE_ATTEMPTS_MAX = 10;
  * @throws RaftkvError see `ImportTarget`
  */
 export async function planImport(
-  { target, shouldOverwrite, writes, tally }: ImportJob,
+  { target, shouldOverwrite, nowMs, writes, tally }: ImportJob,
   items: Iterable<PortableItem>,
   planned: OutcomeTally,
   onProgress: () => void,
 ): Promise<number> {
   let growthBytes = 0;
   for (const batch of batchesOf(items)) {
-    const found = await Promise.all(batch.map((item) => (isExpired(item) ? null : target.find(item))));
+    const found = await Promise.all(batch.map((item) => (item.expiresAtMs <= nowMs() ? null : target.find(item))));
     const writtenKeys: string[] = [];
     for (const [i, item] of batch.entries()) {
       const existing = found[i] ?? null;
-      const outcome = plannedOutcomeOf(item, existing, shouldOverwrite);
+      const outcome = item.expiresAtMs <= nowMs() ? 'expired' : plannedOutcomeOf(existing, shouldOverwrite);
       planned.add(outcome, item.key);
       if (outcome !== 'added' && outcome !== 'replaced') {
         tally.add(outcome, item.key);
@@ -85,15 +87,10 @@ export async function planImport(
   return growthBytes;
 }
 
-function plannedOutcomeOf(item: PortableItem, existing: ExistingItem | null, shouldOverwrite: boolean): Outcome {
-  if (isExpired(item)) return 'expired';
+function plannedOutcomeOf(existing: ExistingItem | null, shouldOverwrite: boolean): Outcome {
   if (existing === null) return 'added';
   if (existing.isIdentical) return 'unchanged';
   return shouldOverwrite ? 'replaced' : 'kept';
-}
-
-function isExpired({ expiresAtMs }: PortableItem): boolean {
-  return expiresAtMs <= Date.now();
 }
 
 interface PlannedWrite extends PortableItem {
@@ -119,7 +116,7 @@ function* readWrites(writes: LineFile): Generator<PlannedWrite, void> {
   }
 }
 
-async function writeItem({ target, shouldOverwrite, tally }: ImportJob, item: PlannedWrite): Promise<void> {
+async function writeItem({ target, shouldOverwrite, nowMs, tally }: ImportJob, item: PlannedWrite): Promise<void> {
   const countAs = (outcome: Outcome) => tally.add(outcome, item.key);
   const rethrowAsUnknown = (error: unknown): never => {
     countAs('unknown');
@@ -127,7 +124,7 @@ async function writeItem({ target, shouldOverwrite, tally }: ImportJob, item: Pl
   };
   let { cas } = item;
   for (let attempt = 0; attempt < OVERWRITE_ATTEMPTS_MAX; attempt++) {
-    if (isExpired(item)) return countAs('expired');
+    if (item.expiresAtMs <= nowMs()) return countAs('expired');
     const written = cas === null ? 'added' : 'replaced';
     const isStored = await target.write(item, cas).catch((error: unknown) => {
       if (error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN') countAs('unknown');

@@ -17,6 +17,7 @@ import {
   incompleteBackupError,
 } from '../../admin/download.ts';
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../../admin/node-status.ts';
+import type { TimeOption } from '../../definitions/history-options.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
@@ -41,7 +42,7 @@ export interface SnapshotSaveOptions extends ArchiveOptions {
   /** Save one node's applied state without confirming with a quorum that it is current. */
   readonly stale: boolean;
   /** Save an earlier moment, in milliseconds since the Unix epoch, by replaying the history. */
-  readonly at?: number | 'latest';
+  readonly at?: TimeOption | 'latest';
 }
 
 /** @throws RaftkvError FILE_EXISTS, OUTPUT_CLOSED, WRONG_CLUSTER, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
@@ -93,7 +94,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
  *   replay ─▶ temporary file ─▶ read back and verify ─▶ FILE, or copy to standard output
  * @throws RaftkvError see `readStateAt`
  */
-async function saveMoment(file: string, at: number | 'latest', source: HistoryOptions): Promise<void> {
+async function saveMoment(file: string, at: TimeOption | 'latest', source: HistoryOptions): Promise<void> {
   const past = await readStateAt(source, at);
   const write = async (tempFile: string) => {
     const contents = await saveBackupAt(tempFile, past, source.config);

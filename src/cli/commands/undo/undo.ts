@@ -9,8 +9,9 @@ import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.t
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
+import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
-import { checkEmptySelectors, describeSelection, selectionOf } from '../../history/selection.ts';
+import { checkSelectors, describeSelection, selectionOf } from '../../history/selection.ts';
 import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
 import {
   describeError,
@@ -41,17 +42,18 @@ export interface UndoOptions extends PlanningOptions {
 
 /** Returns the exit code. @throws RaftkvError see `openHistory` and `planUndo`; UsageError */
 export async function undoCommand(options: UndoOptions): Promise<number> {
-  const selection = selectionOf(options);
   // An empty prefix, as from an unset shell variable, and --until alone would both select the entire history.
-  if ((selection.ids ?? selection.sessions ?? selection.sinceMs ?? selection.user) === undefined && !selection.prefix)
+  if ((options.change ?? options.session ?? options.since ?? options.user) === undefined && !options.prefix)
     throw new UsageError('select the changes to undo with --change, --since, --user or --prefix; see `raftkv changes`');
-  checkEmptySelectors(options, options.apply ? 'reject' : 'warn');
+  checkSelectors(options, options.apply ? 'reject' : 'warn');
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
   const values = new TemporaryFile();
   try {
     const source = { config, archive: options.archive, requirePresent: true };
-    const { plan, itemBytesMax } = await withHistory(source, async (history, { onProgress }) => {
+    const { selection, plan, itemBytesMax } = await withHistory(source, async (history, { onProgress }, { skew }) => {
+      const selection = selectionOf(options, skew);
+      if (options.apply) requireMeaningfulTimes(selection, skew);
       printError(`Selecting changes${describeSelection(selection)}.`);
       const startMs = history.ranges.at(-1)?.firstTimeMs ?? 0;
       if ((selection.ids ?? selection.sinceMs) === undefined && startMs > 0)
@@ -59,12 +61,22 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
       const settings = await readLimits(nodes);
       const { force, splitTransactions } = options;
       const planOptions = { ...settings, force, splitTransactions, values, onProgress };
-      return { plan: await planUndo(history, selection, planOptions), ...settings };
+      return { selection, plan: await planUndo(history, selection, planOptions), ...settings };
     });
     return await previewOrApply({ options, selection, plan, nodes, values, itemBytesMax });
   } finally {
     values.close();
   }
+}
+
+/** A time in the future was copied from the log. So were those of printed commands, which also have ids. */
+function requireMeaningfulTimes({ ids, sessions, lastIndex, sinceMs, untilMs }: Selection, skew: ClockSkew): void {
+  const hasPastTime = [sinceMs, untilMs].some((ms) => ms !== undefined && ms <= Date.now() + skew.offsetMs);
+  if (skew.aheadMs === 0 || !hasPastTime || (ids ?? sessions ?? lastIndex) !== undefined) return;
+  throw clockAheadError(
+    skew,
+    'Find the mistake with `raftkv changes`, and pass its id to --change. Or omit --apply, check the preview, and run the command that it prints.',
+  );
 }
 
 interface PlannedUndo {
