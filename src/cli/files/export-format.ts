@@ -27,7 +27,7 @@ export const NOT_IN_TEXT_KEY = /[\0-\x20\x7f]/;
 const FIELDS = ['key', 'keyBase64', 'value', 'valueBase64', 'flags', 'expiresAt'];
 /** HTTP listings include the CAS value, which cannot be carried over. */
 const IGNORED_FIELD = 'cas';
-const FLAGS_MAX = 2 ** 32 - 1;
+export const FLAGS_MAX = 2 ** 32 - 1;
 /** The last second with a four-digit year. Later expiration times are written as this one. */
 const EXPIRY_SECONDS_MAX = Date.UTC(9999, 11, 31, 23, 59, 59) / 1000;
 /** As in HTTP listings, data with control characters other than tab and line breaks counts as binary. */
@@ -58,14 +58,17 @@ function formatBytes(name: string, bytes: Buffer): string {
 /** An optional field that is null counts as absent, because data tools write missing columns that way. */
 export type Fields = Readonly<Record<string, unknown>>;
 
-/** @throws InvalidLineError */
-export function parseItem(fields: Fields): PortableItem {
-  const key = parseBytes(fields, 'key');
+/**
+ * @param base64Fields the fields that another store's dump has in base64 under their plain names
+ * @throws InvalidLineError
+ */
+export function parseItem(fields: Fields, base64Fields: readonly ('key' | 'value')[] = []): PortableItem {
+  const key = parseBytes(fields, 'key', base64Fields.includes('key'));
   if (key.length === 0 || key.length > KEY_BYTES_MAX)
     throw new InvalidLineError(`the key has ${key.length} bytes, but must have 1 to ${KEY_BYTES_MAX}`);
   return {
     key: key.toString('latin1'),
-    value: parseBytes(fields, 'value'),
+    value: parseBytes(fields, 'value', base64Fields.includes('value')),
     flags: parseFlags(fields['flags'] ?? 0),
     expiresAtMs: parseExpiry(fields['expiresAt'] ?? null),
   };
@@ -97,16 +100,17 @@ export function parseFields(line: string): Fields {
   throw new InvalidLineError(`unknown field ${previewValue(unknown)}${hint}`);
 }
 
-function parseBytes(fields: Fields, name: 'key' | 'value'): Buffer {
+function parseBytes(fields: Fields, name: 'key' | 'value', isBase64: boolean): Buffer {
   const text = fields[name] ?? null;
   const encoded = fields[`${name}Base64`] ?? null;
   if (text === null && encoded === null) throw new InvalidLineError(`"${name}" is missing`);
   if (text !== null && encoded !== null) throw new InvalidLineError(`give "${name}" or "${name}Base64", not both`);
   if (text === null) return parseBase64(encoded, `${name}Base64`);
+  if (isBase64) return parseBase64(text, name);
   if (typeof text !== 'string')
     throw new InvalidLineError(`"${name}" must be a string in quotes, not ${previewValue(text)}`);
   if (LONE_SURROGATE.test(text))
-    throw new InvalidLineError(`"${name}" is not valid Unicode; use "${name}Base64" for binary data`);
+    throw new InvalidLineError(`"${name}" is not valid Unicode, because it has half of a surrogate pair`);
   return Buffer.from(text);
 }
 

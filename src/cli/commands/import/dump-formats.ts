@@ -1,16 +1,17 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
-import type { Fields } from '../../files/export-format.ts';
-import { formatCountWithNoun } from '../../terminal/output.ts';
+import { type Fields, FLAGS_MAX, type PortableItem, parseItem } from '../../files/export-format.ts';
+import { keyText } from '../../terminal/output.ts';
 import { toUtf8 } from './input-lines.ts';
+import { describeKeys } from './warnings.ts';
 
 /**
  * Reads the dumps of other stores. The user must name the format: Consul has the same field names as an export, but its
  * values are in base64, and a value such as "true" is valid either way.
  */
 
-type DumpFormat = 'consul' | 'etcd';
+export type DumpFormat = 'consul' | 'etcd';
 export type ImportFormat = 'jsonl' | DumpFormat;
 
 export const DUMP_COMMANDS: Readonly<Record<DumpFormat, string>> = {
@@ -18,16 +19,36 @@ export const DUMP_COMMANDS: Readonly<Record<DumpFormat, string>> = {
   etcd: "etcdctl get '' --prefix -w json",
 };
 
+interface DumpItem {
+  /** The position in the dump, from 1. */
+  readonly number: number;
+  /** Names the item in errors; undefined if it has no key. */
+  readonly key: string | undefined;
+  /** @throws InvalidLineError */
+  parse(): PortableItem;
+}
+
+interface Dump {
+  readonly items: readonly DumpItem[];
+  readonly warnings: readonly string[];
+}
+
 /** A dump is a single JSON document, which is parsed in memory. This is half of the longest string that V8 allows. */
 const DUMP_BYTES_MAX = 256 * 1024 * 1024;
 const UNCHANGED_REMEDY = 'Check that the command that wrote the dump succeeded, and import its output unchanged.';
 
-/** Returns the dump's items with the fields of an export, not yet validated. @throws RaftkvError IMPORT_INVALID */
-export async function readDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<Fields[]> {
+/** @throws RaftkvError IMPORT_INVALID */
+export async function readDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<Dump> {
   const convert = { consul: convertConsul, etcd: convertEtcd }[format];
-  const items = convert(await readDocument(input));
-  if (items !== null) return items;
+  const dump = convert(await readDocument(input));
+  if (dump !== null) return dump;
   throw dumpError(`is not the output of \`${DUMP_COMMANDS[format]}\``, UNCHANGED_REMEDY);
+}
+
+/** Says how to continue without the items that have these numbers. */
+export function skipItemsRemedy(format: DumpFormat, numbers: readonly number[]): string {
+  const path = `${format === 'etcd' ? '.kvs' : '.'}[${numbers.map((number) => number - 1).join(',')}]`;
+  return `Correct these items, or skip them by piping the dump through \`jq 'del(${path})'\`.`;
 }
 
 async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
@@ -49,40 +70,111 @@ async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
   }
 }
 
-/** Consul writes `flags` even if they are 0. An array without them is something else, and may not be in base64. */
-function convertConsul(document: unknown): Fields[] | null {
-  if (!isArrayWith(document, 'flags')) return null;
-  return document.map(({ key, flags, value }) => ({ key, flags, valueBase64: value }));
+/**
+ * Accepts what `consul kv import` does, which includes the output of the HTTP API: field names in any case, unknown
+ * fields, null or nothing for an empty field, and repeated keys, of which the last wins.
+ */
+function convertConsul(document: unknown): Dump | null {
+  const array = document ?? [];
+  if (!isArrayOfObjects(array)) return null;
+  const entries = array.map((entry) =>
+    Object.fromEntries(Object.entries(entry).map(([name, value]) => [name.toLowerCase(), value])),
+  );
+  // The same key in two namespaces is not a repetition, and is reported if its contents differ.
+  const idOf = ({ partition, namespace, key }: Fields) => JSON.stringify([partition || '', namespace || '', key]);
+  const lastOf = new Map(entries.map((entry) => [idOf(entry), entry]));
+  const isReplaced = (entry: Fields) => typeof entry['key'] === 'string' && lastOf.get(idOf(entry)) !== entry;
+  const items = entries.flatMap((entry, i) => {
+    const { key, value, flags } = entry;
+    const fields = { key, value: normalizeBase64(value ?? ''), flags: areTooLarge(flags) ? 0 : flags };
+    const name = typeof key === 'string' ? key : undefined;
+    return isReplaced(entry) ? [] : [{ number: i + 1, key: name, parse: () => parseItem(fields, ['value']) }];
+  });
+  const warnings = [[isReplaced, 'more than once. The last entry is imported.'] as const, ...CONSUL_WARNINGS].flatMap(
+    ([applies, text]) => {
+      const keys = [...new Set(entries.filter(applies).map(({ key }) => String(key)))];
+      return keys.length === 0 ? [] : [`the input has ${describeKeys(keys)} ${text}`];
+    },
+  );
+  return { items, warnings };
 }
 
-/** etcd omits every field that is empty or zero. */
-function convertEtcd(document: unknown): Fields[] | null {
-  if (!hasField(document, 'header')) return null;
-  const { kvs = [], more, count = 0 } = document;
-  if (!isArrayWith(kvs, 'key')) return null;
-  if (more === true || (!('kvs' in document) && Number(count) > 0))
+const CONSUL_WARNINGS: readonly (readonly [applies: (entry: Fields) => boolean, text: string])[] = [
+  [
+    ({ flags }) => areTooLarge(flags),
+    'whose "flags" exceed 32 bits, as those of Consul\'s locks and semaphores do.\n' +
+      'They get the flags 0, and are ordinary items that never expire. Delete them if they are locks.',
+  ],
+  [
+    ({ flags }) => Boolean(flags) && !areTooLarge(flags),
+    'with "flags", which memcached clients may take to mean a serialized or compressed value.\n' +
+      "To clear them, pipe the dump through `jq '.[].flags = 0'`, and import it with --overwrite.",
+  ],
+  [
+    ({ session }) => Boolean(session),
+    'with a "Session". They do not expire when it ends.\n' +
+      "Delete them, or leave them out by piping the dump through `jq 'map(select(.Session | not))'`.",
+  ],
+  [({ value }) => value === undefined, 'without a "value". As in Consul, they get an empty one.'],
+  [
+    ({ value, flags }) => value !== undefined && flags === undefined,
+    'without "flags", so it may not come from Consul. As in Consul, each "value" is decoded from base64.',
+  ],
+];
+
+function areTooLarge(flags: unknown): boolean {
+  return typeof flags === 'number' && flags > FLAGS_MAX;
+}
+
+/** Go's decoder ignores line breaks, as `base64` writes them, and the unused bits of the last character. */
+function normalizeBase64(value: unknown): unknown {
+  if (typeof value !== 'string') return value;
+  const text = value.replace(/[\r\n]/g, '');
+  const isValid = text.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(text);
+  return isValid ? Buffer.from(text, 'base64').toString('base64') : value;
+}
+
+/** etcd omits every field that is empty or zero, and JSON tools may write null instead. */
+function convertEtcd(document: unknown): Dump | null {
+  if (!isObject(document) || !('header' in document)) return null;
+  const { more, count } = document;
+  const kvs = document['kvs'] ?? [];
+  if (!isArrayOfObjects(kvs)) return null;
+  if (more === true || (kvs !== document['kvs'] && Number(count) > 0))
     throw dumpError('has only some of the keys that etcd found', 'Run etcdctl without --limit or --count-only.');
-  if (kvs.length > 0 && !kvs.some((entry) => 'value' in entry))
+  const nameOf = ({ key }: Fields) => (typeof key === 'string' ? decodeKey(key) : undefined);
+  const describe = (entries: readonly Fields[]) => describeKeys(entries.map((entry) => nameOf(entry) ?? ''));
+  if (kvs.length > 0 && kvs.every(({ value = null }) => value === null))
     throw dumpError(
-      'has keys but no values',
+      `has keys but no values: ${describe(kvs)}`,
       'Run etcdctl without --keys-only. If all values really are empty, pipe the dump through `jq \'.kvs[].value = ""\'`.',
     );
-  const leasedCount = kvs.filter(({ lease = 0 }) => Number(lease) !== 0).length;
-  if (leasedCount > 0)
+  const leased = kvs.filter(({ lease }) => Number(lease ?? 0) !== 0);
+  if (leased.length > 0)
     throw dumpError(
-      `has ${formatCountWithNoun(leasedCount, 'key')} with a lease, but etcd does not include when a lease expires`,
-      "To skip such keys, pipe the dump through `jq 'del(.kvs[] | select(.lease))'`.\n" +
+      `has ${describe(leased)} with a "lease", but etcd does not include when a lease expires`,
+      "To skip such keys, pipe the dump through `jq 'del(.kvs[] | select(.lease // 0 | tonumber != 0))'`.\n" +
         "To import them so that they never expire, use `jq 'del(.kvs[].lease)'`.",
     );
-  return kvs.map(({ key, value = '' }) => ({ keyBase64: key, valueBase64: value }));
+  const items = kvs.map((entry, i) => {
+    const fields = { key: entry['key'], value: entry['value'] ?? '' };
+    return { number: i + 1, key: nameOf(entry), parse: () => parseItem(fields, ['key', 'value']) };
+  });
+  return { items, warnings: [] };
 }
 
-function hasField(value: unknown, field: string): value is Fields {
-  return typeof value === 'object' && value !== null && field in value;
+/** Returns a base64 key as text for a message, or unchanged if it is not valid base64. */
+export function decodeKey(base64: string): string {
+  const bytes = Buffer.from(base64, 'base64');
+  return bytes.toString('base64') === base64 ? keyText(bytes.toString('latin1')) : base64;
 }
 
-function isArrayWith(value: unknown, field: string): value is Fields[] {
-  return Array.isArray(value) && value.every((entry) => hasField(entry, field));
+function isObject(value: unknown): value is Fields {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function isArrayOfObjects(value: unknown): value is Fields[] {
+  return Array.isArray(value) && value.every(isObject);
 }
 
 function dumpError(problem: string, remedy: string): RaftkvError {

@@ -4,8 +4,13 @@ import { bytesText } from '../../../base/format.ts';
 
 /** Splits the input of `raftkv import` into lines, however an editor or a shell has saved it. */
 
-/** A line that is not blank, or the reason why it cannot be read. Numbers start at 1. */
-export type InputLine = { readonly number: number } & ({ readonly text: string } | { readonly problem: string });
+/** A line that is not blank. Numbers start at 1. */
+export interface InputLine {
+  readonly number: number;
+  readonly text: string;
+  /** Why the line cannot be read. Its text is then incomplete, but may still show the key. */
+  readonly problem?: string;
+}
 
 /** Enough bytes to recognize the encoding. */
 const ENCODING_DETECTION_BYTES = 4;
@@ -22,22 +27,26 @@ const END_OF_FILE = '\x1a';
 
 /**
  * Yields the lines of each chunk of input. Accepts UTF-8 and UTF-16, byte-order marks, and all kinds of line breaks.
- * @param lineBytesMax longer lines are reported without being held in memory
+ * @param lineBytesMax longer lines are reported, and cut off
  * @throws RaftkvError IMPORT_INVALID if the input as a whole is not usable
  */
 export async function* readLines(input: AsyncIterable<Buffer>, lineBytesMax: number): AsyncGenerator<InputLine[]> {
   let number = 0;
-  /** The start of the current line, in latin1; null if the line is too long. */
-  let partial: string | null = '';
+  /** The start of the current line, in latin1. It stops growing once it is too long. */
+  let partial = '';
   let endedWithReturn = false;
   const append = (text: string) => {
-    partial = partial === null || partial.length + text.length > lineBytesMax ? null : partial + text;
+    if (partial.length <= lineBytesMax) partial += text;
   };
   const endLine = (): InputLine[] => {
     const line = partial;
     partial = '';
     number++;
-    return line === null ? [{ number, problem: `longer than ${bytesText(lineBytesMax)}` }] : decodeLine(line, number);
+    if (line.length <= lineBytesMax) return decodeLine(line, number);
+    const text = Buffer.from(line, 'latin1').toString('utf8', 0, lineBytesMax);
+    return [
+      { number, text, problem: `longer than ${bytesText(lineBytesMax)}, so the item exceeds limits.itemBytesMax` },
+    ];
   };
   for await (const chunk of toUtf8(input)) {
     if (chunk.length === 0) continue;
@@ -56,9 +65,9 @@ export async function* readLines(input: AsyncIterable<Buffer>, lineBytesMax: num
 
 function decodeLine(line: string, number: number): InputLine[] {
   const bytes = Buffer.from(line, 'latin1');
-  if (!isUtf8(bytes)) return [{ number, problem: 'not valid UTF-8; save the file as UTF-8' }];
   // This also removes a byte-order mark, which may start any line if files were concatenated.
   const text = bytes.toString().trim();
+  if (!isUtf8(bytes)) return [{ number, text, problem: 'not valid UTF-8; save the file as UTF-8' }];
   return text === '' || text === END_OF_FILE ? [] : [{ number, text }];
 }
 

@@ -1,9 +1,9 @@
-import { previewValue, RaftkvError } from '../../../base/errors.ts';
+import { RaftkvError } from '../../../base/errors.ts';
 import { countText } from '../../../base/format.ts';
+import { printable } from '../../../base/printable.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
 import {
   expirySeconds,
-  type Fields,
   InvalidLineError,
   type PortableItem,
   parseFields,
@@ -12,10 +12,10 @@ import {
 import { LineSorter, type SortedRecord } from '../../files/line-sorter.ts';
 import { FAILED_EXPORT_MARKER } from '../../files/pipe-output.ts';
 import { formatCountWithNoun, keyText } from '../../terminal/output.ts';
-import { type ImportFormat, readDump } from './dump-formats.ts';
+import { type DumpFormat, decodeKey, type ImportFormat, readDump, skipItemsRemedy } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
 import { readLines } from './input-lines.ts';
-import { ImportWarnings } from './warnings.ts';
+import { ImportWarnings, quoteKey } from './warnings.ts';
 
 /** Validates the whole input of `raftkv import`, and keeps its items in temporary files, since a pipe is read once. */
 
@@ -26,6 +26,10 @@ const LINE_EXTRA_BYTES = 4_096;
 const PROBLEMS_SHOWN_MAX = 10;
 /** An input with this many problems is probably the wrong file, so the rest of it is not read. */
 const PROBLEMS_MAX = 1_000;
+/** Finds the key even in a line that is not valid JSON. */
+const KEY_FIELD = /"key(Base64)?"\s*:\s*("(?:[^"\\\p{Cc}]|\\["\\/bfnrt]|\\u[\da-fA-F]{4}){0,2000}")/u;
+/** `redis-cli` prints errors to standard output, and exits with 0. */
+const REDIS_ERROR = /^(ERR|NOAUTH|NOPERM|BUSY|LOADING|MASTERDOWN|OOM) .{1,1000}$/;
 
 interface InputOptions {
   /** Describes the input in errors. */
@@ -48,18 +52,17 @@ export class ImportInput {
   readonly #options: InputOptions;
   /** What the numbers in errors count. A dump may be on a single line. */
   readonly #unit: 'line' | 'item';
-  readonly warnings: ImportWarnings;
+  readonly warnings = new ImportWarnings();
   /** Each record has the line or item number, a space, and the packed item. */
   readonly #sorter = new LineSorter();
   readonly #problems: string[] = [];
-  #problemCount = 0;
+  readonly #invalidNumbers: number[] = [];
   /** The number of distinct keys. Read-only for callers. */
   distinctKeyCount = 0;
 
   constructor(options: InputOptions) {
     this.#options = options;
     this.#unit = options.format === 'jsonl' ? 'line' : 'item';
-    this.warnings = new ImportWarnings(options.format);
   }
 
   /** @throws RaftkvError IMPORT_INVALID */
@@ -67,9 +70,9 @@ export class ImportInput {
     const { format } = this.#options;
     return explainForeignInput(input, format, async (chunks) => {
       if (format === 'jsonl') await this.#loadLines(chunks, onProgress);
-      else for (const [i, fields] of (await readDump(chunks, format)).entries()) this.#addItem(i + 1, () => fields);
+      else await this.#loadDump(chunks, format);
       this.#checkDuplicates();
-      if (this.#problemCount > 0) throw this.#invalidInputError();
+      if (this.#invalidNumbers.length > 0) throw this.#invalidInputError();
     });
   }
 
@@ -86,12 +89,18 @@ export class ImportInput {
     this.#sorter.clear();
   }
 
+  async #loadDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<void> {
+    const { items, warnings } = await readDump(input, format);
+    this.warnings.add(warnings);
+    for (const { number, key, parse } of items) this.#addItem(number, parse, () => key);
+  }
+
   async #loadLines(input: AsyncIterable<Buffer>, onProgress: () => void): Promise<void> {
     const lineBytesMax = this.#options.itemBytesMax * JSON_BYTES_PER_BYTE_MAX + LINE_EXTRA_BYTES;
     for await (const lines of readLines(input, lineBytesMax)) {
-      for (const line of lines) {
-        if ('problem' in line) this.#reportProblem(line.number, line.problem);
-        else this.#addLine(line.number, line.text);
+      for (const { number, text, problem } of lines) {
+        if (problem === undefined) this.#addLine(number, text);
+        else this.#reportProblem(number, problem, keyOfLine(text));
       }
       onProgress();
     }
@@ -102,25 +111,33 @@ export class ImportInput {
       const message = `${this.#options.name} comes from an export that failed; nothing was imported`;
       throw new RaftkvError('IMPORT_INVALID', message, 'Fix the cause, and run `raftkv export` again.');
     }
+    if (REDIS_ERROR.test(text)) {
+      const message = `${this.#options.name} has an error from Redis on line ${number}; nothing was imported\n  ${printable(text)}`;
+      throw new RaftkvError('IMPORT_INVALID', message, 'Fix the cause, and export from Redis again.');
+    }
     this.warnings.checkLine(text);
-    this.#addItem(number, () => parseFields(text));
+    this.#addItem(
+      number,
+      () => parseItem(parseFields(text)),
+      () => keyOfLine(text),
+    );
   }
 
-  #addItem(number: number, readFields: () => Fields): void {
+  #addItem(number: number, parse: () => PortableItem, findKey: () => string | undefined): void {
     const { itemBytesMax } = this.#options;
     try {
-      const item = parseItem(readFields());
+      const item = parse();
       const bytes = item.key.length + item.value.length + ITEM_OVERHEAD_BYTES;
       if (bytes > itemBytesMax)
         throw new InvalidLineError(
-          `the item takes ${countText(bytes)} bytes, but limits.itemBytesMax is ${countText(itemBytesMax)}`,
+          `the item takes ${countText(bytes)} bytes, but limits.itemBytesMax is ${countText(itemBytesMax)}; raise it on all nodes to import this item`,
         );
       this.warnings.checkItem(item);
       this.#sorter.add(item.key, `${number} ${packItem(item)}`);
       this.distinctKeyCount++;
     } catch (error) {
       if (!(error instanceof InvalidLineError)) throw error;
-      this.#reportProblem(number, error.message);
+      this.#reportProblem(number, error.message, findKey());
     }
   }
 
@@ -135,7 +152,7 @@ export class ImportInput {
       this.distinctKeyCount--;
       const [earlier, later] = [splitRecord(first), splitRecord(record)];
       if (earlier.packed === later.packed) continue;
-      const key = previewValue(keyText(record.key));
+      const key = quoteKey(keyText(record.key));
       this.#reportProblem(
         later.number,
         `the key ${key} is also on ${this.#unit} ${earlier.number}, with different contents`,
@@ -143,24 +160,34 @@ export class ImportInput {
     }
   }
 
-  #reportProblem(number: number, problem: string): void {
-    if (++this.#problemCount <= PROBLEMS_SHOWN_MAX) this.#problems.push(`  ${this.#unit} ${number}: ${problem}`);
-    if (this.#problemCount === PROBLEMS_MAX) throw this.#invalidInputError();
+  #reportProblem(number: number, problem: string, key?: string): void {
+    const count = this.#invalidNumbers.push(number);
+    const name = key === undefined ? '' : ` (key ${quoteKey(key)})`;
+    if (count <= PROBLEMS_SHOWN_MAX) this.#problems.push(`  ${this.#unit} ${number}: ${problem}${name}`);
+    if (count === PROBLEMS_MAX) throw this.#invalidInputError();
   }
 
   #invalidInputError(): RaftkvError {
     const { name, format } = this.#options;
-    const count = formatCountWithNoun(this.#problemCount, `invalid ${this.#unit}`);
-    const heading = `${name} has ${this.#problemCount === PROBLEMS_MAX ? 'at least ' : ''}${count}; nothing was imported`;
-    const hidden = this.#problemCount - this.#problems.length;
+    const total = this.#invalidNumbers.length;
+    const count = formatCountWithNoun(total, `invalid ${this.#unit}`);
+    const heading = `${name} has ${total === PROBLEMS_MAX ? 'at least ' : ''}${count}; nothing was imported`;
+    const hidden = total - this.#problems.length;
     const lines = [heading, ...this.#problems, ...(hidden > 0 ? [`  and ${countText(hidden)} more`] : [])];
-    return new RaftkvError('IMPORT_INVALID', lines.join('\n'), format === 'jsonl' ? FORMAT_REMEDY : DUMP_REMEDY);
+    const remedy = format === 'jsonl' ? FORMAT_REMEDY : skipItemsRemedy(format, this.#invalidNumbers);
+    return new RaftkvError('IMPORT_INVALID', lines.join('\n'), remedy);
   }
 }
 
-const DUMP_REMEDY = 'Correct or remove these items. They are numbered from 1, in the order of the dump.';
 const FORMAT_REMEDY =
-  'Each line must be a JSON object such as {"key":"a","value":"1"}. To import a backup, convert it with `raftkv export --backup`.';
+  'Correct or remove these lines, and run the import again. Each must be a JSON object such as {"key":"a","value":"1"}. To import a backup, convert it with `raftkv export --backup`.';
+
+function keyOfLine(line: string): string | undefined {
+  const [, isBase64, quoted] = KEY_FIELD.exec(line) ?? [];
+  if (quoted === undefined) return undefined;
+  const key: string = JSON.parse(quoted);
+  return isBase64 ? decodeKey(key) : key;
+}
 
 function splitRecord({ text }: SortedRecord): { readonly number: number; readonly packed: string } {
   const space = text.indexOf(' ');

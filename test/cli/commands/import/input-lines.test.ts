@@ -33,8 +33,8 @@ describe.each([1, 3, 1000])('import input in chunks of %i bytes', (chunkBytes) =
 
   it('reports lines that are too long or not UTF-8, and continues', async () => {
     expect(await linesOf(Buffer.from(`${'x'.repeat(21)}\n\xe9\nok`, 'latin1'), chunkBytes)).toEqual([
-      { number: 1, problem: 'longer than 20 B' },
-      { number: 2, problem: expect.stringContaining('not valid UTF-8') },
+      { number: 1, text: 'x'.repeat(20), problem: expect.stringContaining('longer than 20 B') },
+      { number: 2, text: '\ufffd', problem: expect.stringContaining('not valid UTF-8') },
       { number: 3, text: 'ok' },
     ]);
   });

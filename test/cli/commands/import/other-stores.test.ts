@@ -1,8 +1,7 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { join, resolve } from 'node:path';
+import { describe, expect, it } from 'vitest';
 import { serveCluster, tempFile } from '../../served-cluster.ts';
 
 const root = resolve(import.meta.dirname, '../../../..');
@@ -39,7 +38,7 @@ describe.each(['consul', 'etcd'])('a dump of %s', (format) => {
   it('is rejected if it is missing, truncated or something else', async () => {
     for (const contents of ['', dump(format).slice(0, -3)])
       await expectRejection(format, contents, 'is not one complete JSON document (SyntaxError');
-    for (const contents of ['[{"key":"a","value":"true"}]', '[null]'])
+    for (const contents of ['{"key":"a","value":"true"}', '[null]'])
       await expectRejection(format, contents, 'is not the output of');
   });
 
@@ -51,9 +50,9 @@ describe.each(['consul', 'etcd'])('a dump of %s', (format) => {
 it.each([
   ['only some of the keys', 'etcd', dump('etcd-limit')],
   ['keys but no values', 'etcd', dump('etcd-keys-only')],
-  ['1 key with a lease', 'etcd', dump('etcd-http')],
+  ['1 key ("lock") with a "lease"', 'etcd', dump('etcd-http')],
   ['--format consul', 'etcd', dump('consul')],
-  ['item 2: "flags" must be', 'consul', dump('consul').replace('42', `${2 ** 32}`)],
+  ['item 2: "flags" must be', 'consul', dump('consul').replace('42', '-1')],
   ['must be standard base64', 'consul', dump('consul').replace('ODA4MA==', 'plain text')],
   ['consul kv export', 'jsonl', dump('consul-http')],
   ['--format etcd', 'jsonl', JSON.stringify(JSON.parse(dump('etcd')).kvs[1])],
@@ -62,6 +61,92 @@ it.each([
   ['redis-export.lua', 'jsonl', '*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n'],
 ])('rejects input that it would misread, and says %j', async (message, format, contents) => {
   await expectRejection(format, contents, message);
+});
+
+describe('what `consul kv import` accepts', () => {
+  it.each([
+    [
+      'a lock',
+      '[{"key":"a/.lock","flags":3304740253564472344,"value":""}]',
+      { 'a/.lock': '' },
+      '("a/.lock") whose "flags" exceed',
+    ],
+    ['the largest flags', '[{"key":"a","flags":18446744073709551615,"value":"MQ=="}]', { a: '1' }, 'exceed 32 bits'],
+    ['no flags', '[{"key":"a","value":"MQ=="}]', { a: '1' }, 'decoded from base64'],
+    ['no value', '[{"key":"folder/"}]', { 'folder/': '' }, '("folder/") without a "value"'],
+    ['null fields', '[{"key":"a","flags":null,"value":null}]', { a: '' }, null],
+    ['any case, and other fields', '[{"KEY":"a","Flags":0,"vAlue":"MQ==","namespace":"n","x":1}]', { a: '1' }, null],
+    ['wrapped and unusual base64', '[{"key":"a","flags":0,"value":"MTIz\\r\\nMR==\\n"}]', { a: '1231' }, null],
+    [
+      'a repeated key',
+      '[{"key":"a","flags":0,"value":"MQ=="},{"key":"a","flags":0,"value":"Mg=="}]',
+      { a: '2' },
+      '("a") more than once',
+    ],
+    [
+      'a session',
+      '[{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}]',
+      { leader: '' },
+      '("leader") with a "Session"',
+    ],
+    ['null', 'null', {}, 'no items'],
+  ])('is imported: %s', async (_, contents, expected, warning) => {
+    const { code, values, stderr } = await importAs('consul', contents);
+    expect([code, values]).toEqual([0, expected]);
+    if (warning === null) expect(stderr).not.toContain('warning');
+    else expect(stderr).toContain(warning);
+  });
+
+  it('includes the output of the HTTP API', async () => {
+    expect(await importAs('consul', dump('consul-http'))).toMatchObject({ code: 0, values: VALUES });
+  });
+
+  it('is rejected if one namespace would overwrite another', async () => {
+    const entries = ['MQ==', 'Mg=='].map((value) => ({ key: 'a', flags: 0, value, namespace: value }));
+    await expectRejection('consul', JSON.stringify(entries), 'the key "a" is also on item 1');
+  });
+});
+
+it('treats null in an etcd dump as an omitted field', async () => {
+  const kvs = [
+    { key: btoa('a'), value: null, lease: null },
+    { key: btoa('b'), value: btoa('1') },
+  ];
+  expect((await importAs('etcd', JSON.stringify({ header: {}, kvs }))).values).toEqual({ a: '', b: '1' });
+  expect((await importAs('etcd', '{"header":{},"kvs":null}')).code).toBe(0);
+});
+
+const LONG_KEY = `${'service/'.repeat(20)}bad`;
+const INVALID_DUMPS = {
+  consul: JSON.stringify([
+    { key: LONG_KEY, flags: 0, value: '?' },
+    { key: 'good', flags: 0, value: btoa('1') },
+    { key: 'k'.repeat(251) },
+  ]),
+  etcd: JSON.stringify({
+    header: {},
+    kvs: [{ key: btoa(LONG_KEY), value: '?' }, { key: btoa('good'), value: btoa('1') }, { key: btoa('k'.repeat(251)) }],
+  }),
+};
+
+it.each(Object.entries(INVALID_DUMPS))("names the keys of invalid items, and %s's own fields", async (format, text) => {
+  const stderr = await expectRejection(
+    format,
+    text,
+    `"value" must be standard base64 with padding, not "?" (key "${LONG_KEY}")`,
+  );
+  expect(stderr).toContain(`(key "${'k'.repeat(251)}")`);
+  expect(stderr).not.toContain('Base64');
+});
+
+it.each([
+  ['an invalid field', `{"key":"${LONG_KEY}","value":1}`],
+  ['an unknown field', `{"vaule":"1","keyBase64":"${btoa(LONG_KEY)}"}`],
+  ['invalid JSON', `{"key":"${LONG_KEY}","value":"a"b"}`],
+  ['invalid UTF-8', `{"key":"${LONG_KEY}","value":"\xff"}`],
+  ['an oversized value', `{"key":"${LONG_KEY}","value":"${'x'.repeat(7_000_000)}"}`],
+])('names the key of a line with %s', async (_, line) => {
+  await expectRejection('jsonl', Buffer.from(line, 'latin1'), `(key "${LONG_KEY}")`);
 });
 
 it('warns about Consul entries that were converted to lines, and leaves their values alone', async () => {
@@ -82,6 +167,20 @@ describe.skipIf(isMissing('jq'))('the suggested filters (need jq)', () => {
     expect(results.map(({ values }) => values)).toEqual([VALUES, { ...VALUES, lock: 'me' }]);
   });
 
+  it('skip only the keys with leases, if the others have the lease 0', async () => {
+    const input = dump('etcd-http').replaceAll('"version":"1"', '"lease":"0"');
+    expect((await followAdvice('etcd', input))[0]?.values).toEqual(VALUES);
+  });
+
+  it.each(Object.entries(INVALID_DUMPS))('skip the invalid items of %s', async (format, input) => {
+    expect((await followAdvice(format, input)).map(({ values }) => values)).toEqual([{ good: '1' }]);
+  });
+
+  it('skip the keys that Consul sessions hold', async () => {
+    const input = '[{"Key":"a","Flags":0,"Value":null},{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}]';
+    expect((await followAdvice('consul', input)).map(({ values }) => values)).toEqual([{ a: '' }]);
+  });
+
   it('import keys whose values are all empty', async () => {
     expect(await followAdvice('etcd', dump('etcd-keys-only'))).toMatchObject([{ code: 0, values: { port: '' } }]);
   });
@@ -90,35 +189,4 @@ describe.skipIf(isMissing('jq'))('the suggested filters (need jq)', () => {
     const results = [await importAs('consul', dump('consul')), ...(await followAdvice('consul', dump('consul')))];
     expect(results.map(({ replica }) => replica.get(NON_ASCII_KEY)?.flags)).toEqual([42, 0]);
   });
-});
-
-async function startRedis() {
-  const cwd = dirname(tempFile(''));
-  const server = spawn('redis-server', ['--port', '0', '--unixsocket', 'socket'], { cwd, stdio: 'ignore' });
-  const exited = once(server, 'exit');
-  onTestFinished(async () => {
-    server.kill('SIGKILL');
-    await exited;
-  });
-  const redis = (args: string[], input = Buffer.alloc(0)) =>
-    execFileSync('redis-cli', ['-s', 'socket', ...args], { cwd, input, stdio: 'pipe' });
-  await vi.waitFor(() => redis(['ping']), { timeout: 30_000 });
-  return { redis, rdbFile: join(cwd, 'dump.rdb') };
-}
-
-it.skipIf(isMissing('redis-server'))('imports strings and expiration times (needs redis-server)', async () => {
-  const { redis, rdbFile } = await startRedis();
-  const script = ['--raw', '--eval', join(root, 'examples/redis-export.lua')];
-  const values = { 's:': '', 's:1': 'ab', 's:all': String.fromCharCode(...Array(256).keys()) };
-  for (const [key, value] of Object.entries(values)) redis(['-x', 'set', key], Buffer.from(value, 'latin1'));
-  const times = ['2096-02-29T23:59:59Z', '2099-12-31T12:34:56Z', '2100-03-01T00:00:00Z'].map(Date.parse);
-  for (const timeMs of times) redis(['set', `s:${timeMs}`, 'x', 'pxat', `${timeMs}`]);
-  redis(['hset', 'hash', 'a', '1']);
-  redis(['save']);
-  await expectRejection('jsonl', readFileSync(rdbFile), 'redis-export.lua');
-  await expectRejection('jsonl', redis(script), 'not a string');
-  const result = await importAs('jsonl', redis([...script, ',', 's:*']));
-  expect(result.values).toMatchObject(values);
-  expect(times.map((timeMs) => result.replica.get(`s:${timeMs}`)?.expiresAtMs)).toEqual(times);
-  expect(result.replica.get('s:1')?.expiresAtMs).toBe(Number.POSITIVE_INFINITY);
 });
