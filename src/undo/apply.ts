@@ -3,6 +3,7 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { TemporaryFile } from '../base/temporary-files.ts';
 import { parseMetaFlags } from '../client/items.ts';
 import type { Sender } from '../client/nodes/failover.ts';
+import { reasonOfReply } from '../client/nodes/outcomes.ts';
 import { base64Key } from '../memcached/encoding.ts';
 import { layOut, packBatches } from './batches.ts';
 import { exptimeOf, type Group, keepsTtl, metaCommand, needsBase64, transactionCommand, type Write } from './writes.ts';
@@ -127,5 +128,6 @@ async function writeSeparately(group: Group, { sender, values, onOutcome }: Appl
 }
 
 function refusedError(reason: string): RaftkvError {
-  return new RaftkvError('REQUEST_REFUSED', `the cluster rejected a write: ${previewValue(reason)}`);
+  const message = `the cluster rejected a write: ${previewValue(reason)}`;
+  return new RaftkvError('REQUEST_REFUSED', message, '', undefined, reasonOfReply(reason));
 }
