@@ -1,5 +1,5 @@
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { collect } from '../terminal/options.ts';
+import { listParser } from '../terminal/options.ts';
 import { SELECTION_NOTES, withSelectionOptions } from './history-options.ts';
 
 export function addUndoCommand(program: Command): void {
@@ -9,7 +9,7 @@ export function addUndoCommand(program: Command): void {
       'Restores the items that the selected changes touched to their earlier state, and keeps all other writes. ' +
         'Without --apply, it only shows what it would do. Items that have been written again since are left alone.',
     )
-    .option('--change <id>', 'select this change, as listed by `raftkv changes`; can be repeated', collect<string>)
+    .option('--change <id>', 'select this change, as listed by `raftkv changes`; can be repeated', listParser(String))
     .option('--apply', 'perform the undo instead of previewing it', false)
     .option('--strict', 'refuse to write outside --prefix, and exit with 1 if conflicts leave anything undone', false)
     .option('--force', 'also restore items that have been written again since', false)

@@ -113,11 +113,6 @@ export function listParser<Item>(parseItem: (text: string) => Item) {
   };
 }
 
-/** The parser of an option that can be repeated. */
-export function collect<Value>(value: Value, previous: readonly Value[] = []): Value[] {
-  return [...previous, value];
-}
-
 export function withMemberOptions(command: Command): Command {
   return withConfigOption(command).addOption(nodeOption()).option('--json', 'print the output as JSON', false);
 }
