@@ -40,6 +40,14 @@ export function possibleTimes(text: string, nowMs: number): number[] {
   return times.map((timeMs) => Math.max(0, timeMs));
 }
 
+/** A time as the user gave it on the command line. */
+export interface TimeOption {
+  /** In milliseconds since the Unix epoch. */
+  readonly timeMs: number;
+  /** Whether the time was counted back from this machine's clock. */
+  readonly isRelative: boolean;
+}
+
 /** Whether the text is `now` or a duration, whose meaning depends on whose clock is used. */
 export function isRelativeTime(text: string): boolean {
   return text.trim() === 'now' || DURATION.test(text.trim());

@@ -1,16 +1,9 @@
 import { InvalidArgumentError, Option } from 'commander';
-import { formatTime, isRelativeTime, possibleTimes, TIME_FORMATS } from '../../replay/times.ts';
+import { formatTime, isRelativeTime, possibleTimes, TIME_FORMATS, type TimeOption } from '../../replay/times.ts';
 import type { Command } from '../terminal/command.ts';
 import { listParser, withConfigOption } from '../terminal/options.ts';
 
 /** Options shared by the commands that replay a history. This file loads with `--help`, so it imports little. */
-
-export interface TimeOption {
-  /** In milliseconds since the Unix epoch. */
-  readonly timeMs: number;
-  /** Whether the time was counted back from this machine's clock; see `resolveTime`. */
-  readonly isRelative: boolean;
-}
 
 function parseTimeOption(text: string): TimeOption {
   const [timeMs, laterMs] = possibleTimes(text, Date.now());

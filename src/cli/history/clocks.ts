@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { durationText } from '../../base/format.ts';
+import type { TimeOption } from '../../replay/times.ts';
 import type { NodeReport } from '../admin/node-status.ts';
-import type { TimeOption } from '../definitions/history-options.ts';
 
 /**
  * Relates the user's times to the log's timestamps. If this machine's clock differs from the nodes', durations are

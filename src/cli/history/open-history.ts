@@ -7,8 +7,8 @@ import { NO_SURVEY } from '../../archive/source.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { type History, rangeAt } from '../../replay/history.ts';
+import type { TimeOption } from '../../replay/times.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
-import type { TimeOption } from '../definitions/history-options.ts';
 import { printError } from '../terminal/output.ts';
 import { type ClockSkew, leadMs, NO_SKEW, resolveTime, skewWarnings } from './clocks.ts';
 import {

@@ -1,8 +1,7 @@
 import { previewValue } from '../../base/errors.ts';
 import { indexOfChange } from '../../replay/change-tracer.ts';
 import type { Selection } from '../../replay/changes.ts';
-import { formatTime } from '../../replay/times.ts';
-import type { TimeOption } from '../definitions/history-options.ts';
+import { formatTime, type TimeOption } from '../../replay/times.ts';
 import { printError, UsageError } from '../terminal/output.ts';
 import { type ClockSkew, resolveTime } from './clocks.ts';
 import { formatKey, formatUser } from './format.ts';

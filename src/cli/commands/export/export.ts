@@ -1,8 +1,8 @@
 import { countText } from '../../../base/format.ts';
+import type { TimeOption } from '../../../replay/times.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { parsePrefix } from '../../admin/listing.ts';
-import type { TimeOption } from '../../definitions/history-options.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';

@@ -1,6 +1,5 @@
 import type { StateMachine } from '../../../kv/state-machine.ts';
-import { formatTime } from '../../../replay/times.ts';
-import type { TimeOption } from '../../definitions/history-options.ts';
+import { formatTime, type TimeOption } from '../../../replay/times.ts';
 import { readBackup } from '../../history/backup-file.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';

@@ -6,6 +6,7 @@ import { explainFileError } from '../../../base/file-errors.ts';
 import { printable } from '../../../base/printable.ts';
 import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
 import type { NodeConfig } from '../../../config/schema.ts';
+import type { TimeOption } from '../../../replay/times.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../../storage/snapshots/reader.ts';
 import { formatNodeFailure, loadOperatorAccess, type OperatorAccess } from '../../admin/admin-client.ts';
@@ -17,7 +18,6 @@ import {
   incompleteBackupError,
 } from '../../admin/download.ts';
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../../admin/node-status.ts';
-import type { TimeOption } from '../../definitions/history-options.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';

@@ -5,6 +5,8 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readLimits } from '../../../../src/cli/admin/bulk-write.ts';
 import { loadNodeAccess } from '../../../../src/cli/admin/client-access.ts';
 import { loadClientConfig } from '../../../../src/cli/admin/client-config.ts';
+import type { NodeReport } from '../../../../src/cli/admin/node-status.ts';
+import { measureSkew } from '../../../../src/cli/history/clocks.ts';
 import { MOVABLE_CLOCK_FLAGS } from '../../../cluster/bounded-work.ts';
 import { startCluster, until } from '../../../support/cluster.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
@@ -71,6 +73,15 @@ it('after a clock was set back, no command silently takes a past time at face va
   const { rerunCommand } = JSON.parse((await run('undo', '--since', '1h', '--json')).stdout);
   expect(await runCommandInProcess(rerunCommand.split(' ').slice(1))).toMatchObject({ code: 0 });
   expect(await client.get('first')).toBeNull();
+});
+
+it("one node's wrong clock does not move a duration", () => {
+  const reports = [2, 0, 0].map((hours, i) => ({
+    node: { id: i + 1 },
+    response: { replica: { voters: [1, 2, 3], clusterTimeMs: Date.now() } },
+    serverTimeMs: Date.now() - hours * HOUR_MS,
+  })) as unknown as NodeReport[];
+  expect(measureSkew(reports, Date.now() - 60_000)).toEqual({ offsetMs: 0, aheadMs: 0 });
 });
 
 describe.each([2, -2])('on a machine whose clock is %i hours off', (hours) => {
