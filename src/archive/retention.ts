@@ -22,8 +22,9 @@ export function isBaseDue({ bases, logs }: Files, { bytesMax }: Retention, nowMs
   if (base === undefined) return false;
   const later = logs.filter(({ start }) => start.index >= base.position.index);
   const entryBytes = later.reduce((sum, log) => sum + log.entryBytes, 0);
-  // An idle cluster still appends entries, but only writes advance its time.
-  const firstChange = logs.find(({ end }) => end.timeMs > base.position.timeMs);
+  // An idle cluster still appends entries, but only writes advance its time. A file that spans the base counts even
+  // if all its writes precede the base, because only a newer base lets those old values be pruned.
+  const firstChange = logs.find(({ start, end }) => end.index > base.position.index && end.timeMs > start.timeMs);
   // The empty base has no time of its own.
   const sinceMs = firstChange === undefined ? nowMs : base.position.timeMs || firstChange.end.timeMs;
   return (

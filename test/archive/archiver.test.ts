@@ -271,6 +271,8 @@ describe('retention', () => {
   const logOn = (day: number, bytes = MIB, entryBytes = bytes) => {
     return { path: `${day}`, start: at(day), end: at(day + 1), bytes, entryBytes, content: null };
   };
+  /** Its last write precedes the base of day 1, and an entry without a time follows that base. */
+  const spanningIdle = { ...logOn(0), end: { ...at(1), index: 2 } };
 
   it.each([
     ['the base that restores the moment keepDays ago', 2, 100, 2],
@@ -286,6 +288,7 @@ describe('retention', () => {
     ['no new base for a short, recent log', logOn(1), 1.9, false],
     ['no new base while there are no writes', { ...logOn(1), end: { ...at(1), index: 9 } }, 9, false],
     ['a new base for writes made during the previous one', { ...logOn(1), start: at(0) }, 2, true],
+    ['a new base for writes in a file that spans the previous one', spanningIdle, 2, true],
     ['a new base after a day', logOn(1), 2, true],
     ['a new base when replay would be slow', logOn(1, MIB, 256 * MIB), 1.1, true],
     ['a new base when the log fills a quarter of bytesMax', logOn(1, 25 * MIB), 1.1, true],
