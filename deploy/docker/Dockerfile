@@ -23,9 +23,12 @@ FROM ${NODE_IMAGE}
 WORKDIR /opt/raftkv
 COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
-COPY package.json LICENSE ./
+COPY package.json cluster.schema.json LICENSE ./
 COPY bin bin
 COPY deploy/docker/health.js health.js
+# For `raftkv init --production` and `raftkv bundle`.
+COPY deploy/systemd deploy/systemd
+COPY deploy/prometheus deploy/prometheus
 # A new volume inherits the owner and mode of its mount point.
 RUN ln -s /opt/raftkv/bin/raftkv.js /usr/local/bin/raftkv \
   && install -d -m 0700 -o node -g node /var/lib/raftkv

@@ -18,6 +18,7 @@ here=$(dirname "$0") package= action= hosts= failed=
 while [ $# -gt 0 ]; do
   case $1 in
     --package)
+      [ -z "$package" ] || fail '--package takes one tarball' 2
       [ -f "${2:-}" ] || fail "--package needs the tarball from \`npm pack\`, but '${2:-}' is not a file" 2
       case $2 in /*) package=$2 ;; *) package=$PWD/$2 ;; esac
       shift ;;

@@ -27,7 +27,7 @@ const GENERATED_PATHS = [
   /^machines\/[^/]+\/(install\.sh|units|raftkv(@|-archiver)\.service)?$/,
   /^machines\/[^/]+\/etc\/(bundle-id|cluster\.json|users\.txt|permissions\.json)?$/,
   /^machines\/[^/]+\/etc\/certs\/(ca\.crt|(admin|node-\d+)\.(crt|key))?$/,
-  /^clients\/[^/]+\/(ca\.crt|password|client\.pem|options\.mjs|prometheus\.yml|raftkv(-archive)?\.rules\.yml)?$/,
+  /^clients\/[^/]+\/(ca\.crt|password|client\.pem|options\.(mjs|d\.mts)|prometheus\.yml|raftkv(-archive)?\.rules\.yml)?$/,
 ];
 
 export function isGeneratedPath(path: string): boolean {
@@ -99,16 +99,27 @@ export default {
   },
 };
 `,
+    'options.d.mts': `import type { ConnectOptions } from 'raftkv';
+
+declare const options: ConnectOptions;
+export default options;
+`,
   };
 }
 
 function prometheusFiles({ config, manifest }: OperatorDirectory, user: string): FileTree {
+  const metricsPort = config.archive?.metricsPort ?? UNIT_ARCHIVE.metricsPort;
   return {
     ...readFiles(packageFile('deploy/prometheus'), RULE_FILES),
     'prometheus.yml': `# Paths are relative to this file.
 global:
   scrape_interval: 15s
 rule_files: ${JSON.stringify(RULE_FILES)}
+alerting:
+  alertmanagers:
+    - static_configs:
+        # Alerts notify nobody until you list an Alertmanager here, such as "localhost:9093".
+        - targets: []
 scrape_configs:
   - job_name: raftkv-${config.cluster}
     scheme: https
@@ -121,7 +132,7 @@ scrape_configs:
       - targets: ${JSON.stringify(config.nodes.map(({ host, adminPort }) => hostAndPort(host, adminPort)))}
   - job_name: archiver-${config.cluster}
     static_configs:
-      - targets: ${JSON.stringify([hostAndPort(manifest.archiver, UNIT_ARCHIVE.metricsPort)])}
+      - targets: ${JSON.stringify([hostAndPort(manifest.archiver, metricsPort)])}
 `,
   };
 }
