@@ -251,7 +251,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   #handleData(chunk: Buffer): void {
     this.counters.bytes_read += chunk.length;
     this.#hadActivity = true;
-    if (hasInputEnded(this.#inputState) || !parsesRequests(this.#inputState)) return;
+    if (this.#reader.detectInterrupt(chunk)) this.evict();
+    if (this.#socket.destroyed || hasInputEnded(this.#inputState) || !parsesRequests(this.#inputState)) return;
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.receivedChunkCount;
     this.#noteArrival(chunk.length);

@@ -29,6 +29,9 @@ interface ReaderOwner {
 /** How `raftkv` commands start a connection. Older nodes ignore the word. */
 const OPERATOR_GREETING = /^mn (notice cluster )?operator\b/;
 const OPERATOR_GREETING_BYTES_MAX = 32;
+/** What telnet sends for Ctrl-C, Ctrl-Z or Ctrl-\: IAC, a command, and IAC DO TIMING-MARK (RFC 860). */
+const TELNET_INTERRUPT = /^ff..fffd06$/;
+const TELNET_INTERRUPT_BYTES = 5;
 
 /**
  * Splits one connection's input into requests. It selects the protocol on the first byte, runs the login, and skips the
@@ -55,6 +58,7 @@ export class RequestReader {
   /** Whether the interim reply to the current request has been sent. */
   #hasSentInterimReply = false;
   #skippedBlock: SkippedDataBlock | null = null;
+  #wasLastChunkInterrupt = false;
 
   constructor(protocol: Protocol, loginAttemptsMax: number, memory: PortMemory, owner: ReaderOwner) {
     this.protocol = protocol;
@@ -80,6 +84,17 @@ export class RequestReader {
 
   get isSkippingDataBlock(): boolean {
     return this.#skippedBlock !== null;
+  }
+
+  /**
+   * Whether the user of telnet has pressed Ctrl-C. The connection must then be closed, because telnet hides all further
+   * replies. Inside a request the same bytes may be part of a value, so there they count only when repeated.
+   */
+  detectInterrupt(chunk: Buffer): boolean {
+    const isRepeated = this.#wasLastChunkInterrupt;
+    this.#wasLastChunkInterrupt =
+      chunk.length === TELNET_INTERRUPT_BYTES && TELNET_INTERRUPT.test(chunk.toString('hex'));
+    return this.#wasLastChunkInterrupt && (isRepeated || (this.input.length === 0 && this.#skippedBlock === null));
   }
 
   append(chunk: Buffer): void {
