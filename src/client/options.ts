@@ -22,7 +22,7 @@ const DEFAULT_TIMEOUT_MS = 15_000;
 const DEFAULT_NODE_TIMEOUT_MS = 3_000;
 
 type OptionRule = typeof TEXT_RULE;
-type UrlOptions = Omit<ConnectOptions, 'nodes'>;
+type UrlOptions = Omit<ConnectOptions, 'nodes'> & { readonly cluster?: string | undefined };
 
 const URL_OPTION_RULES: OptionRules<UrlOptions> = {
   keyPrefix: {
@@ -30,6 +30,7 @@ const URL_OPTION_RULES: OptionRules<UrlOptions> = {
     accepts: (value) =>
       typeof value === 'string' && !/[ \r\n\p{Surrogate}]/u.test(value) && Buffer.byteLength(value) < KEY_BYTES_MAX,
   },
+  cluster: TEXT_RULE,
   user: TEXT_RULE,
   password: asSecret(orFunction(TEXT_RULE)),
   tls: asSecret(orFunction(OBJECT_RULE)),
@@ -47,8 +48,8 @@ const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.
 
 /** @throws RaftkvError CONFIG_INVALID */
 export function resolveOptions(
-  options: ConnectOptions,
-): Pick<ClientSettings, 'nodes' | 'discovery' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
+  options: ConnectOptions & UrlOptions,
+): Pick<ClientSettings, 'nodes' | 'clusterName' | 'discovery' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
   checkOptions(options, CLIENT_OPTION_RULES, 'CONFIG_INVALID');
   const { tls = null, discovery = true } = options;
   if (tls !== null && typeof tls !== 'function') checkTls(tls);
@@ -56,6 +57,7 @@ export function resolveOptions(
     throw new RaftkvError('CONFIG_INVALID', 'the client has no nodes', "List them, as in nodes: ['10.0.0.1:11211'].");
   return {
     nodes: options.nodes.map(parseAddress),
+    clusterName: options.cluster,
     discovery,
     tls: typeof tls === 'function' ? () => load(tls, OBJECT_RULE) : tls,
     login: resolveLogin(options),

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { hostAndPort } from '../base/addresses.ts';
+import { hostAndPort, isLoopback } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -294,6 +294,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     storeBytesMax: config.limits.storeBytesMax,
     flushEnabled: config.flushEnabled,
     cluster: config.cluster,
+    files: filesOf(config, node),
     members: () => advertiseMembers(replica.core.configurations.committed, config.nodes),
     credentials: secrets.credentials,
     denials: assembly.denials,
@@ -347,6 +348,10 @@ function createPeerTransport(assembly: NodeAssembly, incarnation: number, cluste
   });
 }
 
+function filesOf(config: Config, { id, host }: NodeConfig) {
+  return isLoopback(host) ? { directory: nodeDirectory(config, id), config: config.file } : undefined;
+}
+
 function nodeIdentityOf(config: Config, node: NodeConfig, version: string) {
   return {
     version,
@@ -354,6 +359,7 @@ function nodeIdentityOf(config: Config, node: NodeConfig, version: string) {
     cluster: config.cluster,
     nodeId: node.id,
     pid: process.pid,
+    files: filesOf(config, node),
     addresses: {
       client: hostAndPort(node.host, node.clientPort),
       peer: hostAndPort(node.host, node.peerPort),

@@ -100,7 +100,7 @@ class Session {
 
   async spawn(line: string): Promise<Program> {
     const program = this.start(line);
-    await this.logs(program, /(Cluster demo|the cluster) is serving/);
+    await this.logs(program, /(Cluster demo\S*|the cluster) is serving/);
     return program;
   }
 
@@ -140,9 +140,9 @@ const COMMANDS: Steps = {
     await session.run('raftkv cli set greeting hello', /^stored/);
     await session.run('raftkv cli get greeting', session.isTerminal ? /^hello\n +5 bytes/ : /^hello$/);
     const shell = session.start('raftkv cli');
-    if (session.isTerminal) await shell.waitFor(/demo> /);
+    if (session.isTerminal) await shell.waitFor(/demo\S*> /);
     shell.type('get greeting\n');
-    await shell.waitFor(session.isTerminal ? /hello[\s\S]*demo> / : /hello/);
+    await shell.waitFor(session.isTerminal ? /hello[\s\S]*demo\S*> / : /hello/);
     shell.endInput();
     await session.succeeds(shell);
     const subscriber = session.start('raftkv cli follow');

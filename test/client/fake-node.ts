@@ -28,7 +28,7 @@ export async function fakeNode(behave: Behaviour) {
     socket.on('data', (chunk) => {
       const text = chunk.toString();
       if (text.startsWith('mn notice')) {
-        socket.write('MN\r\n');
+        socket.write('CLUSTER name=fake id= index=0 members=\r\nMN\r\n');
         return;
       }
       if (text === PROBE_REQUEST) return;

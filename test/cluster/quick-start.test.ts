@@ -36,7 +36,9 @@ async function npmStart(file: string): Promise<Program> {
   const startedMs = performance.now();
   const terminal = startInTerminal(['npm', 'start', '--', '--config', file], { cwd: root });
   onTestFinished(terminal.close);
-  const [, before = '', banner = ''] = await terminal.waitFor(/^(.*)(Cluster demo is serving.*Ctrl-C to stop.*?\n)/s);
+  const [, before = '', banner = ''] = await terminal.waitFor(
+    /^(.*)(Cluster demo\S* is serving.*Ctrl-C to stop.*?\n)/s,
+  );
   // No log line precedes the banner, except for warnings, which depend on the machine.
   if (performance.now() - startedMs < SLOW_START_MS)
     expect(before.replace(/^(> |Starting 3 nodes|.*\bWARN\b).*/gm, '').trim()).toBe('');

@@ -9,9 +9,11 @@ import type { TlsIdentity } from '../../base/tls.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
+import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { CheckBody, KnownLeader, MembersBody, NotLeaderBody, UpgradeBody } from '../../server/admin/members.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
 import { rethrowWithRemedy } from '../terminal/output.ts';
+import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
 
 /**
  * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
@@ -26,11 +28,15 @@ const KEEPALIVE_DELAY_MS = 10_000;
 /** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
 
+export const NOT_A_NODE = 'the server is not a raftkv node';
+
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
 /** The cluster that a command targets, and the operator's credentials for its admin ports. */
 export interface OperatorAccess {
   readonly cluster: string;
+  /** Describes a node that has the cluster's name, but belongs to another project on this machine. */
+  readonly findProjectMismatch?: (node: ReachedNode) => Promise<string | null>;
   /** Null if the admin ports do not use TLS. */
   readonly tls: TlsIdentity | null;
   /** Null if the admin ports do not require a password. */
@@ -58,10 +64,11 @@ export async function loadOperatorAccess(config: Config): Promise<OperatorAccess
   const { cluster, tls, authFile } = config;
   const admin = tls?.admin ?? 'plain';
   const login = authFile === undefined || admin === 'mutual' ? null : await readOperatorLogin(authFile);
-  if (tls === undefined || admin === 'plain') return { cluster, tls: null, login };
+  const access = { cluster, login, findProjectMismatch: (node: ReachedNode) => findProjectMismatch(config, node) };
+  if (tls === undefined || admin === 'plain') return { ...access, tls: null };
   // Imported lazily because the module is slow to load.
   const { readOperatorTls } = await import('../../config/tls-files.ts');
-  return { cluster, tls: readOperatorTls(tls, config), login };
+  return { ...access, tls: readOperatorTls(tls, config) };
 }
 
 /** Returns the first login in the configured `authFile`. @throws RaftkvError AUTH_FILE_INVALID */
@@ -85,6 +92,11 @@ export async function requestAdmin(
   node: AdminAddress,
   { path, post, signal }: AdminRequest,
 ): Promise<IncomingMessage> {
+  if (login !== null && tls === null) {
+    // Without a certificate to check, this request, which needs no login, keeps the password from other servers.
+    const probe = await requestAdmin({ cluster, tls, login: null }, node, { path: '/livez', signal });
+    if (!isBody<{ live: boolean }>(await readJson(probe), 'live')) throw new Error(NOT_A_NODE);
+  }
   const headers = {
     // The admin port accepts only known Host headers, to prevent DNS rebinding. The operator may reach the node under
     // another name, so send one that is always accepted.
@@ -162,30 +174,34 @@ export function isBody<Body extends object>(value: unknown, ...fields: (keyof Bo
   return typeof value === 'object' && value !== null && fields.every((field) => field in value);
 }
 
-/** Describes the sender of a response if it belongs to a different cluster; otherwise returns null. */
-export function clusterMismatch(body: unknown, cluster: string): string | null {
-  if (!isBody<MembersBody>(body, 'cluster', 'nodeId') || body.cluster === cluster) return null;
-  return `the server is node ${body.nodeId} of cluster ${body.cluster}`;
+/** Describes the sender of a status if it belongs to a different cluster; otherwise returns null. */
+export async function clusterMismatch(status: StatusBody, access: OperatorAccess): Promise<string | null> {
+  const { cluster, nodeId, files, replica } = status;
+  if (cluster !== access.cluster) return `the server is node ${nodeId} of cluster ${cluster}`;
+  return access.findProjectMismatch?.({ nodeId, files, readClusterId: async () => replica?.clusterId ?? '' }) ?? null;
 }
 
 /**
- * Fetches the node's status and applies `clusterMismatch`. Call it before a request that changes state or transfers
- * data, whose own response would reveal the mismatch too late. Rejects like `requestAdminJson`.
+ * Fetches the node's status and applies `clusterMismatch`. Call it before any other request. Rejects like
+ * `requestAdminJson`, and if the server is not a node.
  */
 export async function fetchClusterMismatch(
   access: OperatorAccess,
   node: AdminAddress,
-  msMax: number,
+  signal: AbortSignal,
 ): Promise<string | null> {
-  const { body } = await requestAdminJson(access, node, { path: '/status', msMax });
-  return clusterMismatch(body, access.cluster);
+  const body = await readJson(await requestAdmin(access, node, { path: '/status', signal }));
+  if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return clusterMismatch(body, access);
+  // A node that denies this request explains the denial of the next one as well.
+  if (isFailureBody(body)) return null;
+  throw new Error(NOT_A_NODE);
 }
 
 export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
 
 /** Turns the error from a failed admin request into a short, readable reason. */
 export function explainFailure(error: unknown, msMax: number): string {
-  if (error instanceof SyntaxError) return 'the server is not a raftkv node';
+  if (error instanceof SyntaxError) return NOT_A_NODE;
   if (!(error instanceof Error)) return String(error);
   const code = 'code' in error ? error.code : undefined;
   if (code === 'ECONNREFUSED') return 'connection refused';
@@ -201,8 +217,8 @@ export function explainFailure(error: unknown, msMax: number): string {
  *
  * The leader's address comes from the operator's configuration, or from the redirect if the configuration does not list
  * that node. Only the configuration decides whether TLS is used. With TLS, a change is sent only to a server that
- * presents the named node's certificate for this cluster. Without TLS, servers are not authenticated, and every node
- * that is tried receives the password.
+ * presents the named node's certificate for this cluster. Without TLS, servers are not authenticated, and every raftkv
+ * node that is tried receives the password.
  */
 
 const MEMBER_LIST_TIMEOUT_MS = 5_000;
@@ -225,7 +241,7 @@ export type MembersClient = ReturnType<typeof createMembersClient>;
 type RequestAttemptResult =
   | { readonly kind: 'answered'; readonly body: unknown }
   | { readonly kind: 'refused'; readonly error: RaftkvError }
-  | { readonly kind: 'down' | 'unavailable'; readonly reason: string }
+  | { readonly kind: 'down' | 'unavailable'; readonly reason: string; readonly isForeign?: boolean }
   | { readonly kind: 'notLeader'; readonly reason: string; readonly leader: KnownLeader };
 
 interface JsonRequest extends Omit<AdminRequest, 'signal'> {
@@ -260,6 +276,7 @@ export function createMembersClient(
     const failures: string[] = [];
     const tried = new Set<string>();
     let isRetryable = false;
+    let isForeign = false;
     const queue = [...order];
     for (let node = queue.shift(); node !== undefined && tried.size < NODES_TRIED_MAX; node = queue.shift()) {
       const nodeKey = `${node.id} ${node.host} ${node.adminPort}`;
@@ -273,10 +290,11 @@ export function createMembersClient(
       }
       failures.push(formatNodeFailure(node, attempt.reason));
       if (attempt.kind === 'unavailable') isOutcomeUnknown = true;
-      if (attempt.kind !== 'down') isRetryable = true;
+      if (attempt.kind === 'down') isForeign ||= attempt.isForeign === true;
+      else isRetryable = true;
       if (attempt.kind === 'notLeader') queue.unshift(...addressesOf(attempt.leader));
     }
-    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n') };
+    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n'), isForeign };
   };
 
   const tryWithRetries = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
@@ -324,8 +342,16 @@ export function createMembersClient(
   };
 }
 
-/** @param reason one line per node, from `formatNodeFailure` */
-export function unreachableError(reason: string): RaftkvError {
+export const WRONG_CLUSTER_REMEDY =
+  'Stop the other cluster and start this one, or give them different ports. To use the other one, pass its --config.';
+
+/**
+ * @param reason one line per node, from `formatNodeFailure`
+ * @param isForeign whether another cluster has answered instead
+ */
+export function unreachableError(reason: string, isForeign = false): RaftkvError {
+  if (isForeign)
+    return new RaftkvError('WRONG_CLUSTER', `another cluster is using the ports:\n${reason}`, WRONG_CLUSTER_REMEDY);
   const remedy = 'Start the nodes, or use --config to select the configuration of the running cluster.';
   return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
 }
@@ -356,8 +382,8 @@ async function tryNode(
   let msMax = MEMBER_LIST_TIMEOUT_MS;
   let response: Awaited<ReturnType<typeof requestAdminJson>>;
   try {
-    const mismatch = adminRequest.post === undefined ? null : await fetchClusterMismatch(access, node, msMax);
-    if (mismatch !== null) return { kind: 'down', reason: mismatch };
+    const mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(msMax));
+    if (mismatch !== null) return { kind: 'down', reason: mismatch, isForeign: true };
     msMax = adminRequest.msMax;
     response = await requestAdminJson(access, node, adminRequest);
   } catch (error) {
@@ -365,8 +391,9 @@ async function tryNode(
     return { kind: isDown ? 'down' : 'unavailable', reason: explainFailure(error, msMax) };
   }
   const { status, body } = response;
-  const mismatch = clusterMismatch(body, access.cluster);
-  if (mismatch !== null) return { kind: 'down', reason: mismatch };
+  // The server may have been replaced since it was checked.
+  if (isBody<MembersBody>(body, 'cluster', 'nodeId') && body.cluster !== access.cluster)
+    return { kind: 'down', reason: `the server is node ${body.nodeId} of cluster ${body.cluster}`, isForeign: true };
   if (status === 200) return { kind: 'answered', body };
   if (isBody<NotLeaderBody>(body, 'error', 'leader') && body.leader !== null)
     return { kind: 'notLeader', reason: body.error, leader: body.leader };
@@ -409,6 +436,6 @@ function bodyOrThrow(attempt: RequestAttemptResult): unknown {
         'A majority of the voters must be up. Run `raftkv status` to see which nodes are.',
       );
     case 'down':
-      throw unreachableError(attempt.reason);
+      throw unreachableError(attempt.reason, attempt.isForeign);
   }
 }

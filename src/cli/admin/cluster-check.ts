@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
+import { openSocket } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { printError } from '../terminal/output.ts';
@@ -10,19 +11,15 @@ import {
   isBody,
   isFailureBody,
   loadOperatorAccess,
+  NOT_A_NODE,
   requestAdminJson,
+  WRONG_CLUSTER_REMEDY,
 } from './admin-client.ts';
-import {
-  connectServer,
-  openSocket,
-  readStats,
-  requestLine,
-  type ServerAccess,
-  type TextConnection,
-} from './text-connection.ts';
+import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
+import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /**
- * Verifies that a client port belongs to the cluster named in the configuration.
+ * Verifies that a client port belongs to the configured cluster, by its name and by `local-cluster.ts`.
  *
  * A node reports the name in `stats raftkv`. Versions 0.1.0 and 0.2.0 report it only on the admin port, which users of
  * the client port may be unable to reach. In that case the command prints a warning and continues.
@@ -47,18 +44,34 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
     let last = { process: '', verdict: Promise.resolve() };
     return async (server) => {
       const stats = await readStats(server, 'stats raftkv');
-      if (!stats.has('node_id')) throw wrongClusterError(config, node, 'the server is not a raftkv node');
+      if (!stats.has('node_id')) throw wrongClusterError(config, node, NOT_A_NODE);
       const cluster = stats.get('cluster');
-      if (cluster === config.cluster) return;
-      if (cluster !== undefined)
-        throw wrongClusterError(config, node, `the server is node ${stats.get('node_id')} of cluster ${cluster}`);
+      if (cluster !== undefined) {
+        const reached = describeNode(server, stats);
+        const mismatch =
+          cluster === config.cluster
+            ? await findProjectMismatch(config, reached)
+            : `the server is node ${reached.nodeId} of cluster ${cluster}`;
+        if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
+        return;
+      }
       const general = await readStats(server, 'stats');
-      const [, clusterId = ''] = (await requestLine(server, 'mn notice')).split(' ');
+      const clusterId = await readClusterId(server);
       const process = `${general.get('pid')} ${Number(general.get('time')) - Number(general.get('uptime'))} ${clusterId}`;
       if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId, warn) };
       await last.verdict;
     };
   };
+}
+
+function describeNode(server: TextConnection, stats: ReadonlyMap<string, string>): ReachedNode {
+  const [directory, config] = ['data_directory', 'config_file'].map((name) => decodeURI(stats.get(name) ?? ''));
+  const files = directory ? { directory, config: config || undefined } : undefined;
+  return { nodeId: Number(stats.get('node_id')), files, readClusterId: () => readClusterId(server) };
+}
+
+async function readClusterId(server: TextConnection): Promise<string> {
+  return /^MN (\S+)$/.exec(await requestLine(server, 'mn notice'))?.[1] ?? '';
 }
 
 /**
@@ -76,7 +89,7 @@ async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: st
     );
     return;
   }
-  const mismatch = clusterMismatch(status, config.cluster);
+  const mismatch = await clusterMismatch(status, await loadOperatorAccess(config));
   if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
   const expected = status.replica?.clusterId ?? '';
   if (expected !== '' && !expected.startsWith(clusterId))
@@ -94,14 +107,14 @@ async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody>
   const anonymous = await requestAdminJson({ ...access, login: null }, node, request);
   const { body } = anonymous.status === 401 ? await requestAdminJson(access, node, request) : anonymous;
   if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return body;
-  throw new Error(isFailureBody(body) ? body.error : 'the server is not a raftkv node');
+  throw new Error(isFailureBody(body) ? body.error : NOT_A_NODE);
 }
 
 function wrongClusterError({ cluster }: Config, { host, clientPort }: NodeConfig, reason: string): RaftkvError {
   return new RaftkvError(
     'WRONG_CLUSTER',
     `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${reason}`,
-    'Pass the configuration of the running cluster with --config, or give the two clusters different ports.',
+    WRONG_CLUSTER_REMEDY,
   );
 }
 
@@ -167,6 +180,6 @@ export function createVerifyingDial(nodes: readonly ServerAccess[]): (address: S
   return (address) => {
     const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);
     if (node === undefined) throw new RaftkvError('INVARIANT_BROKEN', `${address.host} is not a configured node`);
-    return holdUntilVerified(openSocket(node), node);
+    return holdUntilVerified(openSocket(node, node.tls), node);
   };
 }

@@ -14,6 +14,7 @@ import {
   type OperatorAccess,
   readJson,
   requestAdmin,
+  unreachableError,
 } from './admin-client.ts';
 import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
 
@@ -35,24 +36,27 @@ async function requestDownload(
   access: OperatorAccess,
   node: AdminAddress,
   path: string,
-): Promise<AsyncIterable<Buffer> | { readonly reason: string; readonly isDenied: boolean }> {
+): Promise<
+  AsyncIterable<Buffer> | { readonly reason: string; readonly isDenied: boolean; readonly isForeign: boolean }
+> {
   const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
+  let mismatch: string | null = null;
   const liveChecks = setInterval(() => {
     void isAlive(access, node).then((alive) => {
       if (alive) idleTimeout.reset();
     });
   }, LIVENESS_CHECK_MS);
   try {
-    const mismatch = await fetchClusterMismatch(access, node, IDLE_TIMEOUT_MS);
+    mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(IDLE_TIMEOUT_MS));
     if (mismatch !== null) throw new Error(mismatch);
     const response = await requestAdmin(access, node, { path, signal: idleTimeout.signal });
     if (response.statusCode === 200) return readChunks(response, idleTimeout);
     const reason = await readRejection(response);
     idleTimeout.end();
-    return { reason, isDenied: isDenial(response.statusCode) };
+    return { reason, isDenied: isDenial(response.statusCode), isForeign: false };
   } catch (error) {
     idleTimeout.end();
-    return { reason: explainFailure(error, IDLE_TIMEOUT_MS), isDenied: false };
+    return { reason: explainFailure(error, IDLE_TIMEOUT_MS), isDenied: false, isForeign: mismatch !== null };
   } finally {
     clearInterval(liveChecks);
   }
@@ -60,7 +64,7 @@ async function requestDownload(
 
 async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<boolean> {
   try {
-    const response = await requestAdmin(access, node, {
+    const response = await requestAdmin({ ...access, login: null }, node, {
       path: '/livez',
       signal: AbortSignal.timeout(LIVENESS_CHECK_MS),
     });
@@ -123,8 +127,8 @@ export interface BackupSource {
 
 /**
  * Passes the backup stream to `consume`, failing over to the next node if a download is rejected or interrupted.
- * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED; errors from `consume` are rethrown, since another node would
- * not help
+ * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, WRONG_CLUSTER; errors from `consume` are rethrown, since
+ * another node would not help
  */
 export async function downloadWithFailover<T>(
   { access, nodes, path }: BackupSource,
@@ -133,11 +137,13 @@ export async function downloadWithFailover<T>(
   const failures: string[] = [];
   let wasInterrupted = false;
   let wasDenied = false;
+  let wasForeign = false;
   for (const node of nodes) {
     const download = await requestDownload(access, node, path);
     if ('reason' in download) {
       failures.push(formatNodeFailure(node, download.reason));
       wasDenied ||= download.isDenied;
+      wasForeign ||= download.isForeign;
       continue;
     }
     try {
@@ -149,6 +155,7 @@ export async function downloadWithFailover<T>(
     }
   }
   if (wasInterrupted) throw incompleteBackupError(failures);
+  if (wasForeign) throw unreachableError(failures.join('\n'), true);
   if (wasDenied) throw accessDeniedError(failures);
   throw new RaftkvError(
     'PEER_UNREACHABLE',

@@ -6,8 +6,8 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import {
   type AdminAddress,
-  clusterMismatch,
   explainFailure,
+  fetchClusterMismatch,
   isBody,
   isDenial,
   isFailureBody,
@@ -24,7 +24,13 @@ import { createIdleTimeout } from './idle-timeout.ts';
 export type FeedEvent =
   | { readonly kind: 'view'; readonly view: ClusterView }
   /** `node` is not responding. `hasUntriedNodes`: some other node has not failed since the last view. */
-  | { readonly kind: 'lost'; readonly node: number; readonly reason: string; readonly hasUntriedNodes: boolean };
+  | {
+      readonly kind: 'lost';
+      readonly node: number;
+      readonly reason: string;
+      readonly isForeign: boolean;
+      readonly hasUntriedNodes: boolean;
+    };
 
 /** Idle time after which the client fails over to the next node. Nodes send an event every second. */
 const IDLE_TIMEOUT_MS = 3_000;
@@ -50,13 +56,14 @@ export async function* subscribeToFeed(
     if (node === undefined) return;
     const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS, clock);
     let reason = 'it closed the connection';
+    let mismatch: string | null = null;
     try {
       const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
+      mismatch = await fetchClusterMismatch(access, node, combinedSignal);
+      if (mismatch !== null) throw new Error(mismatch);
       const response = await requestAdmin(access, node, { path: '/events', signal: combinedSignal });
       await requireEventStream(response, node);
       for await (const view of readViews(response)) {
-        const mismatch = clusterMismatch({ cluster: view.cluster, nodeId: view.seenBy }, access.cluster);
-        if (mismatch !== null) throw new Error(mismatch);
         idleTimeout.reset();
         failures = 0;
         yield { kind: 'view', view };
@@ -70,7 +77,13 @@ export async function* subscribeToFeed(
     }
     if (signal.aborted) return;
     failures++;
-    yield { kind: 'lost', node: node.id, reason, hasUntriedNodes: failures < nodes.length };
+    yield {
+      kind: 'lost',
+      node: node.id,
+      reason,
+      isForeign: mismatch !== null,
+      hasUntriedNodes: failures < nodes.length,
+    };
     if (failures % nodes.length === 0) await pause(RETRY_DELAY_MS);
   }
 }

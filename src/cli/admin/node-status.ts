@@ -2,13 +2,16 @@ import type { NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import {
   accessDeniedError,
+  clusterMismatch,
   explainFailure,
   formatNodeFailure,
   isBody,
   isDenial,
   isFailureBody,
+  NOT_A_NODE,
   type OperatorAccess,
   requestAdminJson,
+  unreachableError,
 } from './admin-client.ts';
 
 /** Fetches the nodes' statuses from their admin ports, and determines which cluster id they have. */
@@ -27,6 +30,8 @@ export interface NodeReport {
   readonly failure: string;
   /** Set if the node responded, but denied access. */
   readonly isDenied?: boolean;
+  /** Set if a node of another cluster responded. */
+  readonly isForeign?: boolean;
   /** The node's wall clock, from the `Date` header of its response. */
   readonly serverTimeMs?: number;
 }
@@ -43,9 +48,10 @@ export async function fetchStatus(access: OperatorAccess, node: StatusTarget): P
     const { status, body, serverTimeMs } = await requestAdminJson(access, node, request);
     if (status !== 200 && isFailureBody(body)) return { ...failed(body.error), isDenied: isDenial(status) };
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
-      return failed('the server is not a raftkv node');
-    if (body.cluster !== access.cluster || body.nodeId !== node.id)
-      return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
+      return failed(NOT_A_NODE);
+    const mismatch = await clusterMismatch(body, access);
+    if (mismatch !== null) return { ...failed(mismatch), isForeign: true };
+    if (body.nodeId !== node.id) return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
     return { node, response: body, failure: '', serverTimeMs };
   } catch (error) {
     return failed(explainFailure(error, RESPONSE_TIMEOUT_MS));
@@ -57,10 +63,12 @@ export function isStatusDenied(reports: readonly NodeReport[]): boolean {
   return reports.every(({ response }) => response === null) && reports.some(({ isDenied }) => isDenied);
 }
 
-/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied` */
+/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied`; WRONG_CLUSTER if only another cluster has responded */
 export function requireStatusAccess(reports: readonly NodeReport[]): void {
-  if (!isStatusDenied(reports)) return;
-  throw accessDeniedError(reports.map(({ node, failure }) => formatNodeFailure(node, failure)));
+  if (reports.some(({ response }) => response !== null)) return;
+  const failures = reports.map(({ node, failure }) => formatNodeFailure(node, failure));
+  if (reports.some(({ isForeign }) => isForeign)) throw unreachableError(failures.join('\n'), true);
+  if (isStatusDenied(reports)) throw accessDeniedError(failures);
 }
 
 export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {

@@ -1,10 +1,10 @@
-import { connect as connectTcp, isIP, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import type { ConnectionOptions } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
+import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
 import { keyText } from '../terminal/output.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
@@ -146,16 +146,6 @@ export async function readStats(server: TextConnection, command: string): Promis
   return stats;
 }
 
-/** Connects to a client port. Like the client library, it sends the host as the TLS server name, for proxies. */
-export function openSocket({ address, tls }: Pick<ServerAccess, 'address' | 'tls'>): Socket {
-  return tls === null ? connectTcp({ ...address }) : connectTls({ ...serverNameOf(address), ...tls, ...address });
-}
-
-/** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
-export function serverNameOf({ host }: NodeAddress): Pick<ConnectionOptions, 'servername'> {
-  return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
-}
-
 function openConnection(access: ServerAccess): TextConnection {
   const { address, tls } = access;
   const remedy = remediesFor(access).connection;
@@ -164,7 +154,7 @@ function openConnection(access: ServerAccess): TextConnection {
   let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
-  const socket = openSocket({ address, tls });
+  const socket = openSocket({ address }, tls);
   const fail = (error: unknown) => {
     failure ??= error;
     socket.destroy();
@@ -191,7 +181,7 @@ function openConnection(access: ServerAccess): TextConnection {
     }
   });
   socket.on('error', (error) => {
-    closeReason = error.message.trim();
+    closeReason = (socket.bytesRead === 0 && findTlsMistake(socket, error)) || error.message.trim();
   });
   socket.on('close', () => {
     failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy);

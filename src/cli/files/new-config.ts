@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
@@ -47,7 +48,9 @@ export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS)
   mkdirSync(dirname(resolve(file)), { recursive: true, mode: 0o700 });
   // This file is only used on this machine, so an absolute path is fine.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
-  writeFileSync(file, formatConfig({ $schema, cluster: CLUSTER_NAME, dataDir: '.' }, nodes), { flag: 'wx' });
+  // Projects get the same ports. With the same name too, a client would take another project's cluster for a restore.
+  const cluster = `${CLUSTER_NAME}-${randomUUID().slice(0, 6)}`;
+  writeFileSync(file, formatConfig({ $schema, cluster, dataDir: '.' }, nodes), { flag: 'wx' });
 }
 
 /** Adds a .gitignore to a default-named data or archive directory. One that the user named may contain other files. */

@@ -21,7 +21,7 @@ interface ChannelEvents<Call> {
   onClosed(channel: Channel<Call>, info: CloseInfo): void;
   /** `dial` failed earlier, and may succeed now. */
   onRetry(): void;
-  /** Retrying is unlikely to help: the login was refused, or the nodes belong to different clusters. */
+  /** Retrying is unlikely to help: the login was refused, or the client is misconfigured. */
   onFatalError(error: RaftkvError): void;
 }
 
@@ -48,7 +48,7 @@ export class Channels<Call> {
         const channel = this.current;
         if (channel?.node === node) events.onNodeFailed(channel, reason);
       },
-      onClusterMismatch: events.onFatalError,
+      onMisconfigured: events.onFatalError,
     });
   }
 
@@ -107,6 +107,7 @@ export class Channels<Call> {
     /** The lines received so far of a multi-line response. */
     let before: Reply[] = [];
     const connection = this.selector.connect<Call | ControlRequest>(node, {
+      waitsForDisk: name === 'writes',
       onReady: () => {
         if (channel.state === 'dialing') events.onConnected(channel);
       },

@@ -2,7 +2,7 @@
  * Keeps a client with one cluster. Otherwise two applications could each use a different one, and hold the same lock.
  *
  * - Before the client adopts a cluster id, it requests the ids of all other nodes, and fails if they differ.
- * - From then on, it rejects every node with another cluster name.
+ * - From then on, or from the start if the application has named its cluster, it rejects every node with another name.
  * - Another id under the same name may be a restore. It is adopted only from a configured address, and only once every
  *   other node has had the node timeout to respond with the known id.
  */
@@ -17,6 +17,8 @@ const FIRST_CHECK_TIMEOUT_MS = 100;
 interface CheckEvents {
   /** The configured nodes span several clusters. May be called when the client is already using one of them. */
   onMismatch(error: RaftkvError): void;
+  /** An address leads to something other than a node of the client's cluster, and is skipped. */
+  onForeign(message: string): void;
   onRestore(node: Endpoint, previousId: string, id: string): void;
 }
 
@@ -35,7 +37,7 @@ export class ClusterCheck {
   readonly #events: CheckEvents;
   /** The connections that request the ids of the other nodes. */
   readonly #connections = new Set<Connection<never>>();
-  #known: ClusterIdentity = { name: '', id: '' };
+  #known: ClusterIdentity;
   /** False until the ids have been compared, and again after a mismatch, so that calls keep failing while it lasts. */
   #isListChecked = false;
   /** All connections of a client wait for the same comparison. Empty if there is none to wait for. */
@@ -46,6 +48,7 @@ export class ClusterCheck {
     this.#endpoints = endpoints;
     this.#settings = settings;
     this.#events = events;
+    this.#known = { name: settings.clusterName ?? '', id: '' };
   }
 
   /** Empty until the client has adopted a cluster. */
@@ -57,8 +60,9 @@ export class ClusterCheck {
   verify(candidate: Candidate): void {
     const known = this.#known;
     const { name, id } = candidate.cluster;
-    if (name !== '' && known.name !== '' && name !== known.name) {
-      candidate.reject(`the node belongs to cluster ${name}, not ${known.name}`, true);
+    const wrongName = describeWrongName(name, known.name);
+    if (wrongName !== null) {
+      candidate.reject(wrongName, true);
     } else if (id === known.id && (id === '' || this.#isListChecked)) {
       if (id !== '' && name !== '') this.#known = { name, id };
       candidate.accept();
@@ -100,14 +104,18 @@ export class ClusterCheck {
 
   #requestId(other: Endpoint, candidate: Candidate): void {
     const connection: Connection<never> = new Connection<never>(other, this.#settings, {
-      onReady: ({ id }) => {
+      needsClusterName: () => this.#settings.clusterName !== undefined,
+      onReady: ({ name, id }) => {
         connection.destroy();
+        const wrongName = describeWrongName(name, this.#settings.clusterName ?? '');
+        if (wrongName !== null) return this.#events.onForeign(`${other.label}: ${wrongName}`);
         if (id === '' || id === candidate.cluster.id) return;
         if (id === this.#known.id) this.#rejectRestore(candidate, `${other.label} still has ${id}`, true);
         else if (other.standing === 'configured') this.#failWithMismatch(candidate, other, id);
       },
-      onClosed: ({ cause }) => {
+      onClosed: ({ cause, message }) => {
         if (!this.#connections.delete(connection)) return;
+        if (cause === 'not-raftkv') this.#events.onForeign(message);
         // A member that refuses the connection is running, and may well have the known id.
         const isRefusing = (cause === 'rejected' || cause === 'login-refused') && other.standing !== 'removed';
         if (isRefusing && this.#isAnotherId(candidate.cluster.id))
@@ -149,4 +157,11 @@ export class ClusterCheck {
     }
     for (const each of waiting) each.reject(reason, isForeign);
   }
+}
+
+/** Returns null if the names are the same, or if either is unknown. */
+function describeWrongName(name: string, expected: string): string | null {
+  return name === '' || expected === '' || name === expected
+    ? null
+    : `the node belongs to cluster ${name}, not ${expected}`;
 }

@@ -2,10 +2,10 @@
  * One connection to one node: the greeting and login, request pipelining, and timeouts. It knows nothing about other
  * nodes, and never reconnects.
  */
-import { connect as connectTcp, isIP, type LookupFunction, Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { type LookupFunction, Socket } from 'node:net';
+import type { ConnectionOptions } from 'node:tls';
 import { type Clock, defer } from '../../base/clock.ts';
-import { type ErrorReason, type RaftkvError, reasonOf } from '../../base/errors.ts';
+import { type ErrorReason, previewValue, type RaftkvError, reasonOf } from '../../base/errors.ts';
 import { NODE_HAS_STOPPED, UNAUTHENTICATED } from '../../memcached/reply-texts.ts';
 import {
   asOperator,
@@ -13,15 +13,16 @@ import {
   type ClusterNotice,
   GREETING,
   GREETING_REPLY,
+  IDENTITY_REQUEST,
   isClusterNotice,
   LOGIN_GREETING,
-  NAME_REQUEST,
   type NodeAddress,
   parseClusterNotice,
   SHORT_GREETING,
 } from './greeting.ts';
 import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
+import { findTlsMistake, isHangUp, openSocket } from './socket.ts';
 import { IdleTimer } from './timers.ts';
 
 export type { NodeAddress };
@@ -45,6 +46,8 @@ export interface ClientSettings {
   readonly discovery?: boolean;
   /** Whether to use the connections that nodes reserve for `raftkv` commands. */
   readonly isOperator?: boolean;
+  /** The name of the intended cluster; by default, that of the first node used. */
+  readonly clusterName?: string | undefined;
   /** If set, a connection to a node with another cluster id fails. */
   readonly requiredClusterId?: string;
   /** A function is called for each connection, as is that of `login`. */
@@ -77,11 +80,21 @@ export interface Destination {
 
 /** The message includes the node's label. */
 export interface CloseInfo extends Failure {
-  /** `rejected`: the node answered the greeting with an error, for example because it has too many connections. */
-  readonly cause: 'closed-by-client' | 'failed' | 'rejected' | 'login-refused';
+  readonly cause:
+    | 'closed-by-client'
+    | 'failed'
+    /** The server closed the connection without sending anything. */
+    | 'hung-up'
+    | 'tls'
+    | 'not-raftkv'
+    /** The node answered the greeting with an error, for example because it has too many connections. */
+    | 'rejected'
+    | 'login-refused';
 }
 
 export interface ConnectionEvents<Request> {
+  /** Whether a response may take much longer than a probe although the connection works. */
+  readonly waitsForDisk?: boolean;
   /** Whether the name of a cluster with this id is worth a round trip, if the node has not sent it. */
   needsClusterName?(clusterId: string): boolean;
   /** The node has answered the greeting. */
@@ -103,6 +116,8 @@ export interface ConnectionEvents<Request> {
 export const PROBE_DELAY_MS = 250;
 /** TCP keepalive detects a machine that has disappeared while a stream is idle. */
 const KEEPALIVE_DELAY_MS = 10_000;
+/** A larger request may still be on its way when a probe is answered, and sending it again would only delay it. */
+const SMALL_REQUEST_BYTES_MAX = 16 * 1024;
 /** Answered requests are removed from the queue in batches, because each removal moves all the others. */
 const COMPLETED_REQUESTS_KEPT_MAX = 1024;
 
@@ -126,6 +141,12 @@ export class Connection<Request> {
   #requests: Request[] = [];
   #firstPendingIndex = 0;
   #isSlow = false;
+  /** Null until the server has sent something. */
+  #receivedAtMs: number | null = null;
+  #mayBeDropped = false;
+  #hasNodeId = false;
+  #hasAnswered = false;
+  #hasCertificate = false;
   #isStreamIdle = false;
   #closeInfo: CloseInfo | null = null;
   #cancelDrainTimeout = () => {};
@@ -163,6 +184,11 @@ export class Connection<Request> {
     return this.#clusterNotice;
   }
 
+  /** Whether the connection was idle until the request that it is waiting for, so a NAT may have forgotten it. */
+  get mayBeDropped(): boolean {
+    return this.#mayBeDropped;
+  }
+
   /** Becomes false as soon as either side has closed the connection, which is before `onClosed`. */
   get isOpen(): boolean {
     return !this.#socket.destroyed && !this.#socket.readableEnded;
@@ -172,6 +198,8 @@ export class Connection<Request> {
   send(request: Request, bytes: Buffer): void {
     const socket = this.#socket;
     const wasIdle = !this.#isAwaitingResponse();
+    if (wasIdle || this.#isStreamIdle) this.#mayBeDropped = this.#hasBeenIdle();
+    if (bytes.length > SMALL_REQUEST_BYTES_MAX) this.#mayBeDropped = false;
     this.#requests.push(request);
     // One system call for all requests of a tick doubles the throughput of small requests.
     if (socket.writableCorked === 0) {
@@ -218,12 +246,13 @@ export class Connection<Request> {
 
   #open(tls: ConnectionOptions | null): Socket {
     const { dial, login, isOperator } = this.#settings;
+    this.#hasCertificate = (tls?.cert ?? tls?.pfx) !== undefined;
     const greeting = login === null ? GREETING : LOGIN_GREETING;
     const socket = dial?.(this.#destination.address) ?? openSocket(this.#destination, tls);
     socket.setNoDelay(true);
     socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
     socket.on('data', (chunk) => this.#handleData(chunk));
-    socket.on('error', (error) => this.#close('failed', error.message, reasonOf(error)));
+    socket.on('error', (error) => this.#handleFailure(error));
     socket.on('close', () => this.#handleClose());
     // The socket buffers this until it has connected.
     socket.write(isOperator ? asOperator(greeting) : greeting);
@@ -250,7 +279,23 @@ export class Connection<Request> {
   }
 
   #handleClose(): void {
-    this.#events.onClosed(this.#close('failed', 'the node closed the connection'));
+    this.#events.onClosed(this.#closeInfo ?? this.#handleFailure(null));
+  }
+
+  /** @param error null if the server has closed the connection without one */
+  #handleFailure(error: Error | null): CloseInfo {
+    const message = error?.message ?? 'the node closed the connection';
+    if (this.#receivedAtMs !== null) return this.#close('failed', message);
+    const mistake = findTlsMistake(this.#socket, error, this.#hasCertificate);
+    if (mistake !== null) return this.#close('tls', mistake);
+    return this.#close(isHangUp(error) ? 'hung-up' : 'failed', message, reasonOf(error));
+  }
+
+  /** The requests that follow a greeting, and the next write for a slow disk, come without a pause. */
+  #hasBeenIdle(): boolean {
+    if (this.#hasAnswered && !this.#events.waitsForDisk) return true;
+    const { clock, probeDelayMs = PROBE_DELAY_MS } = this.#settings;
+    return clock.monotonicMs() - (this.#receivedAtMs ?? 0) >= probeDelayMs;
   }
 
   #isReady(): boolean {
@@ -277,6 +322,8 @@ export class Connection<Request> {
   }
 
   #handleData(chunk: Buffer): void {
+    this.#receivedAtMs = this.#settings.clock.monotonicMs();
+    this.#mayBeDropped = false;
     this.#setSlow(false);
     for (const reply of this.#parse(chunk)) {
       if (this.#socket.destroyed) return;
@@ -310,11 +357,7 @@ export class Connection<Request> {
     if (line === 'STORED' && this.#state === 'logging-in') return;
     const match = GREETING_REPLY.exec(line);
     if (match === null) {
-      this.#close(
-        line.startsWith('CLIENT_ERROR') ? 'login-refused' : 'rejected',
-        describeReply(line),
-        reasonOfReply(line),
-      );
+      this.#handleRejection(line);
       return;
     }
     const [, id = ''] = match;
@@ -324,9 +367,10 @@ export class Connection<Request> {
       this.#socket.write(SHORT_GREETING);
     } else if (requiredClusterId && id !== requiredClusterId) {
       this.fail('the node belongs to another cluster');
-    } else if (this.#clusterNotice === null && this.#events.needsClusterName?.(id)) {
+    } else if (this.#clusterNotice === null && (id === '' || this.#events.needsClusterName?.(id))) {
+      // Up to here, memcached has answered exactly like version 0.1.0 or a node that has not joined a cluster.
       this.#state = 'identifying';
-      this.#socket.write(NAME_REQUEST);
+      this.#socket.write(IDENTITY_REQUEST);
     } else {
       this.#becomeReady();
     }
@@ -338,9 +382,18 @@ export class Connection<Request> {
 
   #handleStatistic(line: string): void {
     const [word, statistic, name = ''] = line.split(' ');
-    if (word === 'END') this.#becomeReady();
-    else if (word !== 'STAT') this.fail(`the node answered "${line}" to \`${NAME_REQUEST.trim()}\``);
+    if (word === 'END' && this.#hasNodeId) this.#becomeReady();
+    else if (word !== 'STAT') this.#handleRejection(line);
+    else if (statistic === 'node_id') this.#hasNodeId = true;
     else if (statistic === 'cluster') this.#cluster = { ...this.#cluster, name };
+  }
+
+  #handleRejection(line: string): void {
+    const reason = reasonOfReply(line);
+    const message = describeReply(line);
+    if (reason !== undefined || line.startsWith('SERVER_ERROR')) this.#close('rejected', message, reason);
+    else if (line.startsWith('CLIENT_ERROR') && this.#state !== 'identifying') this.#close('login-refused', message);
+    else this.#close('not-raftkv', `the server is not a raftkv node: it answered ${previewValue(line)}`);
   }
 
   #becomeReady(): void {
@@ -370,6 +423,7 @@ export class Connection<Request> {
       return;
     }
     if (this.#events.hasMoreLines?.(request, reply)) return;
+    this.#hasAnswered = true;
     this.#firstPendingIndex++;
     if (this.#firstPendingIndex === this.#requests.length || this.#firstPendingIndex === COMPLETED_REQUESTS_KEPT_MAX) {
       this.#requests = this.#requests.slice(this.#firstPendingIndex);
@@ -377,11 +431,4 @@ export class Connection<Request> {
     }
     this.#events.onReply?.(request, reply);
   }
-}
-
-function openSocket({ address, lookup }: Destination, tls: ConnectionOptions | null): Socket {
-  if (tls === null) return connectTcp({ ...address, lookup });
-  // Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it.
-  const servername = tls.servername ?? (isIP(address.host) === 0 ? address.host.replace(/\.$/, '') : undefined);
-  return connectTls({ ...tls, ...address, lookup, ...(servername !== undefined && { servername }) });
 }

@@ -13,8 +13,8 @@ export const asOperator = (greeting: string): string => greeting.replace('cluste
 /** Version 0.2.0 takes any longer greeting for a plain `mn`, and then sends neither its id nor a shutdown notice. */
 export const SHORT_GREETING = 'mn notice\r\n';
 export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
-/** Version 0.3.0 sends no cluster notices, but reports the name in these statistics. */
-export const NAME_REQUEST = 'stats raftkv\r\n';
+/** For versions without cluster notices. Each reports its `node_id` here, and 0.3.0 also the name of its cluster. */
+export const IDENTITY_REQUEST = 'stats raftkv\r\n';
 
 export interface NodeAddress {
   readonly host: string;

@@ -1,5 +1,5 @@
 /**
- * Decides whether a node that is slow to respond has failed, long before its timeout. There is one rule: **a node has
+ * Decides whether a node that is slow to respond has failed, long before its timeout. The rule is: **a node has
  * failed if another node answers four consecutive probes while it answers none.**
  *
  * A probe is a linearizable read on a new connection, so only a node that can reach a leader answers it. The rule
@@ -9,6 +9,9 @@
  * - A slow network or an overloaded cluster delays all probes alike, and the other node needs four round trips.
  * - During an election no node answers, and afterwards all of them do.
  * - A paused application sends no probes, and reads the slow node's sockets between any two of them.
+ *
+ * A NAT or firewall may also drop an idle connection silently. So if the node answers a probe, while a connection that
+ * was idle stays silent for another probe delay, the client reconnects to the same node.
  */
 import { PROBE_KEY } from '../../requests/probe-key.ts';
 import { type ClientSettings, Connection, PROBE_DELAY_MS } from './connection.ts';
@@ -30,26 +33,27 @@ const ROUND_INTERVAL_RATIO = 12;
 /** When each client may start its next round. This outlives a health check, which ends with the next response. */
 const nextRoundAtMs = new WeakMap<Endpoints, number>();
 
+interface HealthCheckOwner {
+  /** Whether any slow connection was idle before. */
+  mayBeDropped(): boolean;
+  onFailed(alternative: Endpoint): void;
+}
+
 /** Runs until `suspect` has failed, or until `stop`. */
 export class HealthCheck {
   readonly #suspectNode: Endpoint;
   readonly #endpoints: Endpoints;
   readonly #settings: ClientSettings;
-  readonly #onFailed: (alternative: Endpoint) => void;
+  readonly #owner: HealthCheckOwner;
   readonly #probeDelayMs: number;
   /** Closes the connections and cancels the timers of the current round. */
   #cleanups: (() => void)[] = [];
 
-  constructor(
-    suspect: Endpoint,
-    endpoints: Endpoints,
-    settings: ClientSettings,
-    onFailed: (alternative: Endpoint) => void,
-  ) {
+  constructor(suspect: Endpoint, endpoints: Endpoints, settings: ClientSettings, owner: HealthCheckOwner) {
     this.#suspectNode = suspect;
     this.#endpoints = endpoints;
     this.#settings = settings;
-    this.#onFailed = onFailed;
+    this.#owner = owner;
     this.#probeDelayMs = settings.probeDelayMs ?? PROBE_DELAY_MS;
     this.#startRound();
   }
@@ -67,12 +71,19 @@ export class HealthCheck {
       return;
     }
     nextRoundAtMs.set(this.#endpoints, nowMs + this.#probeDelayMs * ROUND_INTERVAL_RATIO);
-    const retryLater = () => {
+    const endRound = (hasAnswered: boolean) => {
       this.stop();
-      this.#scheduleInRound(this.#probeDelayMs, () => this.#startRound());
+      this.#scheduleInRound(this.#probeDelayMs, () => {
+        if (hasAnswered && this.#owner.mayBeDropped()) this.#owner.onFailed(this.#suspectNode);
+        else this.#startRound();
+      });
     };
     // A node that rejects the connection, for example at its connection limit, may still be serving the existing ones.
-    this.#probe(this.#suspectNode, retryLater, retryLater);
+    this.#probe(
+      this.#suspectNode,
+      () => endRound(true),
+      () => endRound(false),
+    );
     this.#scheduleInRound(this.#probeDelayMs * PROBE_INTERVAL_RATIO, () => {
       for (const other of this.#endpoints.all) if (other !== this.#suspectNode) this.#probeAlternative(other);
     });
@@ -86,7 +97,7 @@ export class HealthCheck {
         return;
       }
       this.stop();
-      this.#onFailed(node);
+      this.#owner.onFailed(node);
     });
   }
 

@@ -5,8 +5,8 @@
  * The network layer, from the bottom up:
  *
  * - `connection.ts`: one socket to one node. `line-reader.ts` and `reply-reader.ts` parse its responses.
- * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts` and this file: which nodes exist, and which are usable.
- *   `standby.ts` keeps that knowledge current while the client is idle.
+ * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts`, `tls-check.ts` and this file: which nodes exist, and which
+ *   are usable. `standby.ts` keeps that knowledge current while the client is idle.
  * - `selector.ts`: which node a sender or a subscription uses, and when it retries.
  * - `failover.ts` (calls), `subscription-stream.ts` and `watch-stream.ts`: what is resent after a failure.
  */
@@ -20,15 +20,17 @@ import { HealthCheck } from './health-check.ts';
 import { connectionError, type Failure, unreachableError } from './outcomes.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
+import { TlsCheck } from './tls-check.ts';
 
 export interface PoolListener {
   /** `isAvailable` has become true for some node. */
   onNodeAvailable?(): void;
   /** An attempt to connect has failed, whoever made it. */
   onConnectFailed?(error: RaftkvError): void;
-  /** A health check has found that `node` does not respond, while `alternative` does. */
+  /** A health check has found that `node` does not respond, while `alternative` does. It may be the same node. */
   onNodeFailed(node: Endpoint, alternative: Endpoint, reason: string): void;
-  onClusterMismatch?(error: RaftkvError): void;
+  /** Retrying will not help: the nodes belong to different clusters, or the TLS options are wrong. */
+  onMisconfigured?(error: RaftkvError): void;
 }
 
 interface NodeState {
@@ -43,11 +45,9 @@ interface NodeState {
   /** Whether the observer was last told that the client is connected to this node. */
   isConnected: boolean;
   /** The health check runs for as long as any connection is slow. */
-  readonly slowConnections: Set<unknown>;
+  readonly slowConnections: Set<Pick<Connection<never>, 'mayBeDropped'>>;
   healthCheck: HealthCheck | null;
 }
-
-const FOREIGN_NODE_REMEDY = "The client does not use this node. Update the application's list of nodes.";
 
 export function createNodePool(settings: ClientSettings): NodePool {
   return new NodePool(settings);
@@ -58,6 +58,7 @@ export class NodePool {
   readonly settings: ClientSettings;
   readonly endpoints: Endpoints;
   readonly #clusterCheck: ClusterCheck;
+  readonly #tlsCheck: TlsCheck;
   readonly #standby: Standby;
   /** The connections that have passed the cluster check, except the standby's. */
   readonly #readyConnections = new Set<Pick<Connection<never>, 'fail'>>();
@@ -71,11 +72,10 @@ export class NodePool {
     this.settings = settings;
     this.endpoints = new Endpoints(settings);
     this.#standby = new Standby(this.endpoints, settings, (node, events) => this.#openVerified(node, events));
+    this.#tlsCheck = new TlsCheck(this.endpoints, settings, (error) => this.#reportMisconfiguration(error));
     this.#clusterCheck = new ClusterCheck(this.endpoints, settings, {
-      onMismatch: (error) => {
-        this.#notifyObserver((observer) => observer.onError(error));
-        for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
-      },
+      onMismatch: (error) => this.#reportMisconfiguration(error),
+      onForeign: (message) => this.#reportForeign(message),
       onRestore: (node, previousId, id) => {
         // A frozen node of the previous cluster could otherwise resume, and serve some of the client's calls.
         for (const connection of this.#readyConnections) connection.fail('the cluster was restored');
@@ -125,6 +125,7 @@ export class NodePool {
         const isDecisive = !isReady && state.status === (isTrial ? 'trial' : 'up');
         if (isDecisive && info.cause !== 'closed-by-client') this.#handleConnectFailed(node, connectionError(info));
         else if (isDecisive && isTrial) this.#makeAvailable(state, 'retryable');
+        if (info.cause !== 'closed-by-client') this.#tlsCheck.recordFailure(node, info);
         events.onClosed(info);
       },
     };
@@ -150,14 +151,18 @@ export class NodePool {
     const verified: ConnectionEvents<Request> = {
       ...events,
       needsClusterName: (id) => id !== '' && id !== this.#clusterCheck.clusterId,
-      onReady: (cluster) => this.#verify(node, connection, cluster, () => events.onReady(cluster)),
+      onReady: (cluster) => {
+        this.#tlsCheck.recordSuccess();
+        this.#verify(node, connection, cluster, () => events.onReady(cluster));
+      },
       // A node that had not joined a cluster at the time of the greeting reports its id here.
       onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),
-      // Whatever now runs at the address of a removed member has its own passwords, so its refusal must not fail calls.
-      onClosed: (info) =>
-        events.onClosed(
-          info.cause === 'login-refused' && node.standing === 'removed' ? { ...info, cause: 'rejected' } : info,
-        ),
+      onClosed: (info) => {
+        if (info.cause === 'not-raftkv') this.#reportForeign(info.message);
+        // Whatever now runs at the address of a removed member has its own passwords. Its refusal must not fail calls.
+        const isStranger = info.cause === 'login-refused' && node.standing === 'removed';
+        events.onClosed(isStranger ? { ...info, cause: 'rejected' } : info);
+      },
     };
     const connection: Connection<Request> = new Connection(node, this.settings, verified, responseTimeoutMs);
     return connection;
@@ -180,11 +185,19 @@ export class NodePool {
       },
       reject: (reason, isForeign) => {
         connection.fail(reason);
-        if (!isForeign) return;
-        const error = new RaftkvError('CONFIG_INVALID', `${node.label}: ${reason}`, FOREIGN_NODE_REMEDY);
-        this.#notifyObserver((observer) => observer.onError(error));
+        if (isForeign) this.#reportForeign(`${node.label}: ${reason}`);
       },
     });
+  }
+
+  #reportForeign(message: string): void {
+    const remedy = "The client does not use this address. Update the application's list of nodes.";
+    this.#notifyObserver((observer) => observer.onError(new RaftkvError('CONFIG_INVALID', message, remedy)));
+  }
+
+  #reportMisconfiguration(error: RaftkvError): void {
+    this.#notifyObserver((observer) => observer.onError(error));
+    for (const listener of [...this.#listeners]) listener.onMisconfigured?.(error);
   }
 
   #needsStandby(): boolean {
@@ -211,27 +224,33 @@ export class NodePool {
     for (const listener of this.#listeners) listener.onConnectFailed?.(error);
   }
 
-  #handleSlowChange(node: Endpoint, connection: unknown, isSlow: boolean): void {
+  #handleSlowChange(node: Endpoint, connection: Pick<Connection<never>, 'mayBeDropped'>, isSlow: boolean): void {
     const state = this.#stateOf(node);
     if (isSlow) state.slowConnections.add(connection);
     else state.slowConnections.delete(connection);
     if (state.slowConnections.size === 0) {
       state.healthCheck?.stop();
       state.healthCheck = null;
-    } else if (state.healthCheck === null && this.endpoints.all.length > 1) {
+    } else if (state.healthCheck === null && (this.endpoints.all.length > 1 || connection.mayBeDropped)) {
       const settings = { ...this.settings, requiredClusterId: this.#clusterCheck.clusterId };
-      state.healthCheck = new HealthCheck(node, this.endpoints, settings, (alternative) =>
-        this.#handleNodeFailed(node, alternative),
-      );
+      state.healthCheck = new HealthCheck(node, this.endpoints, settings, {
+        mayBeDropped: () => [...state.slowConnections].some((each) => each.mayBeDropped),
+        onFailed: (alternative) => this.#handleNodeFailed(node, alternative),
+      });
     }
   }
 
   #handleNodeFailed(node: Endpoint, alternative: Endpoint): void {
     const state = this.#stateOf(node);
-    const reason = `${node.label} does not answer, while ${alternative.label} does`;
+    const reason =
+      alternative === node
+        ? `${node.label} answers only on new connections`
+        : `${node.label} does not answer, while ${alternative.label} does`;
     state.slowConnections.clear();
     state.healthCheck = null;
-    this.#handleConnectFailed(node, unreachableError(reason));
+    // A dropped connection is not the node's fault, and no error.
+    if (alternative === node) this.reportNodeLost(node, { message: reason }, false);
+    else this.#handleConnectFailed(node, unreachableError(reason));
     this.#makeAvailable(this.#stateOf(alternative), 'up');
     for (const listener of [...this.#listeners]) listener.onNodeFailed(node, alternative, reason);
   }

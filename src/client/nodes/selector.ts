@@ -20,7 +20,7 @@ interface SelectorEvents {
   onConnectFailed(error: RaftkvError): void;
   /** `node` has failed a health check. Connections to it should be abandoned. */
   onNodeFailed(node: Endpoint, reason: string): void;
-  onClusterMismatch(error: RaftkvError): void;
+  onMisconfigured(error: RaftkvError): void;
 }
 
 const NO_FAILURE: Failure = { message: 'no node has answered yet' };
@@ -60,7 +60,7 @@ export class NodeSelector {
         if (node === this.#currentNode) this.#healthyNode = alternative;
         events.onNodeFailed(node, reason);
       },
-      onClusterMismatch: events.onClusterMismatch,
+      onMisconfigured: events.onMisconfigured,
     });
   }
 

@@ -106,7 +106,7 @@ export class SharedStreams {
       onNodeFailed: (node, reason) => {
         if (this.#connection?.node === node) this.#failOver(unreachableError(reason));
       },
-      onClusterMismatch: (error) => this.#failOver(error),
+      onMisconfigured: (error) => this.#failOver(error),
     });
   }
 

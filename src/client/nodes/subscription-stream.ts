@@ -43,7 +43,7 @@ export class SubscriptionStream {
       onNodeFailed: (node, reason) => {
         if (this.#currentConnection?.node === node) this.#failOver(unreachableError(reason));
       },
-      onClusterMismatch: (error) => this.#failOver(error),
+      onMisconfigured: (error) => this.#failOver(error),
     });
     this.#connect();
   }

@@ -102,7 +102,7 @@ function streamFromNode(
       onNodeFailed(failed) {
         if (failed === node) giveUpUnlessStarted();
       },
-      onClusterMismatch: failWith,
+      onMisconfigured: failWith,
     });
     for (const signal of signals) signal.addEventListener('abort', abort);
   });

@@ -19,6 +19,7 @@ import { Denials } from '../access/denials.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { NodeMetricsReading, NodeStatus } from '../feed/reading.ts';
+import type { NodeFiles } from '../requests/protocol.ts';
 import {
   type AdminPermission,
   type Caller,
@@ -92,6 +93,8 @@ interface NodeIdentity {
   readonly cluster: string;
   readonly nodeId: number;
   readonly pid: number;
+  /** Only on a loopback address, where commands use them to tell the clusters of two projects apart. */
+  readonly files?: NodeFiles | undefined;
   /** `host:port` of each port. */
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };
 }
@@ -183,6 +186,8 @@ async function openPort(
   };
   server.on('request', (request, response) => {
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
+    // The archiver compares this with the log's timestamps, so both must come from one clock.
+    response.setHeader('date', new Date(options.clock.wallMs()).toUTCString());
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
     const { permission, handle } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);

@@ -17,7 +17,7 @@ import {
 } from '../protocols/protocols.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
-import type { ConnectionInfo, Protocol } from '../requests/protocol.ts';
+import type { ConnectionInfo, NodeFiles, Protocol } from '../requests/protocol.ts';
 import { SlotPool } from '../requests/slots.ts';
 import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
@@ -32,8 +32,9 @@ import type { ListenerOptions } from './listener.ts';
 
 export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 'setting' | 'backlog'> {
   readonly replica: Replica;
-  /** The name of the cluster, for `stats raftkv`. The CLI compares it with its configuration. */
+  /** The name of the cluster and the node's files, for `stats raftkv`. The CLI compares them with its configuration. */
   readonly cluster?: string;
+  readonly files?: NodeFiles | undefined;
   readonly members?: () => AdvertisedMembers;
   /** The version of raftkv, for `stats`. */
   readonly version: string;

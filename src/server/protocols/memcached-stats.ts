@@ -10,7 +10,7 @@ import type { Credentials, User } from '../access/credentials.ts';
 import type { Quotas } from '../access/quotas.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PREFIX_DELIMITER, type PrefixCounts } from '../requests/prefix-counts.ts';
-import type { ConnectionActivity, ConnectionInfo } from '../requests/protocol.ts';
+import type { ConnectionActivity, ConnectionInfo, NodeFiles } from '../requests/protocol.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import type { UserShares } from '../sharing/user-shares.ts';
 
@@ -39,6 +39,7 @@ export interface StatsSources {
   readonly flushGuard: { readonly isEnabled: boolean };
   readonly quotas: Pick<Quotas, 'all'>;
   readonly cluster?: string;
+  readonly files?: NodeFiles | undefined;
   readonly startedAtMs: number;
   /** The version of raftkv. */
   readonly version: string;
@@ -201,9 +202,11 @@ function generalStats({
 }
 
 /** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
-function raftStats({ version, cluster, replica }: StatsSources): Stat[] {
-  const name: Stat[] = cluster === undefined ? [] : [['cluster', cluster]];
-  return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...name];
+function raftStats({ version, cluster, files, replica }: StatsSources): Stat[] {
+  const identity = Object.entries({ cluster, data_directory: files?.directory, config_file: files?.config }).flatMap(
+    ([name, value]): Stat[] => (value === undefined ? [] : [[name, encodeURI(value)]]),
+  );
+  return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...identity];
 }
 
 function numericRaftStats(replica: Replica): Stat[] {

@@ -123,6 +123,12 @@ export function clusterTagOf(replica: Pick<Replica, 'status'>): string {
   return replica.status().clusterId.slice(0, CLUSTER_TAG_DIGITS);
 }
 
+/** Where a node keeps its data, and the configuration file that it was started from. */
+export interface NodeFiles {
+  readonly directory: string;
+  readonly config?: string | undefined;
+}
+
 export type ConnectionActivity = 'reading' | 'skipping' | 'waiting' | 'writing' | 'streaming' | 'closing';
 
 /** A connection as statistics show it. */

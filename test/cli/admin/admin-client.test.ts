@@ -3,8 +3,9 @@ import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { createMembersClient, loadOperatorAccess, requestAdminJson } from '../../../src/cli/admin/admin-client.ts';
+import { fetchStatus } from '../../../src/cli/admin/node-status.ts';
 import { fakeConfig } from '../fake-cluster.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-access-'));
@@ -13,6 +14,7 @@ writeFileSync(authFile, 'ada:love:lace\nbob:x\n', { mode: 0o600 });
 const config = { ...fakeConfig(1), authFile };
 const asked: IncomingHttpHeaders[] = [];
 const server = createServer((request, response) => {
+  if (request.url === '/livez') return void response.end('{"live":true}');
   asked.push(request.headers);
   response.writeHead(401).end('{"error":"no","code":"","remedy":"Log in."}');
 });
@@ -32,6 +34,19 @@ it('logs in with the first authFile entry, using a Host header that every node a
   await expect(client.view()).rejects.toMatchObject({ code: 'ACCESS_REFUSED', remedy: 'Log in.' });
 });
 
+it.each(['<html>', '{"status":"ok"}'])('sends no password to another HTTP server, which answers %s', async (body) => {
+  const logins: unknown[] = [];
+  const other = createServer(({ headers }, response) => {
+    logins.push(headers.authorization);
+    response.end(body);
+  });
+  onTestFinished(() => void other.close());
+  await new Promise<void>((listening) => other.listen(0, '127.0.0.1', listening));
+  const node = { id: 1, host: '127.0.0.1', clientPort: 1, adminPort: (other.address() as AddressInfo).port };
+  const { failure } = await fetchStatus(await loadOperatorAccess(config), node);
+  expect([failure, logins]).toEqual(['the server is not a raftkv node', [undefined]]);
+});
+
 it('tells an operator who cannot read the authFile how to use their own', async () => {
   const unreadable = loadOperatorAccess({ ...config, authFile: join(folder, 'none') });
   await expect(unreadable).rejects.toMatchObject({
@@ -41,5 +56,5 @@ it('tells an operator who cannot read the authFile how to use their own', async 
 });
 
 it('sends no password if there is no authFile', async () => {
-  expect(await loadOperatorAccess(fakeConfig(1))).toEqual({ cluster: 'fake', tls: null, login: null });
+  expect(await loadOperatorAccess(fakeConfig(1))).toMatchObject({ cluster: 'fake', tls: null, login: null });
 });

@@ -14,7 +14,9 @@ afterEach(() => {
 
 /** Starts a fake admin port that serves `/events`, and returns its port number. */
 async function serve(answer: (response: ServerResponse) => void): Promise<number> {
-  const server = createServer((_, response) => answer(response));
+  const server = createServer(({ url }, response) =>
+    url === '/status' ? response.end('{"cluster":"demo","nodeId":1}') : answer(response),
+  );
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
   ending.push(
     () => server.closeAllConnections(),

@@ -130,6 +130,12 @@ describe('the configuration of a local cluster', () => {
     ]);
   });
 
+  it('has a name that no other project has', async () => {
+    const files = ['a', 'b'].map((project) => join(folder, project, 'cluster.json'));
+    for (const file of files) await createLocalCluster(file, firstPorts());
+    expect(new Set(files.map((file) => loadConfig({ file, environment: {} }).config.cluster)).size).toBe(2);
+  });
+
   it('never replaces a file', async () => {
     const file = join(folder, 'cluster.json');
     writeFileSync(file, '');

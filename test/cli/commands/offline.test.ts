@@ -597,7 +597,7 @@ describe('raftkv snapshot', () => {
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
     vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
     const server = createServer((request, response) => {
-      if (request.url === '/status') return void response.end('{}');
+      if (request.url === '/status') return void response.end('{"cluster":"demo","nodeId":1}');
       response.writeHead(200, { 'content-length': bytes.length });
       response.write(bytes.subarray(0, 100));
     }).listen(0, '127.0.0.1');

@@ -1,4 +1,4 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -97,6 +97,68 @@ describe('a command whose configuration has the ports of another cluster', () =>
     if (line !== 'status') expect(stdout).toBe('');
     expect(existsSync(backup)).toBe(false);
     expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
+  });
+});
+
+describe('a command in another project with the same cluster name and ports', () => {
+  let cluster: Cluster;
+  let stopped: Cluster;
+  beforeAll(async () => {
+    [cluster, stopped] = await Promise.all([
+      startCluster({ nodes: 1, inProcess: true }),
+      startCluster({ nodes: 1, inProcess: true }),
+    ]);
+    await Promise.all([untilHighestLevel(cluster), untilHighestLevel(stopped)]);
+    await stopped.kill(1, 'SIGTERM');
+  });
+  afterAll(() => Promise.all([cluster.stop(), stopped.stop()]));
+
+  /** Creates a project with the running cluster's configuration file, and the identity of a data directory. */
+  function cloneWith(directory: string | null, settings?: object): string {
+    const project = mkdtempSync(join(folder, 'project-'));
+    if (directory !== null) cpSync(join(directory, 'meta'), join(project, 'data/node-1/meta'));
+    const text = readFileSync(cluster.file, 'utf8');
+    writeFileSync(
+      join(project, 'cluster.json'),
+      settings ? JSON.stringify({ ...JSON.parse(text), ...settings }) : text,
+    );
+    return join(project, 'cluster.json');
+  }
+
+  it.each([...COMMAND_LINES, 'cli delete --prefix a --yes'])('fails without changing anything: %s', async (line) => {
+    const places: Record<string, string> = { SOURCE: `${HOST}:${(await serveStore()).port}`, BACKUP: backup };
+    const before = await cluster.status(1);
+    const args = line.split(' ').map((word) => places[word] ?? word);
+    const { code, stdout, stderr } = await runCommandInProcess([...args, '--config', cloneWith(stopped.directory(1))]);
+    expect([code, stdout]).toEqual([1, '']);
+    expect(stderr).toContain('another cluster named test');
+    if (!/^(snapshot save --at|changes|undo|top)/.test(line)) expect(stderr).toContain('(WRONG_CLUSTER)');
+    expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
+  });
+
+  describe.each(['status', 'cli keys'])('%s', (line) => {
+    const run = (config: string) => runCommandInProcess([...line.split(' '), '--config', config]);
+    const refusal = { code: 1, stderr: expect.stringContaining('(WRONG_CLUSTER)') };
+
+    it('fails in a clone that has never run, and in a copy that includes the data', async () => {
+      expect(await run(cloneWith(null))).toMatchObject(refusal);
+      expect(await run(cloneWith(cluster.directory(1)))).toMatchObject(refusal);
+    });
+
+    it("works with the nodes' own file, with an operator's version of it, and with the same dataDir", async () => {
+      const sameData = cloneWith(null, { dataDir: join(cluster.directory(1), '..') });
+      for (const config of [cluster.file, cloneWith(null, { logLevel: 'error' }), sameData])
+        expect(await run(config)).toMatchObject({ code: 0 });
+    });
+  });
+
+  it('compares the cluster id if the node does not report its files, as in version 0.4.0', async () => {
+    const port = await serveScript((line) =>
+      line.startsWith('mn') ? 'MN abcd\r\n' : 'STAT cluster test\r\nSTAT node_id 1\r\nEND\r\n',
+    );
+    const config = cloneWith(stopped.directory(1), { nodes: [{ ...cluster.node(1), clientPort: port }] });
+    const { stderr } = await runCommandInProcess(['cli', 'set', 'a', 'x', '--config', config]);
+    expect(stderr).toMatch(/its cluster id, abcd, is not that of the data in .*\n.*\n\(WRONG_CLUSTER\)/);
   });
 });
 

@@ -24,7 +24,8 @@ class Member extends ScriptedNode {
   }
 
   override replyTo(request: string): string | null {
-    if (this.state !== 'up' || this.version === 'memcached') return super.replyTo(request);
+    if (this.state !== 'up') return super.replyTo(request);
+    if (this.version === 'memcached') return request.startsWith('mn') ? 'MN' : 'ERROR';
     if (request.startsWith('stats raftkv')) return `STAT node_id 1\r\nSTAT cluster ${this.name}\r\nEND`;
     if (!request.startsWith('mn notice')) return super.replyTo(request);
     if (this.version === '0.2.0' && request.trim() !== 'mn notice') return 'MN';
@@ -130,7 +131,7 @@ describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) =
     nodes[1].state = 'up';
     await call();
     expect(nodes[2].calls).toEqual([]);
-    expect(events.includes('error CONFIG_INVALID')).toBe(stranger.name === 'other');
+    expect(events.includes('error CONFIG_INVALID')).toBe(stranger.name === 'other' || stranger.version === 'memcached');
   });
 
   it('follows a restore only once no node of the known id responds, however slowly, and reports it', async () => {

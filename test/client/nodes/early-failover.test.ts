@@ -79,6 +79,44 @@ describe('a client whose node stops responding', () => {
   });
 });
 
+describe('a client whose idle connections were dropped silently', () => {
+  async function connectAndDrop(nodeCount: number, idleMs: number) {
+    const node = new ScriptedNode();
+    const network = createNetwork([node, new ScriptedNode()].slice(0, nodeCount));
+    const subscribing = network.streams.follow('a');
+    await network.timeOf(Promise.all([network.get(), network.touch(), subscribing]));
+    await network.run(idleMs);
+    node.sockets.clear();
+    return { ...network, node, subscription: await subscribing };
+  }
+
+  it.each([1, 2])('reconnects to the same node in well under a second (%i addresses)', async (nodeCount) => {
+    const { get, timeOf, events } = await connectAndDrop(nodeCount, 0);
+    expect(await timeOf(get())).toBeLessThan(700);
+    expect(events).toEqual(['connect node:0', 'connect node:0']);
+  });
+
+  it('resends a write in its session', async () => {
+    const { incr, timeOf, node } = await connectAndDrop(1, 1_000);
+    expect(await timeOf(incr())).toBeLessThan(700);
+    expect(node.requests).toEqual(expect.arrayContaining(['session a-1 2\r\n', '2 incr n 1\r\n']));
+  });
+
+  it('resumes a subscription that is waiting for the node', async () => {
+    const { subscription, timeOf } = await connectAndDrop(1, 1_000);
+    expect(await timeOf(subscription.current())).toBeLessThan(700);
+  });
+
+  it('does not take a large upload for that', async () => {
+    const { nodes, sender, events, run } = await createConnectedNetwork();
+    await run(1_000);
+    nodes[0].slowRequests = /incr/;
+    void sender.send(['n'], Buffer.from('incr n 1'.padEnd(100_000)), 'once');
+    await run(2_500);
+    expect(events).toEqual(['connect node:0']);
+  });
+});
+
 describe('a client whose node is healthy', () => {
   it('stays during a large transfer or a slow write, without contacting other nodes', async () => {
     const { nodes, events, incr, run, timeOf } = await createConnectedNetwork();

@@ -10,7 +10,7 @@ import { createManualClock } from '../../support/manual-clock.ts';
 
 const STEP_MS = 10;
 const REPLIES: readonly (readonly [RegExp, string])[] = [
-  [/^mn notice/, 'MN'],
+  [/^mn notice/, 'CLUSTER name=fake id= index=0 members=\r\nMN'],
   [/^mn/, 'MN\r\nID $id\r\nEN h-1'],
   [/^follow/, 'OK\r\nID $id\r\nEN h-1'],
   [/^unfollow/, 'NOT_FOUND'],

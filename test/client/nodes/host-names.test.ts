@@ -45,7 +45,9 @@ describe('a host name with several addresses', () => {
     async () => {
       const port = await listen(createServer(), '127.0.0.1');
       const serving = createServer((socket) =>
-        socket.on('data', (request) => socket.write(request.toString().startsWith('mn') ? 'MN\r\n' : 'END\r\n')),
+        socket.on('data', (request) =>
+          socket.write(request.toString().startsWith('mn') ? 'CLUSTER name=fake\r\nMN\r\n' : 'END\r\n'),
+        ),
       );
       await listen(serving, '127.0.0.2', port);
       const time = createManualClock();

@@ -2,14 +2,9 @@ import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node
 import { connect as connectTls } from 'node:tls';
 import { reasonOf } from '../../../base/errors.ts';
 import { type Failure, reasonOfReply } from '../../../client/nodes/outcomes.ts';
+import { serverNameOf } from '../../../client/nodes/socket.ts';
 import { holdUntilVerified } from '../../admin/cluster-check.ts';
-import {
-  LOGIN_REQUIRED,
-  loginProbe,
-  loginRequest,
-  type ServerAccess,
-  serverNameOf,
-} from '../../admin/text-connection.ts';
+import { LOGIN_REQUIRED, loginProbe, loginRequest, type ServerAccess } from '../../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** A low-overhead memcached text protocol connection for the load generator. */
@@ -86,7 +81,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
   };
   const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: readBuffer, callback: read } };
   const socket: Socket =
-    tls === null ? connectTcp(options) : connectTls({ ...serverNameOf(address), ...tls, ...options });
+    tls === null ? connectTcp(options) : connectTls({ ...tls, ...serverNameOf(address, tls), ...options });
   holdUntilVerified(socket, access);
   socket.on('error', (error) => {
     const isOutOfFiles = 'code' in error && error.code === 'EMFILE';

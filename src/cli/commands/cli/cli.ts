@@ -141,8 +141,8 @@ async function runAndPrint(
   const result = await runStoreCommand(request, { ...context, show })
     .catch(rethrowWithoutLibraryRemedy)
     .catch((error: unknown) => {
-      // A limit has its own remedy, and `raftkv status` does not show a user's connection limit.
-      if (reasonOf(error) !== undefined) throw error;
+      // `raftkv status` does not show a user's connection limit.
+      if (reasonOf(error) === 'CONNECTIONS_FULL') throw error;
       return rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.')(error);
     });
   const { text, value, isSuccess } = result;

@@ -2,13 +2,14 @@ import { RaftkvError } from '../../../base/errors.ts';
 import type { Config } from '../../../config/schema.ts';
 import {
   type AdminAddress,
-  clusterMismatch,
   explainFailure,
+  fetchClusterMismatch,
   isBody,
   isDenial,
   isFailureBody,
   type OperatorAccess,
   requestAdminJson,
+  unreachableError,
 } from '../../admin/admin-client.ts';
 import { discoverMembers, isSameAddress } from '../../admin/members.ts';
 import { selectNodes } from '../../terminal/options.ts';
@@ -36,7 +37,9 @@ export interface Responses<Body> {
   readonly missing: readonly MissingNode[];
 }
 
-type Outcome<Body> = { readonly body: Body } | (MissingNode & { readonly isDenied: boolean });
+type Outcome<Body> =
+  | { readonly body: Body }
+  | (MissingNode & { readonly isDenied: boolean; readonly isForeign?: boolean });
 
 /**
  * @param field a field that every valid response has
@@ -54,6 +57,7 @@ export async function queryNodes<Body extends { readonly nodeId: number }>(
     return { cluster: scope.config.cluster, bodies, missing: failures.map(({ node, reason }) => ({ node, reason })) };
   }
   const reasons = failures.map(({ node, reason }) => `\n  node ${node}: ${reason}`).join('');
+  if (failures.some(({ isForeign }) => isForeign)) throw unreachableError(reasons.slice(1), true);
   if (failures.some(({ isDenied }) => isDenied)) {
     throw new RaftkvError(
       'ACCESS_REFUSED',
@@ -90,12 +94,12 @@ async function queryNode<Body extends { readonly nodeId: number }>(
 ): Promise<Outcome<Body>> {
   const failed = (reason: string, isDenied = false) => ({ node: node.id, reason, isDenied });
   try {
+    const mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(RESPONSE_MS_MAX));
+    if (mismatch !== null) return { ...failed(mismatch), isForeign: true };
     const { status, body } = await requestAdminJson(access, node, { path, msMax: RESPONSE_MS_MAX });
     if (status === 404 && isFailureBody(body)) return failed('this command needs raftkv 0.3.0 or later on the node');
     if (isFailureBody(body)) return failed(body.error, isDenial(status));
     if (!isBody<Body>(body, 'nodeId', field)) return failed('the server is not a raftkv node');
-    const mismatch = clusterMismatch(body, access.cluster);
-    if (mismatch !== null) return failed(mismatch);
     return body.nodeId === node.id ? { body } : failed(`the server is node ${body.nodeId}`);
   } catch (error) {
     return failed(explainFailure(error, RESPONSE_MS_MAX));

@@ -42,7 +42,8 @@ describe('raftkv top', () => {
     vi.stubEnv('TERM', term);
     const operations = { get: 0, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 };
     const views = [viewAfter(0), viewAfter(0.1), viewAfter(1, { 3: { operations: { ...operations, get: 77 } } })];
-    const server = createServer((_, response) => {
+    const server = createServer(({ url }, response) => {
+      if (url === '/status') return void response.end('{"cluster":"demo","nodeId":1}');
       response.writeHead(200, { 'content-type': 'text/event-stream' });
       response.write(views.map((view) => `event: cluster\ndata: ${JSON.stringify(view)}\n\n`).join(''));
     });

@@ -1,0 +1,50 @@
+/** Opens sockets to nodes, and explains why they fail. */
+import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as connectTls, TLSSocket } from 'node:tls';
+import type { NodeAddress } from './greeting.ts';
+
+export function openSocket(
+  { address, lookup }: { readonly address: NodeAddress; readonly lookup?: LookupFunction },
+  tls: ConnectionOptions | null,
+): Socket {
+  const target = { ...address, ...(lookup && { lookup }) };
+  return tls === null ? connectTcp(target) : connectTls({ ...tls, ...serverNameOf(address, tls), ...target });
+}
+
+/** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
+export function serverNameOf({ host }: NodeAddress, tls: ConnectionOptions): Pick<ConnectionOptions, 'servername'> {
+  return tls.servername === undefined && isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
+}
+
+/** What OpenSSL reports when it receives plain text, depending on its version. */
+const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
+
+/** Whether the other side has closed the connection, rather than refused it. Null stands for an orderly close. */
+export function isHangUp(error: Error | null): boolean {
+  return error === null || ['ECONNRESET', 'EPIPE'].includes(codeOf(error));
+}
+
+/** Explains why a socket has closed before it received anything. Returns null unless the TLS options are the cause. */
+export function findTlsMistake(socket: Socket, error: Error | null, hasCertificate = false): string | null {
+  if (!(socket instanceof TLSSocket)) return null;
+  const code = codeOf(error);
+  if (NOT_TLS_CODES.includes(code)) return 'the server does not use TLS, but tls is set';
+  if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
+    return 'the node requires a client certificate: set tls.cert and tls.key';
+  if (code.startsWith('ERR_SSL_')) return `the TLS handshake failed (${code})`;
+  // A node checks the client's certificate after the handshake, and then hangs up without an alert.
+  if (isHangUp(error))
+    return socket.authorized && hasCertificate
+      ? 'the node hung up after the TLS handshake: it does not accept the client certificate'
+      : null;
+  return socket.authorizationError
+    ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`
+    : null;
+}
+
+function codeOf(error: Error | null): string {
+  // If a write is pending, the code is EPROTO, and only the message has OpenSSL's name for the error.
+  const [, name] = /:SSL routines:\w*:([^:]+)/.exec(error?.message ?? '') ?? [];
+  if (name !== undefined) return `ERR_SSL_${name.toUpperCase().replaceAll(' ', '_')}`;
+  return error !== null && 'code' in error ? String(error.code) : '';
+}

@@ -1,0 +1,118 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
+import type { RaftkvError } from '../../../src/base/errors.ts';
+import type { PortTlsOptions } from '../../../src/base/tls.ts';
+import { createClient } from '../../../src/client/client.ts';
+import { newAuthority } from '../../support/certificates.ts';
+import { serveStore } from '../../support/client-port.ts';
+import { closedPort } from '../../support/closed-port.ts';
+import { FakeReplica } from '../../support/fake-replica.ts';
+
+/** A client that starts with the first port, and its `error` events. */
+function clientOf(ports: readonly number[], options: object = {}) {
+  const client = createClient({ nodes: ports.map((port) => `127.0.0.1:${port}`), ...options }, systemClock, () => 0);
+  onTestFinished(() => client.close());
+  const errors: RaftkvError[] = [];
+  client.on('error', (error) => errors.push(error));
+  return { client, errors };
+}
+
+async function listen(onConnection: (socket: Socket) => void): Promise<number> {
+  const server = createServer((socket) => onConnection(socket.on('error', () => {}))).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  return (server.address() as AddressInfo).port;
+}
+
+async function serveLines(replyTo: (line: string) => string) {
+  const received: string[] = [];
+  const port = await listen((socket) =>
+    socket.on('data', (chunk) => {
+      for (const line of chunk.toString().trim().split('\r\n')) {
+        received.push(line);
+        socket.write(`${replyTo(line)}\r\n`);
+      }
+    }),
+  );
+  return { port, received };
+}
+
+const FOREIGN_SERVERS: Record<string, (line: string) => string> = {
+  memcached: (line) => (line.startsWith('mn') ? 'MN' : line.startsWith('set') ? 'STORED' : 'ERROR'),
+  'an old memcached': () => 'ERROR',
+  Redis: () => "-ERR unknown command 'mn'",
+  'an HTTP server': () => 'HTTP/1.1 400 Bad Request\r\n',
+};
+
+describe.each(Object.entries(FOREIGN_SERVERS))('a client whose list includes %s', (_, replyTo) => {
+  it.each(['first', 'last'])('skips and reports it if it comes %s', async (position) => {
+    const [foreign, node] = [await serveLines(replyTo), await serveStore()];
+    const ports = position === 'first' ? [foreign.port, node.port] : [node.port, foreign.port];
+    const { client, errors } = clientOf(ports, { user: 'ada', password: 'lovelace' });
+    await client.set('a', 'x');
+    expect((await client.follow('a')).items.size).toBe(1);
+    expect(await clientOf([node.port]).client.get('a')).toBe('x');
+    expect(foreign.received.filter((line) => !/^(mn notice|stats raftkv)/.test(line))).toEqual([]);
+    const message = expect.stringContaining(`${foreign.port}: the server is not a raftkv node`);
+    await expect.poll(() => errors).toContainEqual(expect.objectContaining({ code: 'CONFIG_INVALID', message }));
+  });
+});
+
+it('uses a node of version 0.1.0, which differs from memcached only in its statistics', async () => {
+  const replies: Record<string, string> = { mn: 'MN', stats: 'STAT node_id 1\r\nEND', mg: 'EN', get: 'END' };
+  const { port, received } = await serveLines((line) => replies[line.split(' ')[0] ?? ''] ?? 'ERROR');
+  const { client } = clientOf([port]);
+  expect([await client.get('a'), await client.get('b')]).toEqual([null, null]);
+  expect(received.filter((line) => line.startsWith('stats'))).toHaveLength(1);
+});
+
+it('uses only the cluster that the application has named, even if the list starts with another one', async () => {
+  const other = await serveStore({}, new FakeReplica(), { cluster: 'blog' });
+  const own = await serveStore({}, new FakeReplica(), { cluster: 'shop' });
+  const { client, errors } = clientOf([other.port, own.port], { cluster: 'shop' });
+  await client.set('a', 'x');
+  expect([await clientOf([other.port]).client.get('a'), await clientOf([own.port]).client.get('a')]).toEqual([
+    null,
+    'x',
+  ]);
+  expect(errors).toContainEqual(
+    expect.objectContaining({ message: expect.stringContaining('cluster blog, not shop') }),
+  );
+});
+
+describe('a client with the wrong TLS options', async () => {
+  const authority = await newAuthority();
+  const [identity, own, stranger] = [
+    await authority.node(1),
+    await authority.client(),
+    await (await newAuthority('other CA')).client(),
+  ];
+  const mutual: PortTlsOptions = { identity, clientCertificates: 'required' };
+  const serve = async (tls: PortTlsOptions | null) => (await serveStore({}, new FakeReplica(), { tls })).port;
+
+  it.each([
+    ['no tls', mutual, undefined, 'requires TLS, but tls is not set'],
+    ['no client certificate', mutual, { ca: own.ca }, 'set tls.cert and tls.key'],
+    ['a certificate from another CA', mutual, { ...stranger, ca: own.ca }, 'does not accept the client certificate'],
+    ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
+    ['TLS for a plain port', null, own, 'does not use TLS'],
+  ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
+    const { client } = clientOf([await serve(server), closedPort()], { ...(tls && { tls }), timeoutMs: 100_000 });
+    const expected = { code: 'TLS_REFUSED', message: expect.stringContaining(text) };
+    await expect(client.set('a', 'x')).rejects.toMatchObject(expected);
+    await expect(client.follow('a')).rejects.toMatchObject(expected);
+  });
+
+  it('keeps working if only one node has the wrong settings', async () => {
+    const { client } = clientOf([await serve(null), await serve(mutual)], { tls: own });
+    await client.set('a', 'x');
+    expect(await client.get('a')).toBe('x');
+  });
+
+  it('keeps retrying a proxy that hangs up because its node is down', async () => {
+    const { client } = clientOf([await listen((socket) => socket.destroy())], { timeoutMs: 300 });
+    await expect(client.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+  });
+});
