@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { readVersion } from '../../src/base/package.ts';
 import type { Change } from '../sim/mutants/mutant.ts';
 import { changed, root } from '../sim/mutants/patched.ts';
 
@@ -14,8 +15,8 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
 export const NEXT_VERSION = 8;
-/** The output of `raftkv --version`. */
-const PROGRAM_VERSION = '0.5.0';
+/** The output of `raftkv --version`: the next minor version. */
+const PROGRAM_VERSION = readVersion().replace(/\d+(?=\.\d+$)/, (minor) => `${Number(minor) + 1}`);
 
 const version: readonly Change[] = [
   {
