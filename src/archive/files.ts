@@ -70,7 +70,7 @@ export async function inspectBase(
 ): Promise<Inspected<BaseFile>> {
   try {
     const head = await (depth === 'full' ? readSnapshotFile(disk, path, () => {}) : readSnapshotHead(disk, path));
-    const foundId = /"clusterId":"(\w*)"/.exec(head.configuration.toString())?.[1];
+    const foundId = clusterIdIn(head.configuration);
     if (foundId !== clusterId) return unusable(foreignProblem(path, foundId));
     const chunk = await readFirstChunk(disk, path);
     if (chunk === null || chunk.length < STATE_TIME_OFFSET + 8) return unusable(`${path} contains no state`);
@@ -121,6 +121,17 @@ export async function inspectLog(
     clusterName,
     problem: isIntact ? '' : `${path} is damaged at byte ${intactBytes}, after entry ${end.index}`,
   };
+}
+
+/** Returns the cluster id that a file records, unless the file is a marker or is unreadable. */
+export async function readClusterId(disk: Disk, path: string, { kind }: FileName): Promise<string | undefined> {
+  if (kind !== 'snapshot') return readLogHeader((await readEnds(disk, path)).head)?.clusterId;
+  const head = await readSnapshotHead(disk, path).catch(() => null);
+  return head === null ? undefined : clusterIdIn(head.configuration);
+}
+
+function clusterIdIn(configuration: Buffer): string | undefined {
+  return /"clusterId":"(\w*)"/.exec(configuration.toString())?.[1];
 }
 
 function readEnds(disk: Disk, path: string) {

@@ -1,9 +1,9 @@
 import { existsSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { type Catalog, readCatalog } from '../../archive/catalog.ts';
-import type { Depth } from '../../archive/files.ts';
+import { type Depth, readClusterId } from '../../archive/files.ts';
 import { ArchiveHistory, describeRange } from '../../archive/history.ts';
-import { isClusterId } from '../../archive/names.ts';
+import { isClusterId, parseFileName } from '../../archive/names.ts';
 import { startAtRestore } from '../../archive/restored-start.ts';
 import { isError, RaftkvError } from '../../base/errors.ts';
 import { shellQuote } from '../../base/shell.ts';
@@ -31,7 +31,8 @@ export interface ArchiveOptions {
 
 const MISSING_ARCHIVE_REMEDY =
   "Run this command on the archiver's machine, and check that `raftkv archive run` is running. If its log names " +
-  'another directory, such as /var/lib/raftkv-archive under systemd, set archive.dir to that or pass --archive.';
+  'another directory, such as /var/lib/raftkv-archive under systemd, set archive.dir to that or pass --archive. ' +
+  'Only subdirectories that are named after a cluster id are read; pass a renamed one to --archive itself.';
 
 /** The archiver prunes once per base, so a reader that is overtaken this often is too slow ever to finish. */
 export const PRUNED_ATTEMPTS_MAX = 3;
@@ -58,26 +59,37 @@ export function requireArchiveDirectory(config: Config | null, option: string | 
 }
 
 /** A folder is named after its cluster id. One that was set aside after a rollback has a suffix, such as `.old`. */
-function clusterIdOf(path: string): string {
-  return basename(path).split('.', 1)[0] ?? '';
+function clusterIdInName(path: string): string | undefined {
+  return basename(path).split('.', 1).find(isClusterId);
 }
 
-/** Whether this is the folder that the archiver of that cluster id writes to. */
-export function isFolderOf({ path }: Pick<ArchiveFolder, 'path'>, clusterId: string): boolean {
-  return basename(path) === clusterId;
+/** A copy of a folder may have any name, so only its files tell its cluster id. */
+async function clusterIdInFiles(path: string): Promise<string | undefined> {
+  for (const file of (await fileDisk.list(path)).flatMap((name) => parseFileName(name) ?? [])) {
+    const clusterId = await readClusterId(fileDisk, join(path, file.name), file);
+    if (clusterId !== undefined) return clusterId;
+  }
+  return undefined;
 }
 
-/** Lists the folders of an archive directory. `directory` may also be a single folder. */
+/** Whether this is the folder that the archiver of that cluster id writes to, or a copy of it. */
+export function isFolderOf({ path, catalog }: ArchiveFolder, clusterId: string): boolean {
+  return catalog.clusterId === clusterId && !basename(path).startsWith(`${clusterId}.`);
+}
+
+/** Lists the folders of an archive directory. `directory` may also be a single folder, under any name. */
 export async function listFolders(directory: string): Promise<string[]> {
   const isFolder = (path: string) =>
-    isClusterId(clusterIdOf(path)) && statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+    clusterIdInName(path) !== undefined && statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
   if (isFolder(directory)) return [directory];
-  return (await fileDisk.list(directory)).map((name) => join(directory, name)).filter(isFolder);
+  const folders = (await fileDisk.list(directory)).map((name) => join(directory, name)).filter(isFolder);
+  return folders.length === 0 && (await clusterIdInFiles(directory)) !== undefined ? [directory] : folders;
 }
 
 /** @throws RaftkvError FORMAT_UNSUPPORTED; I/O errors */
 export async function readFolder(path: string, depth: Depth): Promise<ArchiveFolder> {
-  const catalog = await readCatalog(fileDisk, path, clusterIdOf(path), depth === 'full' ? 0 : undefined);
+  const clusterId = clusterIdInName(path) ?? (await clusterIdInFiles(path)) ?? 'unknown';
+  const catalog = await readCatalog(fileDisk, path, clusterId, depth === 'full' ? 0 : undefined);
   return { path, catalog, history: new ArchiveHistory(fileDisk, await startAtRestore(fileDisk, catalog)) };
 }
 
@@ -88,7 +100,7 @@ export function endTimeOf({ history }: Pick<ArchiveFolder, 'history'>): number {
 /** Reads the folders of the named cluster, in the order in which they ended. `foreign` has those of other names. */
 export async function readFolders(directory: string, clusterName: string | undefined, runningId: string) {
   const paths = await listFolders(directory);
-  const runningPath = paths.find((path) => isFolderOf({ path }, runningId));
+  const runningPath = paths.find((path) => basename(path) === runningId);
   const all: ArchiveFolder[] = [];
   for (const path of paths) {
     try {

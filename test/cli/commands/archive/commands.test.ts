@@ -14,6 +14,8 @@ import { fileDisk } from '../../../../src/storage/disk/disk.ts';
 import { type Cluster, createCluster, showLogOfFailure, startCluster, until } from '../../../support/cluster.ts';
 import { startClusterWithUsers } from '../undo/cluster-with-users.ts';
 
+const DAY_MS = 86_400_000;
+
 let cluster: Cluster;
 let config: Config;
 let archives = 0;
@@ -27,10 +29,10 @@ showLogOfFailure(() => cluster);
 
 const newDirectory = () => join(cluster.folder, `archive-${++archives}`);
 
-function startArchiver(directory: string, bytesMax = 2 ** 30) {
-  const source = createClusterSource(config, () => ({ cluster: config.cluster, tls: null, login: null }));
+function startArchiver(directory: string, bytesMax = 2 ** 30, target = config) {
+  const source = createClusterSource(target, () => ({ cluster: target.cluster, tls: null, login: null }));
   const archiver = new Archiver({
-    ...{ disk: fileDisk, directory, clusterName: config.cluster, retention: { keepDays: 1, bytesMax } },
+    ...{ disk: fileDisk, directory, clusterName: target.cluster, retention: { keepDays: 1, bytesMax } },
     ...{ source, clock: systemClock, logger: silentLogger },
   });
   const stopped = new AbortController();
@@ -122,12 +124,44 @@ describe('raftkv archive status and verify', () => {
     expect(await secured.command('changes')).toMatchObject({ stderr: expect.stringContaining('ACCESS_REFUSED') });
   });
 
+  it('read a folder that was copied under another name', async () => {
+    await set('copied', 'yes');
+    const parent = newDirectory();
+    const copy = join(parent, 'backup of 3.5');
+    cpSync((await archiveNow()).folder, copy, { recursive: true });
+    const verified = await cluster.command('archive', 'verify', '--archive', copy, '--json');
+    expect(JSON.parse(verified.stdout)).toMatchObject({ isIntact: true, matchesCluster: true });
+    const exported = await cluster.command('export', '--at', 'latest', '--archive', copy, '--offline');
+    expect(exported.stdout).toContain('"copied"');
+    expect(await cluster.command('undo', '--prefix', 'copied', '--archive', copy)).toMatchObject({ code: 0 });
+    const nested = await cluster.command('archive', 'verify', '--archive', parent);
+    expect(nested.stderr).toContain('named after a cluster id');
+  });
+
   it('explain a missing archive', async () => {
     const unset = await cluster.command('archive', 'status');
     expect(unset).toMatchObject({ code: 2, stderr: expect.stringContaining('no archive is configured') });
     const empty = await cluster.command('archive', 'verify', '--archive', newDirectory());
     expect(empty).toMatchObject({ code: 1, stderr: expect.stringContaining('contains no archive') });
   });
+});
+
+it('an idle cluster loses a deleted value from its archive after keepDays', { tags: 'long' }, async () => {
+  const idle = await startCluster({ nodes: 1, inProcess: true });
+  onTestFinished(() => idle.stop());
+  const directory = newDirectory();
+  const idleConfig = loadConfig({ file: idle.operatorFile, environment: {} }).config;
+  const { archiver } = startArchiver(directory, undefined, idleConfig);
+  await idle.command('cli', 'set', 'secret', 'hunter2');
+  await idle.command('cli', 'delete', 'secret');
+  await archiver.drain(60_000);
+  const changes = () => idle.command('changes', '--values', '--archive', directory, '--offline');
+  expect((await changes()).stdout).toContain('hunter2');
+  const now = Date.now;
+  const clock = vi.spyOn(Date, 'now').mockImplementation(() => now() + 2 * DAY_MS);
+  onTestFinished(() => clock.mockRestore());
+  await until('the archiver to prune', async () => (archiver.status().range?.firstIndex ?? 0) > 0 || undefined);
+  expect(await changes()).toMatchObject({ code: 0, stdout: expect.not.stringContaining('hunter2') });
 });
 
 describe('openHistory', () => {
