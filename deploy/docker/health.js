@@ -3,17 +3,21 @@
 import { readFileSync } from 'node:fs';
 
 const [path = '/livez'] = process.argv.slice(2);
-const { RAFTKV_CONFIG: file = '/etc/raftkv/cluster.json', RAFTKV_ID: given } = process.env;
+// Variables and hosts are normalized as the node normalizes them.
+const unquote = (text) => text.trim().replace(/^(["'])(.*)\1$/s, '$2');
+const variables = Object.fromEntries(Object.entries(process.env).map(([name, value]) => [name, unquote(value)]));
+const { RAFTKV_CONFIG: file = '/etc/raftkv/cluster.json', RAFTKV_ID: given } = variables;
 const { nodes, tls } = JSON.parse(readFileSync(file, 'utf8').replace(/^\uFEFF/, ''));
 // Without RAFTKV_ID, read the id from the command line of the node, which is PID 1.
 const id = Number(given ?? /\0--id[=\0](\d+)/.exec(readFileSync('/proc/1/cmdline', 'latin1'))?.[1]);
 const { host, listenHost = host, adminListenHost = listenHost, adminPort } = nodes.find((node) => node.id === id);
+const address = adminListenHost.trim().replace(/^\[(.*:.*)\]$|\.$/, '$1');
 // Once TLS is configured, which always takes a CA, the admin port uses it unless it is set to `plain`.
-const { RAFTKV_TLS_CA: ca = tls?.ca, RAFTKV_TLS_ADMIN: mode = tls?.admin } = process.env;
+const { RAFTKV_TLS_CA: ca = tls?.ca, RAFTKV_TLS_ADMIN: mode = tls?.admin } = variables;
 const isPlain = ca === undefined || mode === 'plain';
 const { get } = await import(isPlain ? 'node:http' : 'node:https');
 // A probe sends no secrets, so it does not need to verify the certificate.
-const request = get({ host: adminListenHost, port: adminPort, path, rejectUnauthorized: false }, (response) =>
+const request = get({ host: address, port: adminPort, path, rejectUnauthorized: false }, (response) =>
   process.exit(response.statusCode === 200 ? 0 : 1),
 );
 request.on('error', () => process.exit(1));
