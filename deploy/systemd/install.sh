@@ -8,6 +8,8 @@
 set -eu
 umask 022
 cd "$(dirname "$0")"
+# sudo omits this directory on RHEL and its relatives, although Node.js is often installed there.
+sudo_path=$PATH PATH=$PATH:/usr/local/bin
 
 fail() { echo "install.sh: $1" >&2; exit 1; }
 
@@ -23,7 +25,16 @@ if [ -f raftkv.tgz ]; then
   command -v npm >/dev/null || fail 'npm is missing: install Node.js 20.19 or later for all users'
   npm install --global --offline --ignore-scripts --engine-strict --no-audit --no-fund --no-update-notifier ./raftkv.tgz
 fi
-command -v raftkv >/dev/null || fail "raftkv is not in root's PATH: pass its tarball to push.sh with --package"
+! command -v npm >/dev/null || PATH=$PATH:$(npm prefix --global)/bin
+command -v raftkv >/dev/null || fail 'raftkv is not installed: pass its tarball to push.sh with --package'
+
+# The units need raftkv and node, and the guides run raftkv and npm with sudo. Both sudo and systemd search /usr/bin.
+systemd_path=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
+is_in() { (PATH=$1; command -v "$2" >/dev/null); }
+for program in raftkv node npm; do
+  if is_in "$sudo_path" $program && is_in "$systemd_path" $program; then continue; fi
+  if [ ! -e /usr/bin/$program ] && target=$(command -v $program); then ln -sfv "$target" /usr/bin/$program; fi
+done
 
 id raftkv >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/raftkv --shell /usr/sbin/nologin raftkv
 install -d -m 0750 -g raftkv /etc/raftkv /etc/raftkv/certs

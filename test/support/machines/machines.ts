@@ -7,7 +7,8 @@ import { NAMESPACES } from '../namespaces.ts';
 
 /**
  * Simulates Linux machines on a private network. Each has its own address, users, /etc, /var, /home and /tmp, all kept
- * in one temporary directory. Commands run as the unprivileged user `ada`, and find the stubs in `bin` on their PATH.
+ * in one temporary directory, and an overlay over /usr. Commands run as the unprivileged user `ada`, and find the stubs
+ * in `bin` on their PATH.
  */
 
 export interface Machines {
@@ -31,7 +32,9 @@ export function machinesSkipReason(): string {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'only root on Linux can switch between users';
   if (/^NoNewPrivs:\s+1/m.test(readFileSync('/proc/self/status', 'utf8'))) return 'no_new_privs rules out sudo';
   if (!existsSync(join(NODE_PREFIX, 'bin/npm'))) return 'npm is not installed next to Node.js';
-  const probe = 'hash setpriv nsenter useradd hostname && ip link add type bridge && ip link add type veth';
+  const network = 'ip link add type bridge && ip link add type veth';
+  const overlay = 'mount -n -t overlay -o lowerdir=/usr:/etc overlay /usr';
+  const probe = `hash setpriv nsenter useradd hostname && ${network} && ${overlay}`;
   const { status, stderr, error } = spawnSync('unshare', [...NAMESPACES, 'sh', '-c', probe], { env });
   return status === 0 ? '' : String(error ?? stderr).trim();
 }
