@@ -165,7 +165,8 @@ describe.skipIf(skipReason !== '')('an operator who follows the guides', () => {
     pack(project, `shop/${TARBALL}`);
     await follow('upgrading', 'Upgrading');
     expect(await versions()).not.toContain(readVersion());
-    await operate(`sudo npm install --global ../${TARBALL}; ./push.sh --package ../${TARBALL} --restart`);
+    const install = `sudo sh -c 'umask 022 && npm install --global ../${TARBALL}'`;
+    await operate(`${install}; ./push.sh --package ../${TARBALL} --restart`);
     expect(await versions()).toEqual(Array(3).fill(readVersion()));
   });
 
