@@ -1,10 +1,13 @@
+import { basename } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
+import { isSamePath } from '../../../base/user-input.ts';
 import { loadConfig } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { type ArchiveOptions, listFolders, requireArchiveDirectory } from '../../history/locate.ts';
+import { UNIT_ARCHIVE } from '../../production/operator-directory.ts';
 
-/** Chooses the directory that the archiver writes to. */
+/** Chooses the archiver's directory and metrics port, which have defaults under systemd. */
 
 interface ChosenDirectory {
   readonly directory: string;
@@ -37,11 +40,17 @@ export async function chooseDirectory(
   };
 }
 
+/** The unit in deploy/systemd has a default port. It cannot set one itself, because variables override the file. */
+export function chooseMetricsPort(config: Config, environment: NodeJS.ProcessEnv): number | undefined {
+  const isUnit = basename(stateDirectoryOf(environment) ?? '') === basename(UNIT_ARCHIVE.dir);
+  return config.archive?.metricsPort ?? (isUnit ? UNIT_ARCHIVE.metricsPort : undefined);
+}
+
 /** Under systemd, a read-only file system is usually the unit's sandbox and not a failed disk. */
 export function explainDirectoryError(error: unknown, directory: string, environment: NodeJS.ProcessEnv): unknown {
   const explained = explainFileError(error, directory) ?? error;
   const state = stateDirectoryOf(environment);
-  if (state === undefined || state === directory || !(explained instanceof RaftkvError)) return explained;
+  if (state === undefined || isSamePath(state, directory) || !(explained instanceof RaftkvError)) return explained;
   if (explained.code !== 'FILE_SYSTEM_READ_ONLY' && explained.code !== 'FILE_ACCESS_DENIED') return explained;
   const remedy = `Set archive.dir to ${state}. Or create ${directory} for the service's user, run \`systemctl edit raftkv-archiver\`, and add it to ReadWritePaths.`;
   return new RaftkvError(explained.code, explained.message, remedy, error);
