@@ -15,11 +15,12 @@ import { processExists } from '../../storage/lock/system.ts';
 
 type SignalActions = { readonly [Signal in NodeJS.Signals]?: 'stop' | 'reload' | 'ignore' };
 
-const COMMAND: SignalActions = { SIGINT: 'stop', SIGTERM: 'stop', SIGBREAK: 'stop', SIGHUP: 'stop' };
+/** nodemon restarts its command with SIGUSR2. */
+const COMMAND: SignalActions = { SIGINT: 'stop', SIGTERM: 'stop', SIGBREAK: 'stop', SIGHUP: 'stop', SIGUSR2: 'stop' };
 /** By default, SIGUSR1 opens the inspector to any local user, and the other two skip the graceful shutdown. */
 const STRAY_SIGNALS: SignalActions = { SIGUSR1: 'ignore', SIGUSR2: 'ignore', SIGALRM: 'ignore' };
 const SERVER: SignalActions = { ...COMMAND, ...STRAY_SIGNALS, SIGQUIT: 'stop', SIGHUP: 'reload' };
-/** nodemon restarts its command with SIGUSR2. */
+/** Unlike a node, `raftkv spawn` is a development tool, which nodemon must be able to restart. */
 const SPAWNER: SignalActions = { ...SERVER, SIGUSR2: 'stop' };
 /** The terminal signals the whole process group, and the spawner stops its children in the right order. */
 const SPAWNED: SignalActions = { ...SERVER, SIGINT: 'ignore', SIGQUIT: 'ignore', SIGBREAK: 'ignore' };

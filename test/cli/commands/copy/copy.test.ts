@@ -202,17 +202,20 @@ describe('raftkv copy', () => {
     expect(stopped.stderr).toContain('the store is full (limits.storeBytesMax)');
   });
 
-  it.each(['SIGINT', 'SIGTERM', 'SIGHUP'] as const)('stops and prints its summary after %s', async (signal) => {
-    const [source, target] = [await serveStore(), await serveStore()];
-    await sendRequests(source, ...Array.from({ length: 3_000 }, (_, i) => `set ${i} 0 0 1\r\nx`));
-    // A real signal would also reach the test runner.
-    const others = process.listeners(signal);
-    const copying = copy(source.port, target);
-    while (target.replica.status().items < 2) await setImmediate();
-    for (const listener of process.listeners(signal)) if (!others.includes(listener)) listener(signal);
-    const { code, result } = await copying;
-    expect([code, result]).toMatchObject([1, { added: target.replica.status().items, complete: false }]);
-  });
+  it.each(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR2'] as const)(
+    'stops and prints its summary after %s',
+    async (signal) => {
+      const [source, target] = [await serveStore(), await serveStore()];
+      await sendRequests(source, ...Array.from({ length: 3_000 }, (_, i) => `set ${i} 0 0 1\r\nx`));
+      // A real signal would also reach the test runner.
+      const others = process.listeners(signal);
+      const copying = copy(source.port, target);
+      while (target.replica.status().items < 2) await setImmediate();
+      for (const listener of process.listeners(signal)) if (!others.includes(listener)) listener(signal);
+      const { code, result } = await copying;
+      expect([code, result]).toMatchObject([1, { added: target.replica.status().items, complete: false }]);
+    },
+  );
 
   it('logs in to a source that also admits anonymous clients', async () => {
     const credentials = credentialsOf({ ada: { read: [''] }, anonymous: {} });
