@@ -6,6 +6,7 @@ import { repeat, systemClock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { loadConfig } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config } from '../../../config/schema.ts';
+import { isSpawned } from '../../../node/messages.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../../../storage/lock/lock.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
@@ -15,7 +16,7 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import type { CommonOptions } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, rethrowWithRemedy, UsageError } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
-import { chooseDirectory, explainDirectoryError } from './directory.ts';
+import { chooseDirectory, chooseMetricsPort, explainDirectoryError } from './directory.ts';
 import { openMetricsPort } from './metrics.ts';
 
 /**
@@ -35,13 +36,14 @@ const RELOAD_INTERVAL_MS = 60_000;
 /** @throws RaftkvError DATA_DIR_LOCKED, PORT_UNAVAILABLE, FORMAT_UNSUPPORTED, file errors; UsageError */
 export async function archiveRunCommand(options: ArchiveOptions & CommonOptions): Promise<void> {
   const load = () => loadConfig({ file: options.config, environment: process.env, flags: options });
-  const { config, usageWarnings } = load();
+  const { config, warnings } = load();
   const { directory, warning: conflict } = await chooseDirectory(config, options, process.env);
   if (isClusterId(basename(directory)))
     throw new UsageError(`${directory} is the folder of one cluster id; pass the directory that contains it`);
   const output = process.stdout.isTTY ? createOutput(await createPretty(supportsColor(process.stdout))) : undefined;
   const logger = createLogger(config.logLevel, { process: 'archiver' }, output);
-  for (const warning of usageWarnings) logger.warn({}, warning);
+  // The spawner has already printed the configuration warnings.
+  for (const warning of isSpawned() ? [] : warnings) logger.warn({}, warning);
   if (conflict !== undefined) logger.warn({}, conflict);
   const source = await createReloadingSource(config, () => load().config.nodes, logger);
   // While waiting for the lock, there is nothing to finish.
@@ -59,7 +61,7 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
       source,
       ...{ directory, clusterName: config.cluster, retention: { keepDays, bytesMax }, clock: systemClock, logger },
     });
-    const metricsPort = config.archive?.metricsPort;
+    const metricsPort = chooseMetricsPort(config, process.env);
     if (metricsPort !== undefined)
       await openMetricsPort(metricsListenHost, metricsPort, () => archiver.status(), logger);
     const stopped = new AbortController();

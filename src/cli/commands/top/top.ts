@@ -43,7 +43,7 @@ async function printTable(subscribe: Subscribe): Promise<void> {
       if (event.kind === 'lost') {
         failures.push(`  node ${event.node}: ${event.reason}`);
         firstAtMs = null;
-        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'));
+        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'), event.isForeign);
         continue;
       }
       failures.length = 0;
