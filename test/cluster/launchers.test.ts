@@ -109,6 +109,18 @@ describe.runIf(platformHas('/proc') && HAS_TERMINAL)('after its terminal has clo
     expect(await exitCodeOf(project, 'cli', 'set', 'a', 'x')).toBe(0);
   });
 
+  it('a command that cannot write its progress ends as on SIGHUP', async () => {
+    const project = await withNode();
+    project.write('items', ITEMS);
+    project.write('feed.sh', 'cat items; echo fed > log; until [ -e closed ]; do sleep 0.1; done');
+    // The shell survives the hangup, so no signal reaches the command.
+    const close = inTerminal(project, "trap '' HUP; sh feed.sh | raftkv import -; echo exit $? >> log; true");
+    await untilLogged(project, 'fed');
+    await close();
+    project.write('closed', '');
+    await untilLogged(project, 'exit 129');
+  });
+
   it('`nohup raftkv import` finishes', async () => {
     const project = await withNode();
     project.write('items', ITEMS);

@@ -61,6 +61,9 @@ export function watchLauncher(): void {
   if (terminal !== undefined) return;
   const isAttached = STANDARD_STREAMS.some((descriptor) => isatty(descriptor));
   terminal = hasTerminal() ? (isAttached ? 'attached' : 'detached') : 'none';
+  // A write to a closed terminal can fail before SIGHUP arrives, and would crash the process without its cleanups.
+  for (const stream of terminal === 'attached' ? [process.stdout, process.stderr] : [])
+    if (stream.isTTY) stream.on('error', () => requestStop('terminal closed', 'SIGHUP'));
   if (!isSpawned() && isForegroundOfScript(process.env['npm_lifecycle_script'] ?? '', process.argv[2] ?? ''))
     npmWatch = watchNpm();
   updateListeners();

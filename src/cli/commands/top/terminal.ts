@@ -43,7 +43,8 @@ export function openTerminal(
     process.off('exit', close);
     input.off('keypress', onKeypress);
     output.off('resize', onResize);
-    input.setRawMode(wasRaw);
+    // This fails if the terminal has closed, or if the shell has taken it back because npx was killed.
+    input.once('error', () => {}).setRawMode(wasRaw);
     input.pause();
     output.write(LEAVE_SCREEN);
   };

@@ -39,6 +39,16 @@ describe('the terminal', () => {
     expect(process.listenerCount('exit')).toBe(before);
   });
 
+  it('leaves the full screen even if its mode can no longer be restored', () => {
+    const { terminal, written, input } = openFake();
+    input.setRawMode = () => {
+      input.emit('error', new Error('EIO'));
+      return input;
+    };
+    terminal.close();
+    expect(written.at(-1)).toBe('\u001b[?25h\u001b[?1049l');
+  });
+
   it('is redrawn without clearing, so that it does not flicker', () => {
     const { terminal, written } = openFake();
     terminal.draw([
