@@ -3,15 +3,23 @@ import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
 import { type Credential, createCredentials } from '../../src/server/access/credentials.ts';
+import type { Permissions } from '../../src/server/access/grants.ts';
 import { createConnectionHost } from '../../src/server/clients/client-port.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
 import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
 
+/** The content of `authFile`, with one character per byte, and of `permissionsFile`. */
+export interface Access {
+  readonly logins: readonly Credential[];
+  readonly permissions: Permissions | null;
+}
+
 /** A node's client port without the listening socket: the production connection code on simulated sockets. */
 export interface SimClientPort {
   accept(socket: NodeSocket): void;
+  reload(access: Access): void;
   /** See `ClientPort`. */
   setLeaving(isLeaving: boolean): void;
   /**
@@ -21,22 +29,23 @@ export interface SimClientPort {
   stop(failPending: () => void): Promise<void>;
 }
 
-/** @param logins the content of `authFile`, with one character per byte; null for none */
 export function openSimClientPort(
   clock: Clock,
   replica: Replica,
   limitOverrides: Partial<ClientLimits>,
-  logins: readonly Credential[] | null,
+  access: Access | null,
 ): SimClientPort {
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
-  const host = createConnectionHost(
-    { ...port, clock, replica, ...(logins && { credentials: createCredentials(logins) }) },
-    limits,
-    clients,
-  );
+  const credentials = access && createCredentials(access.logins, access.permissions);
+  const host = createConnectionHost({ ...port, clock, replica, credentials }, limits, clients);
   return {
+    reload({ logins, permissions }) {
+      credentials?.replace(logins, permissions);
+      host.quotas.configure(permissions);
+      for (const connection of [...clients]) connection.reauthorize();
+    },
     accept(socket) {
       clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));
       replica.onClientConnected();

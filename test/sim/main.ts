@@ -16,6 +16,7 @@ import { runSeeds } from './workers.ts';
  * npm run sim -- --seeds 1000 [--from N] [--minutes M] [--jobs J]     runs many seeds on all cores
  * npm run sim -- --seed S [--trace]                                   reruns one seed, optionally with a trace
  *
+ * With `--applications`, it runs applications that use the client library (applications/run.ts).
  * With `--mixed`, nodes run two versions: the current source and the next release (test/releases/next.ts).
  * `--stop-early` stops at the first failure, and `--json` makes the last line machine-readable.
  */
@@ -27,6 +28,7 @@ const { values: options } = parseArgs({
     jobs: { type: 'string', default: `${availableParallelism()}` },
     seed: { type: 'string' },
     trace: { type: 'boolean', default: false },
+    applications: { type: 'boolean', default: false },
     mixed: { type: 'boolean', default: false },
     'stop-early': { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
@@ -42,7 +44,7 @@ const project = options.mixed ? folder : root;
 
 if (options.seed === undefined) await runMany();
 else {
-  const run = pathToFileURL(join(project, 'test/sim/run.ts'));
+  const run = pathToFileURL(join(project, 'test/sim', options.applications ? 'applications' : '', 'run.ts'));
   const { runSeed } = (await import(run.href)) as typeof import('./run.ts');
   // Run outside any promise, because the simulation drains microtasks itself.
   setImmediate(() => runOne(Number(options.seed), runSeed));
@@ -78,7 +80,8 @@ async function runMany(): Promise<void> {
     summary.add(result);
     if (result.violation !== null && summary.failures.length <= FAILURES_SHOWN_MAX) showFailure(result);
   };
-  const simulator = await bundleSimulator(project, folder);
+  const path = await bundleSimulator(project, folder);
+  const simulator = { path, kind: options.applications ? 'applications' : 'cluster' } as const;
   await Promise.all(Array.from({ length: Number(options.jobs) }, () => runSeeds(simulator, nextSeed, report)));
   clearInterval(progress);
   printStatus(summary.progress(performance.now() - startedMs));
@@ -91,9 +94,8 @@ async function runMany(): Promise<void> {
 }
 
 function showFailure({ seed, violation }: RunResult): void {
-  printStatus(
-    `seed ${seed} FAILED: ${violation?.message}\n  replay: npm run sim -- --seed ${seed}${options.mixed ? ' --mixed' : ''} --trace`,
-  );
+  const modes = `${options.mixed ? ' --mixed' : ''}${options.applications ? ' --applications' : ''}`;
+  printStatus(`seed ${seed} FAILED: ${violation?.message}\n  replay: npm run sim -- --seed ${seed}${modes} --trace`);
 }
 
 function printStatus(text: string): void {

@@ -11,7 +11,7 @@ import type { Random } from '../support/random.ts';
 import { type Binary, newer, older } from './binaries.ts';
 import { CheckedReads } from './checked-reads.ts';
 import type { ClusterChecks } from './checks.ts';
-import type { SimClientPort } from './client-port.ts';
+import type { Access, SimClientPort } from './client-port.ts';
 import { SimDisk } from './disk.ts';
 import { isCorruption, isDiskFailure, isFull } from './fatal-errors.ts';
 import { describe, Incarnation } from './incarnation.ts';
@@ -28,7 +28,7 @@ import type { World } from './world.ts';
  */
 
 /** 2026-01-01, so that Unix times exceed memcached's 30-day limit for relative expiration times. */
-const WALL_START_MS = 1_767_225_600_000;
+export const WALL_START_MS = 1_767_225_600_000;
 
 interface Running {
   readonly replica: NodeReplica;
@@ -78,6 +78,8 @@ export class SimNode {
   #wallOffsetMs = WALL_START_MS;
   #sockets: NodeSocket[] = [];
   #nextPort = 1;
+  /** The users and permissions of a run whose clients log in by themselves. */
+  #access: Access | null = null;
 
   constructor(id: number, world: World, plan: Plan, random: Random, network: Network, checks: ClusterChecks) {
     this.id = id;
@@ -86,7 +88,7 @@ export class SimNode {
     this.#random = random;
     this.#network = network;
     this.#checks = checks;
-    this.#wallOffsetMs += random.between(-2000, 2000);
+    this.#wallOffsetMs += random.between(-plan.clockSkewMs, plan.clockSkewMs);
     this.disk = new SimDisk(random.fork(2), plan.disk);
     this.isSpare = plan.spareIds.includes(id);
     this.isProvisioned = !this.isSpare;
@@ -321,11 +323,18 @@ export class SimNode {
     });
   }
 
+  /** Replaces the node's `authFile` and `permissionsFile`, and makes it reload them. */
+  setAccess(access: Access): void {
+    this.#access = access;
+    this.incarnation?.post(0, () => this.running?.clientPort.reload(access));
+  }
+
   /** A client's connection; null if the port is closed. With logins, it is logged in as the user of `clientId`. */
   connect(client: ClientSide, clientId = 0): NodeSocket | null {
     const { incarnation, running } = this;
     if (incarnation === null || running === null) return null;
-    const { sockets, hasLogins } = this.#plan;
+    const { sockets } = this.#plan;
+    const hasLogins = this.#plan.hasLogins && this.#access === null;
     const side = hasLogins ? skippingLoginReply(client) : client;
     const socket = new NodeSocket(incarnation, this.#random, sockets, side, this.#nextPort++);
     this.#sockets.push(socket);
@@ -371,7 +380,8 @@ export class SimNode {
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
-    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, this.#plan.hasLogins ? LOGINS : null);
+    const access = this.#access ?? (this.#plan.hasLogins ? { logins: LOGINS, permissions: null } : null);
+    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access);
     return { replica, view: observer.view, clientPort, close };
   }
 

@@ -88,6 +88,8 @@ export interface Plan {
   readonly sockets: SocketOptions;
   /** The clock drift of each node. */
   readonly drifts: readonly number[];
+  /** How far each node's wall clock may be off at the start. */
+  readonly clockSkewMs: number;
   readonly iterationMs: number;
   readonly limits: OpenReplicaOptions['limits'];
   /** If this is below the typical request size, all writes are scheduled as large writes (`LargeWrites`). */
@@ -250,6 +252,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     },
     sockets: { delayMs: { min: 0.02, max: random.pick([0.1, 1, 5]) }, splitChance: random.pick([0, 0, 0.3]) },
     drifts: allIds.map(() => random.pick([0, 0, random.between(-0.001, 0.001), random.between(-0.1, 0.1)])),
+    clockSkewMs: 2000,
     iterationMs: random.pick([0, 0.05, 1]),
     limits: {
       itemBytesMax: 2 * KIB,

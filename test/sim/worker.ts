@@ -1,5 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
-import { runSeed } from './run.ts';
+import * as applications from './applications/run.ts';
+import * as cluster from './run.ts';
 import type { RunResult } from './run-result.ts';
 
 /** A worker process that runs the seeds it receives, one at a time. */
@@ -10,6 +11,7 @@ setFlagsFromString('--always-sparkplug');
 // Later releases of Node.js lack this flag, and would print an error.
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=200000');
 
+const { runSeed } = process.argv[2] === 'applications' ? applications : cluster;
 const send = (result: RunResult) => process.send?.(result);
 
 process.on('message', (seed: number) => {

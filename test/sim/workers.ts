@@ -4,12 +4,17 @@ import { failedRun, type RunResult } from './run-result.ts';
 /** A seed takes a fraction of a second, so a seed that takes this long is stuck in a loop. */
 const SEED_MS_MAX = 120_000;
 
+interface Simulator {
+  /** As returned by `bundleSimulator`. */
+  readonly path: string;
+  readonly kind: 'cluster' | 'applications';
+}
+
 /**
- * Runs the seeds from `nextSeed` until it returns null, in one worker process at a time. `simulator` is the path
- * returned by `bundleSimulator`. Call once per CPU core.
+ * Runs the seeds from `nextSeed` until it returns null, in one worker process at a time. Call once per CPU core.
  */
 export async function runSeeds(
-  simulator: string,
+  simulator: Simulator,
   nextSeed: () => number | null,
   report: (result: RunResult) => void,
 ): Promise<void> {
@@ -20,13 +25,13 @@ export async function runSeeds(
  * Runs seeds in one worker. A worker that dies or hangs fails its current seed. Resolves to the seed to continue with.
  */
 function runUntilItEnds(
-  simulator: string,
+  { path, kind }: Simulator,
   first: number,
   nextSeed: () => number | null,
   report: (result: RunResult) => void,
 ): Promise<number | null> {
   return new Promise((resolve, reject) => {
-    const worker: ChildProcess = fork(simulator, { execArgv: ['--enable-source-maps'] });
+    const worker: ChildProcess = fork(path, [kind], { execArgv: ['--enable-source-maps'] });
     let seed: number | null = first;
     let watchdog: NodeJS.Timeout | undefined;
     const give = () => {

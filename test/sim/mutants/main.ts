@@ -97,7 +97,9 @@ type Outcome = Omit<Finding, 'mutant'>;
 
 async function tryOut(mutant: Mutant, folder: string): Promise<Outcome> {
   await checkTypes(mutant, folder);
-  return mutant.test === undefined ? firstViolation(folder, seedsFor(mutant)) : foundBy(mutant.test, folder);
+  return mutant.test === undefined
+    ? firstViolation(folder, seedsFor(mutant), mutant.applications)
+    : foundBy(mutant.test, folder);
 }
 
 function seedsFor({ name }: Mutant): number[] {
@@ -148,11 +150,11 @@ async function outputOf(args: readonly string[], cwd: string): Promise<string> {
   return output;
 }
 
-async function firstViolation(folder: string, seeds: readonly number[]): Promise<Outcome> {
+async function firstViolation(folder: string, seeds: readonly number[], hasApplications = false): Promise<Outcome> {
   let tried = 0;
   let found: Outcome | null = null;
   await runSeeds(
-    await bundleSimulator(folder, folder),
+    { path: await bundleSimulator(folder, folder), kind: hasApplications ? 'applications' : 'cluster' },
     () => (found === null ? (seeds[tried++] ?? null) : null),
     ({ seed, violation }) => {
       if (violation !== null) found = { seeds: tried, seed, check: violation.check };

@@ -15,6 +15,8 @@ export type Mutant = Change & {
    * the latter case, the change applies to the newer version's source.
    */
   readonly mixed?: 'both' | 'newer';
+  /** Set if the simulated applications detect the bug. */
+  readonly applications?: true;
 };
 
 export type Change = Replacement | NewBody;

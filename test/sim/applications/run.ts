@@ -1,0 +1,113 @@
+import { FaultCounts } from '../fault-counts.ts';
+import type { RunResult } from '../run-result.ts';
+import { World } from '../world.ts';
+import { type Application, startApplication } from './application.ts';
+import { Faults } from './faults.ts';
+import { withSimulatedPlatform } from './platform.ts';
+import { Stage, type Workload } from './stage.ts';
+import { caches } from './workloads/caches.ts';
+import { callOrder } from './workloads/call-order.ts';
+import { contention } from './workloads/contention.ts';
+import { counters } from './workloads/counters.ts';
+import { holds } from './workloads/holds.ts';
+import { locks } from './workloads/locks.ts';
+import { quotas } from './workloads/quotas.ts';
+import { sessions } from './workloads/sessions.ts';
+import { sharedLists } from './workloads/shared-lists.ts';
+
+/**
+ * Runs applications that use the public client library against simulated nodes with passwords, permissions and quotas.
+ *
+ * ```
+ *  run.ts ─▶ workloads/  what the applications do, and what the manual promises them
+ *            application.ts  one client; checks that every call settles with a true error
+ *            process.ts, platform.ts  its event loop, timers, sockets and random numbers
+ *            faults.ts ─▶ disturbances.ts  when a failure or a delay is excused
+ *            cluster.ts  the nodes of the other simulator, with their invariants
+ * ```
+ */
+
+/** Locks appear twice, because they have the most states. */
+const WORKLOADS = [callOrder, sharedLists, contention, locks, locks, holds, quotas, counters, sessions, caches];
+
+/** Far longer than any workload's last step, including all its timeouts. */
+const SETTLE_MS_MAX = 120_000;
+
+export function runSeed(seed: number, onTrace: ((line: string) => void) | null = null): RunResult {
+  const startedAt = process.cpuUsage();
+  const world = new World(onTrace);
+  const stage = new Stage(world, seed);
+  const faultCounts = new FaultCounts();
+  withSimulatedPlatform(world, () => run(stage, faultCounts));
+  const { violation } = world;
+  const { elections, entriesCommitted, truncations } = stage.cluster.checks;
+  const { user, system } = process.cpuUsage(startedAt);
+  const { callsDone = 0, ...counts } = stage.counts;
+  return {
+    seed,
+    violation: violation && { check: violation.check, message: violation.message },
+    traceHash: world.traceHash(),
+    simulatedMs: world.nowMs,
+    events: world.events,
+    elections,
+    entries: entriesCommitted,
+    truncations,
+    replies: callsDone,
+    unknown: counts['failed with OUTCOME_UNKNOWN'] ?? 0,
+    undecided: false,
+    faults: faultCounts.byKind,
+    counts,
+    cpuMs: (user + system) / 1000,
+  };
+}
+
+function run(stage: Stage, faultCounts: FaultCounts): void {
+  const { world, cluster, random, applications } = stage;
+  const chosen = new Set(Array.from({ length: random.pick([1, 1, 1, 2]) }, () => random.pick(WORKLOADS)));
+  world.trace(() => `workloads: ${[...chosen].map(({ name }) => name).join(', ')}`);
+  const workloads = [...chosen].map((create): Workload => create(stage));
+  startApplication(stage, 'operator', () => {});
+  for (const node of cluster.nodes) node.start();
+  world.stabilize(SETTLE_MS_MAX, () => cluster.isReady);
+  const faultsMs = random.pick([1_500, 4_000]);
+  stage.workUntilMs = world.nowMs + faultsMs + random.pick([1_000, 6_000]);
+  runAsOperator(stage, async (operator) => {
+    for (const workload of workloads) await workload.setUp?.(operator);
+  });
+
+  const addApplication = () =>
+    startApplication(stage, `app${applications.length}`, (application) => {
+      for (const workload of workloads) workload.start(application);
+    });
+  for (let left = random.pick([1, 2, 2, 3]); left > 0; left--) addApplication();
+  new Faults(stage, faultCounts, addApplication).schedule(faultsMs);
+  world.run(stage.workUntilMs, () => false);
+  settle(stage);
+
+  world.run(stage.disturbances.outageUntilMs, () => world.nowMs >= stage.disturbances.outageUntilMs);
+  runAsOperator(stage, async (operator) => {
+    for (const workload of workloads) await workload.finish?.(operator);
+  });
+  for (const each of applications) each.process.call(() => each.spawn(() => each.close(false)));
+  settle(stage);
+}
+
+/** Runs until the task has ended. */
+function runAsOperator(
+  { world, applications: [operator] }: Stage,
+  task: (operator: Application) => Promise<void>,
+): void {
+  let isDone = false;
+  operator?.process.call(() => operator.spawn(() => task(operator).then(() => (isDone = true))));
+  world.run(world.nowMs + SETTLE_MS_MAX, () => isDone);
+  if (!isDone) world.fail('completion', "the operator's calls never settle");
+}
+
+/** Runs until all tasks have ended. */
+function settle(stage: Stage): void {
+  const { world, applications } = stage;
+  const busy = () => applications.find(({ process, taskCount }) => process.alive && taskCount > 0);
+  world.stabilize(world.nowMs + SETTLE_MS_MAX, () => busy() === undefined);
+  const [call] = busy()?.pendingCalls ?? [];
+  stage.check('completion', busy() === undefined, () => `${busy()?.name}: ${call?.name ?? 'a task'} never settles`);
+}

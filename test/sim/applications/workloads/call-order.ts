@@ -1,0 +1,202 @@
+import type { RaftkvClient, TransactionContext } from '../../../../src/client/main.ts';
+import { counter } from '../../../../src/coordination/main.ts';
+import { type Application, type Outcome, OwnError } from '../application.ts';
+import type { Stage, Workload } from '../stage.ts';
+
+/**
+ * "Calls on the same key take effect in the order you make them, even if you don't await them."
+ *
+ * Each application makes bursts of calls on keys that nobody else uses, so one model of an item predicts every result.
+ */
+
+/** Null is a missing item. All values are numbers, so that every method applies to them. */
+type State = { readonly number: number; readonly hasTtl: boolean; readonly version: number } | null;
+
+/** `unique` is the item's at the start of the burst, when its version in the model is 0. */
+interface Arguments {
+  readonly store: RaftkvClient;
+  readonly key: string;
+  readonly n: number;
+  readonly unique: string;
+}
+
+interface Method {
+  readonly isRead?: true;
+  /** Exactly one of these makes the call. A transaction is ordered when its function returns for the last time. */
+  readonly call?: (args: Arguments) => Promise<unknown>;
+  readonly transact?: (transaction: TransactionContext, args: Arguments) => unknown;
+  /** Returns the next state and the result. */
+  readonly model: (state: State, n: number) => readonly [State, unknown];
+}
+
+const TTL = { ttlSeconds: 1000 };
+const numberIn = (state: State) => state?.number ?? null;
+const parse = (text: string | null | undefined) => (text === null || text === undefined ? null : Number(text));
+const written = (number: number, hasTtl: boolean): State => ({ number, hasTtl, version: 1 });
+const changed = (state: State, number: number) => written(Math.max(0, number), state?.hasTtl ?? false);
+const plus = (state: State, n: number) => changed(state, (state?.number ?? 0) + n);
+const counted = (state: State, n: number) => [plus(state, n), numberIn(plus(state, n))] as const;
+const added = (state: State, n: number) => state ?? written(n, false);
+
+const METHODS: Readonly<Record<string, Method>> = {
+  get: { isRead: true, call: ({ store, key }) => store.get(key).then(parse), model: (s) => [s, numberIn(s)] },
+  getJson: { isRead: true, call: ({ store, key }) => store.getJson(key), model: (s) => [s, numberIn(s)] },
+  getItem: {
+    isRead: true,
+    call: ({ store, key }) => store.getItem(key).then((item) => item && `${+item.value} ${item.ttlSeconds !== null}`),
+    model: (s) => [s, s && `${s.number} ${s.hasTtl}`],
+  },
+  getMany: {
+    isRead: true,
+    call: ({ store, key }) => store.getMany([`${key}-none`, key, 'own:a b']).then((found) => parse(found.get(key))),
+    model: (s) => [s, numberIn(s)],
+  },
+  set: { call: ({ store, key, n }) => store.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
+  setWithTtl: {
+    call: ({ store, key, n }) => store.setJson(key, n, TTL),
+    model: (_, n) => [written(n, true), undefined],
+  },
+  setKeepingTtl: {
+    call: ({ store, key, n }) => store.set(key, `${n}`, { keepTtl: true }),
+    model: (s, n) => [changed(s, n), undefined],
+  },
+  add: { call: ({ store, key, n }) => store.add(key, `${n}`), model: (s, n) => [added(s, n), s === null] },
+  cas: {
+    call: ({ store, key, n, unique }) => store.cas(key, `${n}`, unique),
+    model: (s, n) => (s?.version === 0 ? [written(n, false), true] : [s, false]),
+  },
+  delete: { call: ({ store, key }) => store.delete(key), model: (s) => [null, s !== null] },
+  deleteIfUnchanged: {
+    call: ({ store, key, unique }) => store.delete(key, unique),
+    model: (s) => (s?.version === 0 ? [null, true] : [s, false]),
+  },
+  incr: { call: ({ store, key, n }) => store.incr(key, n).then(Number), model: counted },
+  touch: { call: ({ store, key }) => store.touch(key, 1000), model: (s) => [s && { ...s, hasTtl: true }, s !== null] },
+  touchIfUnchanged: {
+    call: ({ store, key, unique }) => store.touch(key, undefined, unique),
+    model: (s) => (s?.version === 0 ? [{ ...s, hasTtl: false }, true] : [s, false]),
+  },
+  update: {
+    call: ({ store, key, n }) => store.update(key, (text) => `${Number(text) + n}`).then(parse),
+    model: counted,
+  },
+  updateJson: {
+    call: ({ store, key, n }) => store.updateJson<number>(key, (old) => (old ?? 0) + n, TTL),
+    model: (s, n) => [written((s?.number ?? 0) + n, true), (s?.number ?? 0) + n],
+  },
+  updateToNull: { call: ({ store, key }) => store.update(key, () => null), model: () => [null, null] },
+  updateThatThrows: {
+    call: ({ store, key }) => {
+      const seen = (text: string | null): never => {
+        throw new OwnError(`${parse(text)}`);
+      };
+      return store
+        .update(key, seen)
+        .catch((error) => (error instanceof OwnError ? error.message : Promise.reject(error)));
+    },
+    model: (s) => [s, `${numberIn(s)}`],
+  },
+  counterAdd: { call: ({ store, key, n }) => counter(store, key).add(n).then(Number), model: counted },
+  transactSet: { transact: (tx, { key, n }) => tx.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
+  transactSum: { transact: (tx, { key, n }) => tx.sum(key, n), model: (s, n) => [plus(s, n), undefined] },
+  transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [plus(s, -n), undefined] },
+  transactSetBesideSum: {
+    transact(tx, { key, n }) {
+      tx.set(key, `${n}`);
+      tx.sum(`${key}-sum${n}`, 1);
+    },
+    model: (_, n) => [written(n, false), undefined],
+  },
+  transactIncr: { transact: (tx, { key, n }) => tx.incr(key, n).then(Number), model: counted },
+  transactIncrUnawaited: {
+    transact: (tx, { key, n }) => void tx.incr(key, n),
+    model: (s, n) => [plus(s, n), undefined],
+  },
+  transactAddUnawaited: {
+    transact: (tx, { key, n }) => void tx.add(key, `${n}`),
+    model: (s, n) => [added(s, n), undefined],
+  },
+  transactTake: {
+    async transact(tx, { key }) {
+      const text = await tx.get(key);
+      tx.delete(key);
+      return parse(text);
+    },
+    model: (s) => [null, numberIn(s)],
+  },
+};
+
+interface Step {
+  readonly name: string;
+  readonly method: Method;
+  readonly n: number;
+  /** The place in the order. */
+  position: number;
+  outcome?: Outcome<unknown>;
+}
+
+export function callOrder(stage: Stage): Workload {
+  const methods = stage.someOf(Object.entries(METHODS), stage.random.pick([0.12, 0.25, 0.6]));
+  let keyCount = 0;
+
+  async function runBurst(app: Application, key: string): Promise<boolean> {
+    const { store, random } = app;
+    const before = await app.call(`getItem ${key}`, () => store.getItem(key));
+    if (before.status !== 'done') return true;
+    const { result: item } = before;
+    const startMs = app.nowMs;
+    const steps: Step[] = [];
+    const calls: Promise<unknown>[] = [];
+    const issue = ([name, method]: [string, Method]) => {
+      const step: Step = { name, method, n: 1 + random.below(20), position: stage.world.nextTimestamp() };
+      const args = { store, key, n: step.n, unique: item?.unique ?? '1' };
+      const work = async (transaction: TransactionContext) => {
+        const result = await method.transact?.(transaction, args);
+        step.position = stage.world.nextTimestamp();
+        return result;
+      };
+      steps.push(step);
+      const call = app.call(`${name} ${key} ${step.n}`, () => method.call?.(args) ?? store.transact(work));
+      calls.push(call.then((outcome) => (step.outcome = outcome)));
+    };
+    for (let left = 2 + random.below(6); left > 0; left--) {
+      issue(random.pick(methods));
+      // Only the next event loop iteration is sure to come after the promise of a transaction's function.
+      if (steps.at(-1)?.method.transact || random.chance(0.2)) await app.sleep(random.pick([0, 0, 0.3, 2]));
+    }
+    await Promise.all(calls);
+    issue(['getItem', METHODS['getItem'] as Method]);
+    await Promise.all(calls);
+    const initial = item && { number: Number(item.value), hasTtl: item.ttlSeconds !== null, version: 0 };
+    return checkBurst(app, initial, steps, app.isCalmSince(startMs));
+  }
+
+  return {
+    start(app) {
+      let key = `own:${keyCount++}`;
+      app.loop(600, async () => {
+        if (!(await runBurst(app, key))) key = `own:${keyCount++}`;
+      });
+    },
+  };
+}
+
+/** Returns false if the state of the key is unknown from now on. */
+function checkBurst(app: Application, initial: State, steps: readonly Step[], isCalm: boolean): boolean {
+  const effective = steps.filter(({ outcome }) => outcome?.status !== 'failed').sort((a, b) => a.position - b.position);
+  const isKnown = effective.every(({ outcome }) => outcome?.status === 'done');
+  const states = [initial];
+  for (const { method, n } of effective) states.push(method.model(states.at(-1) ?? null, n)[0]);
+  for (const [index, { name, method, n, outcome }] of effective.entries()) {
+    if (outcome?.status !== 'done') break;
+    // "The exception is a `get` that is resent after a failover or reconnect, which may see later writes."
+    const mayBeResent = method.isRead && !isCalm;
+    if (mayBeResent && !isKnown) continue;
+    const expected = states.slice(index, mayBeResent ? undefined : index + 1).map((state) => method.model(state, n)[1]);
+    app.check('order', expected.includes(outcome.result), () => {
+      const order = effective.map((step) => `${step.name} ${step.n}`).join(', ');
+      return `call ${index + 1} (${name}) of [${order}] on ${numberIn(initial)} returned ${outcome.result}, not ${expected[0]}`;
+    });
+  }
+  return isKnown;
+}

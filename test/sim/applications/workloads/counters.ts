@@ -1,0 +1,67 @@
+import type { Options } from 'express-rate-limit';
+import { rateLimitStore } from '../../../../src/adapters/rate-limit.ts';
+import { counter } from '../../../../src/coordination/main.ts';
+import type { Stage, Workload } from '../stage.ts';
+
+/** A signed counter and a rate limit, which all applications share. Each addition and each hit counts exactly once. */
+
+const KEY = 'balance';
+/** Outlasts the run. */
+const WINDOW_MS = 600_000;
+
+export function counters(stage: Stage): Workload {
+  /** As `incr`, a Redis import and version 0.1.0 leave a counter. */
+  const initial = stage.random.pick(['10', '-5', '7 writer:1']);
+  let lowest = BigInt(Number.parseInt(initial, 10));
+  let highest = lowest;
+  const seenHits = new Set<number>();
+  let hitsStarted = 0;
+
+  return {
+    setUp: ({ store }) => store.set(KEY, initial, { ttlSeconds: 600 }),
+    start(app) {
+      const { client, random } = app;
+      const reused = counter(client, KEY);
+      app.loop(400, async () => {
+        const by = BigInt(random.below(41) - 20);
+        const widen = (amount: bigint) => {
+          if (by < 0n) lowest += amount;
+          else highest += amount;
+        };
+        widen(by);
+        const { status } = await app.call(`add ${by}`, () =>
+          (random.chance(0.5) ? reused : counter(client, KEY)).add(by),
+        );
+        if (status === 'failed') widen(-by);
+        else if (status === 'done' && by < 0n) highest += by;
+        else if (status === 'done') lowest += by;
+      });
+
+      const limits = rateLimitStore(client);
+      limits.init?.({ windowMs: WINDOW_MS } as Options);
+      app.loop(400, async () => {
+        const hitsBefore = seenHits.size;
+        hitsStarted++;
+        const outcome = await app.call('increment', async () => limits.increment('visitor'));
+        if (outcome.status === 'failed') hitsStarted--;
+        if (outcome.status !== 'done') return;
+        const { totalHits, resetTime } = outcome.result;
+        const isExact = !seenHits.has(totalHits) && totalHits > hitsBefore && totalHits <= hitsStarted;
+        app.check('once', isExact, () => `got hit ${totalHits} of ${hitsStarted}, after ${hitsBefore} others`);
+        seenHits.add(totalHits);
+        const leftMs = Number(resetTime) - Date.now();
+        app.check('keeping', leftMs > WINDOW_MS / 2, () => `the window is said to end in ${leftMs} ms`);
+      });
+    },
+    async finish({ store }) {
+      const total = await counter(store, KEY).total();
+      stage.check(
+        'once',
+        lowest <= total && total <= highest,
+        () => `the total is ${total}, not ${lowest} to ${highest}`,
+      );
+      const item = await store.getItem(KEY);
+      stage.check('keeping', item?.ttlSeconds !== null, () => 'the counter has lost its TTL');
+    },
+  };
+}

@@ -1,0 +1,217 @@
+import { currentLeader, type Lock, lead, lock, tryLock } from '../../../../src/coordination/main.ts';
+import { type Application, OwnError, WRAPPER_DELAY_MS_MAX } from '../application.ts';
+import type { Stage, Workload } from '../stage.ts';
+
+/** Applications compete for locks with `lock`, `tryLock` and `lead`, while the operator sometimes removes one. */
+
+/** "Within about 200 ms after someone deletes, overwrites or flushes the key." */
+const NOTICE_MS = 200;
+/** "If the subscription's node is frozen or partitioned, the holder finds out within about 10 seconds." */
+const SILENT_SUBSCRIPTION_MS = 11_000;
+
+/** One call that may create the lock's item, from the call until its release has finished. */
+interface Claim {
+  readonly app: Application;
+  readonly startMs: number;
+  /** The largest token of the holders that had the lock before this call. */
+  readonly earlierToken: bigint;
+  /** When its item is sure to be gone. */
+  endMs: number;
+}
+
+interface Holder {
+  readonly claim: Claim;
+  readonly held: Pick<Lock, 'token' | 'signal'>;
+  readonly sinceMs: number;
+}
+
+class ContendedLock {
+  readonly key: string;
+  readonly ttlSeconds: number;
+  /** Whether a waiter may have left a ticket behind, which the manual allows if it gave up or died. */
+  hasAbandonedTickets = false;
+  readonly #stage: Stage;
+  readonly #slackMs: number;
+  readonly #claims: Claim[] = [];
+  readonly #holders = new Set<Holder>();
+  /** When the operator's removals may have taken effect. */
+  readonly #removals: { readonly fromMs: number; untilMs: number }[] = [];
+  /** When each holder got the lock. */
+  readonly #grantsMs: number[] = [];
+  #lastToken = 0n;
+
+  constructor(stage: Stage, key: string) {
+    this.#stage = stage;
+    this.key = key;
+    this.ttlSeconds = stage.random.pick([2, 10, 10]);
+    this.#slackMs = 6 * (stage.cluster.roundTripMs + WRAPPER_DELAY_MS_MAX);
+  }
+
+  async take(app: Application, method: 'lock' | 'tryLock', holdMs: number, signal?: AbortSignal): Promise<void> {
+    const { key, ttlSeconds } = this;
+    const claim = this.#claim(app);
+    const options = { ttlSeconds, signal };
+    const wasAborted = signal?.aborted;
+    const take = () => (method === 'lock' ? lock : tryLock)(app.client, key, options);
+    const outcome = await app.call(`${method} ${key}`, take, { key });
+    app.check('true errors', !wasAborted || outcome.status === 'failed', () => `${method} ignored its signal`);
+    if (outcome.status !== 'done') this.hasAbandonedTickets = true;
+    else if (outcome.result === null) this.#checkWasTaken(claim);
+    else {
+      const held = outcome.result;
+      if (method === 'lock') this.#checkWasFair(claim);
+      const value = this.#stage.peek(key);
+      await this.#keep(claim, held, holdMs);
+      await app.call(`release ${key}`, () => held.release(), { key });
+      if (app.isCalmSince(claim.startMs) && !this.#wasRemovedSince(claim.startMs))
+        app.check('cleanup', this.#stage.peek(key) !== value, () => `${key} still exists after release()`);
+    }
+    this.#end(claim);
+  }
+
+  async lead(app: Application, holdMs: number, signal?: AbortSignal): Promise<void> {
+    const { key, ttlSeconds } = this;
+    const claim = this.#claim(app);
+    const options = { ttlSeconds, signal, value: app.name };
+    const work = async (leadership: Holder['held']) => {
+      const sinceMs = app.nowMs;
+      const keeping = this.#keep(claim, leadership, holdMs, signal);
+      const named = await app.call(`currentLeader ${key}`, () => currentLeader(app.client, key), { key });
+      if (named.status === 'done' && app.isCalmSince(sinceMs) && !this.#wasRemovedSince(claim.startMs))
+        app.check('exclusion', named.result === app.name, () => `leads ${key}, but ${named.result} is named`);
+      await keeping;
+      if (app.random.chance(0.1)) throw new OwnError('the work failed');
+    };
+    const { status } = await app.call(`lead ${key}`, () => lead(app.client, key, options, work), { key });
+    if (status !== 'done' || signal?.aborted) this.hasAbandonedTickets = true;
+    this.#end(claim);
+  }
+
+  /** Deletes or overwrites the lock, and checks that its holders notice. */
+  async remove(operator: Application): Promise<void> {
+    const { store, random } = operator;
+    const holders = [...this.#holders];
+    const removal = { fromMs: operator.nowMs, untilMs: Number.POSITIVE_INFINITY };
+    const isOverwrite = random.chance(0.3);
+    const claim = isOverwrite ? this.#claim(operator) : null;
+    this.#removals.push(removal);
+    const remove = (): Promise<unknown> =>
+      isOverwrite ? store.set(this.key, 'taken', { ttlSeconds: 1 }) : store.delete(this.key);
+    if ((await operator.call(`remove ${this.key}`, remove)).status !== 'done') return;
+    removal.untilMs = operator.nowMs;
+    if (claim !== null) claim.endMs = operator.nowMs + 1000 + this.ttlSeconds * 1000;
+    await operator.sleep(NOTICE_MS + this.#slackMs);
+    for (const holder of holders) {
+      const { app } = holder.claim;
+      const wasSilent = app.disturbedMs(removal.fromMs - SILENT_SUBSCRIPTION_MS, ['degraded']) > 0;
+      const wasAffected = app.disturbedMs(removal.fromMs, undefined, this.key) > 0;
+      if (wasSilent || wasAffected || app.endedAtMs !== null) continue;
+      app.check('noticing', !this.#holders.has(holder), () => `has not noticed that ${this.key} was removed`);
+    }
+  }
+
+  #claim(app: Application): Claim {
+    const claim = { app, startMs: app.nowMs, earlierToken: this.#lastToken, endMs: Number.POSITIVE_INFINITY };
+    this.#claims.push(claim);
+    return claim;
+  }
+
+  /** After a fault, a write may still be in flight, or a release may have failed. */
+  #end(claim: Claim): void {
+    const { app, startMs } = claim;
+    claim.endMs = app.isCalmSince(startMs) ? app.nowMs + this.#slackMs : Number.POSITIVE_INFINITY;
+  }
+
+  /** Holds the lock for `holdMs`, or until its signal is aborted. */
+  async #keep(claim: Claim, held: Holder['held'], holdMs: number, stop?: AbortSignal): Promise<void> {
+    const { app } = claim;
+    const holder = { claim, held, sinceMs: app.nowMs };
+    const { signal, token } = held;
+    if (!signal.aborted) this.#checkExclusive(holder);
+    app.check('exclusion', token > claim.earlierToken, () => `got the token ${token} after ${claim.earlierToken}`);
+    if (token > this.#lastToken) this.#lastToken = token;
+    this.#grantsMs.push(app.nowMs);
+    if (signal.aborted) return;
+    this.#holders.add(holder);
+    const lost = new Promise((resolve) => signal.addEventListener('abort', resolve));
+    await Promise.race([lost, app.sleep(holdMs)]);
+    this.#holders.delete(holder);
+    if (app.endedAtMs === null && !stop?.aborted) this.#checkKept(holder);
+  }
+
+  #checkExclusive({ claim }: Holder): void {
+    for (const other of this.#holders) {
+      const { app, startMs } = other.claim;
+      // A frozen holder cannot act, and has had no chance to notice.
+      if (!app.process.alive || app.disturbedMs(app.nowMs, ['frozen']) > 0) continue;
+      const isExcused = this.#wasRemovedSince(Math.min(startMs, claim.startMs));
+      claim.app.check('exclusion', isExcused, () => `got ${this.key} while ${app.name} holds it`);
+    }
+  }
+
+  /** A lock is lost only if it was removed, or if renewing it was impossible for most of its TTL. */
+  #checkKept({ claim: { app, startMs }, held: { signal } }: Holder): void {
+    const ttlMs = this.ttlSeconds * 1000;
+    if (signal.aborted) this.#stage.count('locksLost');
+    const disturbedMs = app.disturbedMs(app.nowMs - ttlMs, undefined, this.key);
+    const isExcused = !signal.aborted || this.#wasRemovedSince(startMs) || disturbedMs > ttlMs / 2;
+    app.check('keeping', isExcused, () => `${signal.reason?.message}, after ${Math.round(disturbedMs)} ms of faults`);
+  }
+
+  #checkWasTaken(claim: Claim): void {
+    const { app, startMs } = claim;
+    if (!app.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
+    const wasTaken = this.#claims.some((other) => other !== claim && other.endMs >= startMs);
+    app.check('completion', wasTaken, () => `tryLock returned null, although ${this.key} was free`);
+  }
+
+  /** "Waiters are served in order: they queue within a client, and clients queue in the item `<key>.waiting`." */
+  #checkWasFair({ app, startMs }: Claim): void {
+    if (!this.#stage.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
+    const rivals = this.#claims.filter((other) => other.startMs <= startMs && other.endMs >= startMs);
+    const localCount = rivals.filter((other) => other.app === app).length;
+    // Each call of its client waits for one round of the clients, and `tryLock` can get in between any two holders.
+    const grantsMax = 2 * (localCount + 1) * this.#stage.applications.length;
+    const grants = this.#grantsMs.filter((ms) => ms > startMs).length;
+    app.check('no starvation', grants <= grantsMax, () => `${grants} others got ${this.key} while it waited`);
+  }
+
+  #wasRemovedSince(sinceMs: number): boolean {
+    return this.#removals.some(({ untilMs }) => untilMs >= sinceMs);
+  }
+}
+
+export function locks(stage: Stage): Workload {
+  const all = stage.someOf(['lock:a', 'lock:b']).map((key) => new ContendedLock(stage, key));
+  const methods = stage.someOf(['lock', 'lock', 'tryLock', 'lead'] as const);
+  const holdMsMax = stage.random.pick([30, 600, 6_000, 6_000]);
+  const abortShare = stage.random.pick([0, 0, 0.3]);
+  return {
+    async setUp(operator) {
+      if (stage.random.chance(0.5)) operator.loop(3_000, () => operator.random.pick(all).remove(operator));
+    },
+    start(app) {
+      const { random } = app;
+      for (let left = random.pick([1, 1, 2]); left > 0; left--) {
+        let stepsLeft = 12;
+        app.loop(random.pick([20, 1_000]), async () => {
+          if (stepsLeft-- <= 0) return app.sleep(1_000);
+          const [contended, method] = [random.pick(all), random.pick(methods)];
+          // Once the work is over, the remaining waiters pass the lock on quickly.
+          const holdMs = Math.min(random.between(0, holdMsMax), Math.max(0, stage.workUntilMs - app.nowMs) / 2);
+          const signal = app.maybeSignal(abortShare, 500);
+          return method === 'lead' ? contended.lead(app, holdMs, signal) : contended.take(app, method, holdMs, signal);
+        });
+      }
+    },
+    async finish(operator) {
+      await operator.sleep(1_100);
+      if (!stage.isCalmSince(0)) return;
+      const left = [...(await operator.store.list('lock:')).keys()];
+      for (const { key, hasAbandonedTickets } of all) {
+        const own = left.filter((each) => each === key || (each.startsWith(key) && !hasAbandonedTickets));
+        stage.check('cleanup', own.length === 0, () => `${own} is left after all locks were released`);
+      }
+    },
+  };
+}
