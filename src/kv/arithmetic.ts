@@ -20,7 +20,7 @@ const TWO_TO_32 = 0x1_0000_0000;
 /** Any number with at most this many digits is exact as a double, even after adding a 32-bit delta. */
 const SAFE_DOUBLE_DIGITS_MAX = 15;
 /** The number of decimal digits in the largest 64-bit integer. */
-const UINT64_DIGITS_MAX = 20;
+export const UINT64_DIGITS_MAX = 20;
 
 const SPACE = 0x20;
 const PLUS = 0x2b;

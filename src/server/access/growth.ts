@@ -1,9 +1,10 @@
+import { UINT64_DIGITS_MAX } from '../../kv/arithmetic.ts';
 import type { PrefixIndex } from '../../kv/items/prefix-index.ts';
 import { accountedBytesOf, type Store, storeGrowthBytes } from '../../kv/items/store.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { Op, opTraits } from '../../kv/operations/operations.ts';
+import { type AppliedOp, Op, opTraits } from '../../kv/operations/operations.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Quota } from './quotas.ts';
 
@@ -12,7 +13,8 @@ import type { Quota } from './quotas.ts';
  *
  * A conditional write counts as if it succeeded, because a pending write may yet make its condition true: otherwise,
  * `delete` followed by `add` could replace every small item with a large one. Changing a counter counts as no growth,
- * because it never exceeds 20 digits.
+ * because it never exceeds 20 digits. That includes the `cas … keepttl` of a number, with which a client increments a
+ * counter that it has read.
  */
 
 /** What a write adds to one quota. */
@@ -33,7 +35,7 @@ export function mayGrow(op: Op, request: Request): boolean {
 }
 
 /** @param request one for which `mayGrow` is true */
-export function requestGrowthBytes(op: Op, request: Request, item: StoredItem | undefined): number {
+export function requestGrowthBytes(op: Op, request: Request, input: Buffer, item: StoredItem | undefined): number {
   const { meta } = request;
   const keyLength = request.keyEnd - request.keyStart;
   if (op === Op.metaGet || op === Op.metaArithmetic) {
@@ -42,6 +44,7 @@ export function requestGrowthBytes(op: Op, request: Request, item: StoredItem | 
     return storeGrowthBytes(keyLength, item, value.length);
   }
   const valueLength = request.valueEnd - request.valueStart;
+  if (item !== undefined && isCounterChange(op, input, request.valueStart, valueLength)) return 0;
   const isConcat = op === Op.metaSet ? meta.mode === 'A' || meta.mode === 'P' : op === Op.append || op === Op.prepend;
   return isConcat && item !== undefined ? valueLength : storeGrowthBytes(keyLength, item, valueLength);
 }
@@ -58,7 +61,7 @@ export function transactionGrowth(encoded: Buffer, quotas: PrefixIndex<Quota>, s
     if (matches.length === 0) continue;
     const item = store.find(encoded, command.keyStart, command.valueStart);
     if (item !== undefined && requiresCas(command)) checkedItems.add(item.location);
-    const bytes = commandGrowthBytes(command, item);
+    const bytes = commandGrowthBytes(command, encoded, item);
     const isUncertain = bytes < 0 && item !== undefined && !checkedItems.has(item.location);
     for (const quota of matches) {
       const growth = growths.get(quota) ?? { quota, bytes: 0, uncertainFreedBytes: 0 };
@@ -75,7 +78,15 @@ function requiresCas(reader: CommandReader): boolean {
   return (op === Op.check || op === Op.cas || op === Op.casKeepTtl) && reader.cas() !== 0;
 }
 
-function commandGrowthBytes({ op, keyLength, valueLength }: CommandReader, item: StoredItem | undefined): number {
-  if (opTraits(op).storesValue) return storeGrowthBytes(keyLength, item, valueLength);
-  return op === Op.delete && item !== undefined ? -accountedBytesOf(item) : 0;
+function commandGrowthBytes(reader: CommandReader, encoded: Buffer, item: StoredItem | undefined): number {
+  const { op, keyLength, valueStart, valueLength, exptimeSeconds } = reader;
+  // `raftkv undo` deletes with a `cas` whose item has already expired.
+  if (op === Op.delete || (op === Op.cas && exptimeSeconds < 0)) return item === undefined ? 0 : -accountedBytesOf(item);
+  const bytes = opTraits(op).storesValue ? storeGrowthBytes(keyLength, item, valueLength) : 0;
+  return item !== undefined && isCounterChange(op, encoded, valueStart, valueLength) ? Math.min(bytes, 0) : bytes;
+}
+
+function isCounterChange(op: AppliedOp, bytes: Buffer, valueStart: number, valueLength: number): boolean {
+  if (op !== Op.casKeepTtl || valueLength > UINT64_DIGITS_MAX) return false;
+  return /^\d+$/.test(bytes.toString('latin1', valueStart, valueStart + valueLength));
 }

@@ -1,13 +1,14 @@
 import { META_BLOCK_BYTES } from '../../kv/operations/meta.ts';
-import { Op, WriteCommand } from '../../kv/operations/operations.ts';
+import { Op, type ResultCode, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import { PROBE_KEY } from '../../requests/probe-key.ts';
 import type { Request } from '../../requests/request.ts';
+import { failedConditionOf, pinFailedCondition } from './failed-condition.ts';
 import { type Growth, mayGrow, requestGrowthBytes, transactionGrowth } from './growth.ts';
-import type { Quota, QuotaRejection, Quotas, Writer } from './quotas.ts';
+import { Quota, type QuotaRejection, type Quotas, type Writer } from './quotas.ts';
 
 /** Null if the request may run. After `mustWait`, the connection is served again when the request can be retried. */
 export type QuotaVerdict = null | 'mustWait' | QuotaRejection | FailedSync;
@@ -17,6 +18,9 @@ export interface FailedSync {
   readonly kind: 'failed';
   readonly failure: Failure;
 }
+
+/** Like a verdict, but with the quota that the write does not fit instead of a rejection. */
+type Decision = null | 'mustWait' | Quota | FailedSync;
 
 interface QuotaClient extends Writer {
   readonly replica: Pick<Replica, 'view' | 'propose'>;
@@ -53,6 +57,8 @@ const NO_OP = new WriteCommand()
 export class QuotaCheck {
   /** Whether the last request has reserved anything. */
   hasReserved = false;
+  /** The result of the last request, if that is a single write that does not fit, and whose condition is false. */
+  failedCondition: ResultCode | null = null;
   readonly #client: QuotaClient;
   readonly #quotas: Quotas;
   readonly #onSynced: () => void;
@@ -81,8 +87,10 @@ export class QuotaCheck {
 
   admit(command: Command, request: Request, input: Buffer): QuotaVerdict {
     this.hasReserved = false;
+    this.failedCondition = null;
     const verdict = this.#check(command, request, input);
     if (verdict !== 'mustWait') this.#syncCount = 0;
+    if (verdict === 'conflict') return null;
     if (verdict === null && this.#sync !== 'none' && this.#mayFreeSpace(command, request)) this.#sync = 'none';
     return verdict;
   }
@@ -93,7 +101,7 @@ export class QuotaCheck {
     return commandSpecOf(command).kind === 'write' && !isBuffered && !session.isAfterGap(number);
   }
 
-  #check(command: Command, request: Request, input: Buffer): QuotaVerdict {
+  #check(command: Command, request: Request, input: Buffer): QuotaVerdict | 'conflict' {
     const { index } = this.#quotas;
     if (index === null) return null;
     const { replica, session, transaction } = this.#client;
@@ -101,18 +109,24 @@ export class QuotaCheck {
     if (session.isRetry(request.number)) return null;
     if (command === Command.commit || command === Command.transact) {
       const { encoded } = transaction.isOpen ? transaction.toRequest() : argumentOf(request, 'transaction');
-      return this.#decide(transactionGrowth(encoded, index, replica.view.store));
+      const verdict = this.#decide(transactionGrowth(encoded, index, replica.view.store));
+      if (!(verdict instanceof Quota)) return verdict;
+      return pinFailedCondition(encoded, replica.view) ? 'conflict' : this.#quotas.recordExceeded(verdict, this.#client);
     }
     const { op } = commandSpecOf(command);
     if (op === null || transaction.isOpen || !mayGrow(op, request)) return null;
     const key = request.decodedKey ?? input;
     const quotas = index.matching(key, request.keyStart, request.keyEnd);
     if (quotas.length === 0) return null;
-    const bytes = requestGrowthBytes(op, request, replica.view.store.find(key, request.keyStart, request.keyEnd));
-    return bytes <= 0 ? null : this.#decide(growthsOf(quotas, bytes));
+    const item = replica.view.store.find(key, request.keyStart, request.keyEnd);
+    const bytes = requestGrowthBytes(op, request, input, item);
+    const verdict = bytes <= 0 ? null : this.#decide(growthsOf(quotas, bytes));
+    if (!(verdict instanceof Quota)) return verdict;
+    this.failedCondition = failedConditionOf(op, request, key, replica.view);
+    return this.failedCondition === null ? this.#quotas.recordExceeded(verdict, this.#client) : 'conflict';
   }
 
-  #decide(growths: readonly Growth[]): QuotaVerdict {
+  #decide(growths: readonly Growth[]): Decision {
     const blocked = growths.find(isBlocked);
     if (blocked !== undefined) return this.#syncOrReject(blocked, growths);
     for (const growth of growths) {
@@ -125,11 +139,11 @@ export class QuotaCheck {
     return null;
   }
 
-  #syncOrReject(blocked: Growth, growths: readonly Growth[]): QuotaVerdict {
+  #syncOrReject(blocked: Growth, growths: readonly Growth[]): Decision {
     if (typeof this.#sync === 'object') return this.#sync;
     const hasWaitedEnough = this.#syncCount >= SYNCS_PER_WRITE_MAX && blocked.quota.isCounted;
     const isFinal = this.#sync === 'done' && (freeBytesAfter(blocked) < 0 || hasWaitedEnough);
-    if (isFinal) return this.#quotas.recordExceeded(blocked.quota, this.#client);
+    if (isFinal) return blocked.quota;
     this.#startSync(growths);
     return 'mustWait';
   }

@@ -1,6 +1,7 @@
 import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf, type HandlerName } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { failingProposer } from '../access/failed-condition.ts';
 import { metaGetMustWrite, proposeMetaRead } from '../requests/meta-proposals.ts';
 import { copyArguments, propose, proposeTransaction } from '../requests/proposals.ts';
 import { type ConnectionReplyStatus, clusterTagOf, type ReplyContext } from '../requests/protocol.ts';
@@ -161,10 +162,11 @@ function failAsWriteIfProposed(slot: Slot): 'reads' | 'writes' {
   return slot.execution === 'proposed' ? 'writes' : 'reads';
 }
 
-function startWrite(slot: Slot, { session }: ClientState, request: Request, input: Buffer): EarlyReply {
+function startWrite(slot: Slot, { session, quotaCheck }: ClientState, request: Request, input: Buffer): EarlyReply {
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
-  propose(slot, request, input, proposer);
+  const { failedCondition } = quotaCheck;
+  propose(slot, request, input, failedCondition === null ? proposer : failingProposer(proposer, failedCondition));
   // The retry of a numbered write gets the remembered result, which has no item, and its reply must be the same.
   if (request.number > 0) slot.found = null;
   return null;
