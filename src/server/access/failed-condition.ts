@@ -1,16 +1,17 @@
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { type AppliedOp, type Cas, Op, type ResultCode } from '../../kv/operations/operations.ts';
+import { type Cas, Op, type ResultCode } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Request } from '../../requests/request.ts';
-import type { Proposer } from '../requests/proposals.ts';
 
 /**
  * A write whose condition is false is a conflict, whatever its size, so a quota must not reject it. It cannot be
  * proposed as it is either: another connection's `delete` could make an `add` succeed. It therefore goes through the log
  * as a `cas` that matches no item, which keeps its place and its sequence number in a session.
  */
+
+type Proposer = Pick<Replica, 'propose'>;
 
 /** The cluster never generates this CAS value. */
 const NO_CAS = 0;
@@ -63,7 +64,7 @@ function liveItem({ store, timeMs }: Replica['view'], bytes: Buffer, start: numb
   return item !== undefined && item.expiresAtMs > timeMs ? item : undefined;
 }
 
-function failureOf(op: AppliedOp, cas: Cas, item: StoredItem | undefined): ResultCode | null {
+function failureOf(op: Op, cas: Cas, item: StoredItem | undefined): ResultCode | null {
   // A client can give an item any CAS value, with the meta flag `E`.
   if (item?.cas === NO_CAS) return null;
   if (op === Op.add) return item === undefined ? null : 'notStored';

@@ -4,7 +4,7 @@ import { accountedBytesOf, type Store, storeGrowthBytes } from '../../kv/items/s
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { type AppliedOp, Op, opTraits } from '../../kv/operations/operations.ts';
+import { Op, opTraits } from '../../kv/operations/operations.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Quota } from './quotas.ts';
 
@@ -81,12 +81,13 @@ function requiresCas(reader: CommandReader): boolean {
 function commandGrowthBytes(reader: CommandReader, encoded: Buffer, item: StoredItem | undefined): number {
   const { op, keyLength, valueStart, valueLength, exptimeSeconds } = reader;
   // `raftkv undo` deletes with a `cas` whose item has already expired.
-  if (op === Op.delete || (op === Op.cas && exptimeSeconds < 0)) return item === undefined ? 0 : -accountedBytesOf(item);
+  if (op === Op.delete || (op === Op.cas && exptimeSeconds < 0))
+    return item === undefined ? 0 : -accountedBytesOf(item);
   const bytes = opTraits(op).storesValue ? storeGrowthBytes(keyLength, item, valueLength) : 0;
   return item !== undefined && isCounterChange(op, encoded, valueStart, valueLength) ? Math.min(bytes, 0) : bytes;
 }
 
-function isCounterChange(op: AppliedOp, bytes: Buffer, valueStart: number, valueLength: number): boolean {
+function isCounterChange(op: Op, bytes: Buffer, valueStart: number, valueLength: number): boolean {
   if (op !== Op.casKeepTtl || valueLength > UINT64_DIGITS_MAX) return false;
   return /^\d+$/.test(bytes.toString('latin1', valueStart, valueStart + valueLength));
 }

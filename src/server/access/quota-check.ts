@@ -111,7 +111,9 @@ export class QuotaCheck {
       const { encoded } = transaction.isOpen ? transaction.toRequest() : argumentOf(request, 'transaction');
       const verdict = this.#decide(transactionGrowth(encoded, index, replica.view.store));
       if (!(verdict instanceof Quota)) return verdict;
-      return pinFailedCondition(encoded, replica.view) ? 'conflict' : this.#quotas.recordExceeded(verdict, this.#client);
+      return pinFailedCondition(encoded, replica.view)
+        ? 'conflict'
+        : this.#quotas.recordExceeded(verdict, this.#client);
     }
     const { op } = commandSpecOf(command);
     if (op === null || transaction.isOpen || !mayGrow(op, request)) return null;
