@@ -34,6 +34,8 @@ export interface ConnectOptions extends Omit<ClientOptions, 'password' | 'tls'> 
   readonly password?: string | (() => string | Promise<string>) | undefined;
   /** `ca`, plus `cert` and `key` if the nodes require them. A function is called for each new connection. */
   readonly tls?: ConnectionOptions | (() => ConnectionOptions | Promise<ConnectionOptions>) | undefined;
+  /** The cluster's name. If set, the client uses no node that reports another one. */
+  readonly cluster?: string | undefined;
   /** Whether the client may fail over to members that are not in `nodes`. Defaults to true. */
   readonly discovery?: boolean | undefined;
 }

@@ -22,7 +22,7 @@ const DEFAULT_TIMEOUT_MS = 15_000;
 const DEFAULT_NODE_TIMEOUT_MS = 3_000;
 
 type OptionRule = typeof TEXT_RULE;
-type UrlOptions = Omit<ConnectOptions, 'nodes'> & { readonly cluster?: string | undefined };
+type UrlOptions = Omit<ConnectOptions, 'nodes'>;
 
 const URL_OPTION_RULES: OptionRules<UrlOptions> = {
   keyPrefix: {
@@ -48,7 +48,7 @@ const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.
 
 /** @throws RaftkvError CONFIG_INVALID */
 export function resolveOptions(
-  options: ConnectOptions & UrlOptions,
+  options: ConnectOptions,
 ): Pick<ClientSettings, 'nodes' | 'clusterName' | 'discovery' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
   checkOptions(options, CLIENT_OPTION_RULES, 'CONFIG_INVALID');
   const { tls = null, discovery = true } = options;

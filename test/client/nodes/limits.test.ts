@@ -12,10 +12,11 @@ function clientAt(port: number, timeoutMs = 15_000) {
 }
 
 describe('an error that a limit caused has its usual code, and a reason', () => {
-  it('for a full store', async () => {
+  it('for a full store, also in a transaction', async () => {
     const client = clientAt((await serveStore({}, new FakeReplica({ storeBytesMax: 1_000 }))).port);
     const expected = { code: 'REQUEST_REFUSED', reason: 'STORE_FULL' };
     await expect(client.set('a', 'x'.repeat(2_000))).rejects.toMatchObject(expected);
+    await expect(client.transact(async (tx) => tx.set('a', 'x'.repeat(2_000)))).rejects.toMatchObject(expected);
   });
 
   it('for a full disk', async () => {
@@ -23,9 +24,9 @@ describe('an error that a limit caused has its usual code, and a reason', () => 
     await expect(client.set('a', 'x')).rejects.toMatchObject({ code: 'NOT_DONE', reason: 'DISK_FULL' });
   });
 
-  it('for a connection limit, in calls', async () => {
-    const { get, incr, timeOf } = createNetwork([Object.assign(new ScriptedNode(), { state: 'full' })]);
-    for (const start of [get, incr])
+  it('for a connection limit, in calls and subscriptions', async () => {
+    const { get, incr, streams, timeOf } = createNetwork([Object.assign(new ScriptedNode(), { state: 'full' })]);
+    for (const start of [get, incr, () => streams.follow('a')])
       await expect(timeOf(start())).rejects.toMatchObject({ code: 'NOT_DONE', reason: 'CONNECTIONS_FULL' });
   });
 
