@@ -1,9 +1,12 @@
 /**
  * Orders the transactions of one client that have conflicted, so that they do not invalidate each other's reads again.
  *
- * A turn waits for the earlier turns that share a key with it, unless both only read that key. Turns only save work:
- * every commit still validates its reads. So when a turn lasts too long, perhaps because its function waits for a
- * transaction that is queued after it, all turns that depend on it can safely start at once.
+ * A turn *claims* its keys, and starts after the earlier claims to any of them, unless both only read that key. But if
+ * it writes a key that is already claimed, it first waits in that key's queue, and claims nothing until it is at the
+ * front. A rush on one key therefore has one claim at a time, and delays its other keys by one transaction at most.
+ *
+ * Turns only save work: every commit still validates its reads. So when a turn lasts too long, perhaps because its
+ * function waits for a transaction that is queued after it, all turns that depend on it can safely start at once.
  */
 import type { Clock } from '../base/clock.ts';
 import { ConflictBackoff, type RetrySettings } from './backoff.ts';
@@ -26,20 +29,24 @@ export class Turn {
   #cancelTimer = () => {};
   #resolveEnding: (ending: Ending) => void = () => {};
 
-  constructor(predecessors: readonly Turn[], limitMs: number, settings: RetrySettings) {
-    this.backoff = predecessors[0]?.backoff ?? new ConflictBackoff(settings);
+  /** @param claim called once the turns `ahead` have finished. It returns the earlier claims. */
+  constructor(ahead: readonly Turn[], claim: (turn: Turn) => Turn[], limitMs: number, settings: RetrySettings) {
+    this.backoff = ahead[0]?.backoff ?? new ConflictBackoff(settings);
     this.#clock = settings.clock;
-    for (const turn of predecessors) turn.#hasSuccessor = true;
     const ending = new Promise<Ending>((resolve) => {
       this.#resolveEnding = resolve;
     });
-    const started = Promise.all(predecessors.map((turn) => turn.finished));
-    this.started = started;
-    this.finished = started.then((endings) => {
-      if (endings.includes('overran')) this.end('overran');
+    const awaitClaims = () => this.#await(this.#isOver ? [] : claim(this));
+    this.started = ahead.length === 0 ? awaitClaims() : this.#await(ahead).then(awaitClaims);
+    this.finished = this.started.then(() => {
       this.endAfter(limitMs, 'overran');
       return ending;
     });
+  }
+
+  async #await(turns: readonly Turn[]): Promise<void> {
+    for (const turn of turns) turn.#hasSuccessor = true;
+    if ((await Promise.all(turns.map((turn) => turn.finished))).includes('overran')) this.end('overran');
   }
 
   /** Whether others wait for this turn, and would still do so after `ms`. */
@@ -64,49 +71,68 @@ export class Turn {
   }
 }
 
-/** The last unfinished turn that writes a key, and the later ones that only read it. */
-interface Tail {
+/** The last unfinished claim that writes a key, and the later ones that only read it. */
+interface Claims {
   writer?: Turn | undefined;
   readonly readers: Set<Turn>;
 }
 
 export class KeyTurns {
   readonly #settings: RetrySettings;
-  readonly #tails = new Map<string, Tail>();
+  readonly #claims = new Map<string, Claims>();
+  readonly #lastInQueue = new Map<string, Turn>();
 
   constructor(settings: RetrySettings) {
     this.#settings = settings;
   }
 
-  /** Whether a commit would invalidate the reads of a transaction that has a turn or waits for one. */
+  /** Whether a commit would invalidate the reads of a transaction that has a turn or is next in line for one. */
   wouldOvertake(keys: ReadSet): boolean {
-    for (const [key, isWritten] of keys) if (isWritten && this.#tails.has(key)) return true;
-    return false;
+    return this.#contestedKeyOf(keys) !== undefined;
   }
 
-  /** Queues for all keys in one step, so turns cannot wait for each other in a cycle. */
   take(keys: ReadSet, limitMs: number): Turn {
-    const predecessors = [...keys].flatMap(([key, isWritten]) => {
-      const { writer, readers = [] } = this.#tails.get(key) ?? {};
-      return [...(writer ? [writer] : []), ...(isWritten ? readers : [])];
-    });
-    const turn = new Turn(predecessors, limitMs, this.#settings);
-    for (const [key, isWritten] of keys) {
-      const tail = this.#tails.get(key) ?? { readers: new Set() };
-      if (!isWritten) tail.readers.add(turn);
-      this.#tails.set(key, isWritten ? { writer: turn, readers: new Set() } : tail);
-    }
+    const key = this.#contestedKeyOf(keys);
+    const last = key === undefined ? undefined : this.#lastInQueue.get(key);
+    const ahead = last === undefined ? this.#conflictingClaims(key === undefined ? [] : [[key, true]]) : [last];
+    const turn = new Turn(ahead, (self) => this.#claim(self, keys), limitMs, this.#settings);
+    if (key !== undefined) this.#lastInQueue.set(key, turn);
     void turn.finished.then(() => this.#forget(turn, keys));
     return turn;
   }
 
+  #contestedKeyOf(keys: ReadSet): string | undefined {
+    for (const [key, isWritten] of keys)
+      if (isWritten && (this.#claims.has(key) || this.#lastInQueue.has(key))) return key;
+    return undefined;
+  }
+
+  #conflictingClaims(keys: Iterable<readonly [string, boolean]>): Turn[] {
+    return [...keys].flatMap(([key, isWritten]) => {
+      const { writer, readers = [] } = this.#claims.get(key) ?? {};
+      return [...(writer ? [writer] : []), ...(isWritten ? readers : [])];
+    });
+  }
+
+  /** Claims all keys in one step, so turns cannot wait for each other in a cycle. */
+  #claim(turn: Turn, keys: ReadSet): Turn[] {
+    const earlier = this.#conflictingClaims(keys);
+    for (const [key, isWritten] of keys) {
+      const claims = this.#claims.get(key) ?? { readers: new Set() };
+      if (!isWritten) claims.readers.add(turn);
+      this.#claims.set(key, isWritten ? { writer: turn, readers: new Set() } : claims);
+    }
+    return earlier;
+  }
+
   #forget(turn: Turn, keys: ReadSet): void {
     for (const key of keys.keys()) {
-      const tail = this.#tails.get(key);
-      if (tail === undefined) continue;
-      if (tail.writer === turn) tail.writer = undefined;
-      tail.readers.delete(turn);
-      if (tail.writer === undefined && tail.readers.size === 0) this.#tails.delete(key);
+      if (this.#lastInQueue.get(key) === turn) this.#lastInQueue.delete(key);
+      const claims = this.#claims.get(key);
+      if (claims === undefined) continue;
+      if (claims.writer === turn) claims.writer = undefined;
+      claims.readers.delete(turn);
+      if (claims.writer === undefined && claims.readers.size === 0) this.#claims.delete(key);
     }
   }
 }
