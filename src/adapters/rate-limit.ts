@@ -47,8 +47,10 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): S
     const cached = windows.get(key);
     const counted = track(client.incr(key, 1, windowTtl)).then(Number);
     if (cached === undefined || cached.resetMs - TTL_ROUNDING_MS <= Date.now()) {
-      const [hits, resetMs] = await Promise.all([counted, readResetTime(key)]);
-      return remember(key, { hits, resetMs });
+      const [hits, item] = await Promise.all([counted, client.getItem(key)]);
+      // A wrapper may have let the read overtake the increment.
+      const isCurrent = Number(item?.value) >= hits;
+      return remember(key, { hits, resetMs: isCurrent ? resetTimeOf(item) : await readResetTime(key) });
     }
     const hits = await counted;
     // If the count has not grown, another process may have reset the counter, which starts a new window.

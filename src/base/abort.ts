@@ -8,11 +8,24 @@ export function liftListenerLimit<Signal extends AbortSignal | undefined>(signal
   return signal;
 }
 
+/** The callers of `onAbort` share one event listener per signal, because adding another takes linear time. */
+const listenersBySignal = new WeakMap<EventTarget, Set<() => void>>();
+
+function callListeners(this: EventTarget): void {
+  for (const listener of listenersBySignal.get(this) ?? []) listener();
+}
+
 /** Calls `listener` when the signal is aborted, or at once if it already is. Returns a function that unsubscribes. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
-  else liftListenerLimit(signal)?.addEventListener('abort', listener);
-  return () => signal?.removeEventListener('abort', listener);
+  if (signal === undefined || signal.aborted) return () => {};
+  const listeners = listenersBySignal.get(signal) ?? new Set();
+  listenersBySignal.set(signal, listeners);
+  if (listeners.size === 0) signal.addEventListener('abort', callListeners);
+  listeners.add(listener);
+  return () => {
+    if (listeners.delete(listener) && listeners.size === 0) signal.removeEventListener('abort', callListeners);
+  };
 }
 
 /**
@@ -46,12 +59,18 @@ export function pause(ms: number, signal: AbortSignal | undefined, clock: Clock)
   });
 }
 
-/** Settles like `work`, or rejects with the signal's reason if that is aborted first. */
-export function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal | undefined): Promise<Result> {
-  if (signal === undefined) return work;
+/** Settles like `work`, or rejects with the reason of a signal that is aborted first. */
+export function unlessAborted<Result>(work: Promise<Result>, ...signals: (AbortSignal | undefined)[]): Promise<Result> {
   return new Promise((resolve, reject) => {
-    const unsubscribe = onAbort(signal, () => reject(signal.reason));
-    work.then(resolve, reject).finally(unsubscribe);
+    const settle =
+      <Value>(outcome: (value: Value) => void) =>
+      (value: Value) => {
+        outcome(value);
+        for (const unsubscribe of subscriptions) unsubscribe();
+      };
+    const subscriptions: (() => void)[] = [];
+    for (const signal of signals) subscriptions.push(onAbort(signal, () => settle(reject)(signal?.reason)));
+    work.then(settle(resolve), settle(reject));
   });
 }
 

@@ -14,12 +14,13 @@ import {
 } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
 import { buildWrite, parseJson, storeCommand, type Write } from './items.ts';
+import type { KeyUse, Reservation } from './nodes/failover.ts';
 import { addToCounter, commitWithSums, type Sum } from './sums.ts';
 
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
   readError: unknown;
-  readonly #commands: Commands;
+  #commands: Commands;
   readonly #clock: Clock;
   readonly #readPromises = new Map<string, Promise<Item | null>>();
   /** The results of the completed reads; null for a missing item. */
@@ -30,6 +31,8 @@ export class TransactionAttempt {
   readonly #sums = new Map<string, Sum>();
   /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
   readonly #lastOperationByKey = new Map<string, Promise<unknown>>();
+  /** The operations that have not succeeded yet. */
+  #unfinishedCount = 0;
   #hasEnded = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
@@ -59,19 +62,37 @@ export class TransactionAttempt {
     else this.#bufferedWrites.set(key, createWrite());
   }
 
-  /** Rejects further writes. */
-  end(): void {
-    this.#hasEnded = true;
-  }
-
   /** The keys that were read, each with whether it is also written. */
   get readSet(): ReadonlyMap<string, boolean> {
     return new Map([...this.#readResults.keys()].map((key) => [key, this.#bufferedWrites.has(key)]));
   }
 
-  /** Waits for operations that the application did not await. Rejects if an `add` or `incr` failed. */
-  async awaitPendingOperations(): Promise<void> {
+  /** Rejects further writes. */
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  /**
+   * Reserves the keys if the commit cannot be a single request that is sent now: it may have to create a counter, or
+   * wait for an operation that the application did not await.
+   */
+  reserveIfNeeded(): Reservation | undefined {
+    if (this.#sums.size === 0 && this.#unfinishedCount === 0) return undefined;
+    const uses = new Map<string, KeyUse>();
+    for (const key of this.#readResults.keys()) uses.set(key, 'read');
+    for (const [key, { delta }] of this.#sums) uses.set(key, delta < 0n ? 'decrease' : 'increase');
+    for (const key of [...this.#bufferedWrites.keys(), ...this.#lastOperationByKey.keys()]) uses.set(key, 'write');
+    return this.#commands.reserve(uses);
+  }
+
+  /** Waits until the commit may be sent. Rejects if an `add` or `incr` failed. */
+  async awaitReservation({ ready }: Reservation): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
+    await ready.catch((error: unknown) => {
+      this.readError = error;
+      throw error;
+    });
+    this.#commands = this.#commands.forReservedKeys();
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
@@ -94,7 +115,7 @@ export class TransactionAttempt {
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
     if (write) return this.#commands.store(key, write, item?.unique ?? null);
-    return item === null || this.#commands.delete(key, item.unique);
+    return item === null ? (await this.#commands.getItem(key)) === null : this.#commands.delete(key, item.unique);
   }
 
   /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */
@@ -114,11 +135,6 @@ export class TransactionAttempt {
   async #getItem(key: string): Promise<Item | null> {
     this.#convertSumToIncr(key);
     if (this.#lastOperationByKey.has(key)) await this.#lastOperationByKey.get(key);
-    return this.#getCurrent(key);
-  }
-
-  /** Returns the item as of the buffered writes. */
-  async #getCurrent(key: string): Promise<Item | null> {
     const write = this.#bufferedWrites.get(key);
     if (write === undefined) return this.#getStored(key);
     if (write === null) return null;
@@ -165,7 +181,8 @@ export class TransactionAttempt {
     this.#checkWritable(key);
     const write = buildWrite(Buffer.from(toBytes(value)), options);
     return this.#enqueue(key, async () => {
-      if ((await this.#getCurrent(key)) !== null) return false;
+      const buffered = this.#bufferedWrites.get(key);
+      if ((buffered === undefined ? await this.#getStored(key) : buffered) !== null) return false;
       this.#bufferedWrites.set(key, write);
       return true;
     });
@@ -214,8 +231,12 @@ export class TransactionAttempt {
     this.#convertSumToIncr(key);
     const result = this.#lastOperationByKey.get(key)?.then(operation) ?? operation();
     this.#lastOperationByKey.set(key, result);
-    // `awaitPendingOperations` reports the error if the application does not await the result.
-    result.catch(() => {});
+    this.#unfinishedCount++;
+    // `awaitReservation` reports the error if the application does not await the result.
+    result.then(
+      () => this.#unfinishedCount--,
+      () => {},
+    );
     return result;
   }
 

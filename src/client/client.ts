@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import type { ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
-import { toJson } from './arguments.ts';
+import { checkKey, toJson } from './arguments.ts';
 import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
@@ -47,18 +47,29 @@ export function assembleClient(
   const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), listSender.close()]));
   const commands = new Commands(sender, keyPrefix, lifecycle.closed, clock);
   const run = createCallRunner(lifecycle, keyPrefix);
+  const transactions = new Transactions(commands, settings, lifecycle.closed);
   const streams = new Streams(pool, keyPrefix, lifecycle.closing);
   const client: RaftkvClient = {
     keyPrefix,
     closeSignal: lifecycle.closing,
     ...eventMethods,
     ...itemMethods(run, commands),
-    ...transactionMethods(run, new Transactions(commands, settings, lifecycle.closed)),
+    ...transactionMethods(run, transactions),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),
     ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
+  const reserved = commands.forReservedKeys();
+  const reservedMethods = {
+    ...itemMethods(run, reserved),
+    ...transactionMethods(run, new Transactions(reserved, settings, lifecycle.closed)),
+  };
   markOriginal(client, {
+    async countInOrder(key, add) {
+      checkKey(key, keyPrefix);
+      const { ready, release } = commands.reserve([[key, 'count']]);
+      return ready.then(() => add(reservedMethods)).finally(release);
+    },
     createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
@@ -68,8 +79,6 @@ export function assembleClient(
 
 function itemMethods(run: RunCall, commands: Commands) {
   return {
-    get: (key) => run('get', key, () => commands.get(key)),
-    getJson: (key) => run('getJson', key, () => commands.getJson(key)),
     getItem: (key) => run('getItem', key, () => commands.getItem(key)),
     getMany: (keys) => run('getMany', undefined, () => commands.getMany(keys)),
     set: (key, value, options) => run('set', key, () => commands.set(key, value, options)),
@@ -91,6 +100,8 @@ function base64Methods(run: RunCall, commands: Commands): Base64Items {
 
 function transactionMethods(run: RunCall, transactions: Transactions) {
   return {
+    get: (key) => run('get', key, () => transactions.get(key)),
+    getJson: (key) => run('getJson', key, async () => parseJson(key, await transactions.get(key))),
     transact: (work, options) => run('transact', undefined, () => transactions.transact(work, options)),
     update: (key, change, options) => run('update', key, () => transactions.update(key, change, options)),
     updateJson: (key, change, options) => run('updateJson', key, () => transactions.updateJson(key, change, options)),

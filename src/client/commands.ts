@@ -23,15 +23,14 @@ import {
   buildWrite,
   itemFromMetaFlags,
   joinWithCrlf,
-  parseJson,
   parseMetaFlags,
   storeCommand,
   ttlToExptime,
   type Write,
 } from './items.ts';
 import { decodeListedKey, toBase64 } from './listing.ts';
-import type { RequestEffect, Sender } from './nodes/failover.ts';
-import { ClientClosed } from './nodes/outcomes.ts';
+import type { GracefulSender, KeyUse, RequestEffect, Reservation } from './nodes/failover.ts';
+import { ClientClosed, refusedError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import type { NewItem } from './wrappers.ts';
 
@@ -47,6 +46,8 @@ export interface Command {
 type CommitOutcome =
   | { readonly isCommitted: true; readonly unique: string }
   | { readonly isCommitted: false; readonly failedIndex: number };
+
+type Sender = Pick<GracefulSender, 'send' | 'reserve'>;
 
 /** Keeps the command line of a `get` below 128 KiB. */
 const KEYS_PER_GET_MAX = 500;
@@ -74,6 +75,20 @@ export class Commands {
     this.#clock = clock;
   }
 
+  /** Keeps a call's place on its keys until it is released. Meanwhile, the call uses `forReservedKeys()`. */
+  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>): Reservation {
+    return this.#sender.reserve(new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use])));
+  }
+
+  /** Returns commands that wait for no earlier call, and so not for the caller's own reservation either. */
+  forReservedKeys(): Commands {
+    const sender: Sender = {
+      send: (_keys, ...request) => this.#sender.send([], ...request),
+      reserve: () => this.#sender.reserve(new Map()),
+    };
+    return new Commands(sender, this.#keyPrefix, this.#closedSignal, this.#clock);
+  }
+
   /** Validates the key of a write or transaction, and returns it with the key prefix. */
   toPrefixedKey(key: string): string {
     return checkKey(key, this.#keyPrefix);
@@ -84,10 +99,6 @@ export class Commands {
     if (needsBase64(key)) return (await this.getItem(key))?.value.toString() ?? null;
     const { values } = await this.#send('read', [stored], `get ${stored}`);
     return values.get(stored)?.toString() ?? null;
-  }
-
-  async getJson<Type>(key: string): Promise<Type | null> {
-    return parseJson(key, await this.get(key));
   }
 
   getItem(key: string): Promise<Item | null> {
@@ -255,10 +266,7 @@ function commitRejectedError(command: Command | undefined, reason: string): Raft
       'Upgrade all nodes to 0.3.0 or later, then run `raftkv upgrade finish`.',
     );
   }
-  return new RaftkvError(
-    'REQUEST_REFUSED',
-    `nothing was changed, because of ${previewValue(command?.key)}: "${reason}"`,
-  );
+  return refusedError(reason, `nothing was changed, because of ${previewValue(command?.key)}: "${reason}"`);
 }
 
 function unexpectedReplyError(line: string): RaftkvError {

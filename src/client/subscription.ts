@@ -4,7 +4,7 @@
  * connected, and `mirror.ts` holds the items.
  */
 
-import { liftListenerLimit } from '../base/abort.ts';
+import { onAbort } from '../base/abort.ts';
 import type { RaftkvError } from '../base/errors.ts';
 import type { Subscription } from './api.ts';
 import { itemFromMetaFlags } from './items.ts';
@@ -79,7 +79,7 @@ class SubscriptionState {
   /** Only the first `EN` after the node's `MN` completes a sync. An earlier one may miss writes. */
   #syncState: 'idle' | 'requested' | 'acknowledged' = 'idle';
   #termination: { readonly reason: unknown; readonly status: 'ended' | 'denied' } | null = null;
-  readonly #onAbort = () => this.#terminate(this.#options.signal?.reason);
+  readonly #stopListening: () => void;
 
   constructor(streams: SharedStreams, request: string, options: SubscribeOptions, loaded: Deferred) {
     this.#streams = streams;
@@ -102,7 +102,7 @@ class SubscriptionState {
       },
     };
     this.#initialLoad = this.#createWaiter(loaded, (error) => this.#terminate(error));
-    liftListenerLimit(options.signal)?.addEventListener('abort', this.#onAbort);
+    this.#stopListening = onAbort(options.signal, () => this.#terminate(options.signal?.reason));
     streams.add(this.#stream);
   }
 
@@ -131,7 +131,10 @@ class SubscriptionState {
     const { clock, timeoutMs } = this.#streams.pool.settings;
     const timer = new IdleTimer(clock, timeoutMs, () =>
       onTimeout(
-        notDoneError(`no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`),
+        notDoneError(
+          `no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`,
+          this.lastError?.reason,
+        ),
       ),
     );
     timer.restart();
@@ -197,7 +200,7 @@ class SubscriptionState {
 
   #terminate(reason: unknown, status: 'ended' | 'denied' = 'ended'): void {
     this.#termination = { reason, status };
-    this.#options.signal?.removeEventListener('abort', this.#onAbort);
+    this.#stopListening();
     this.#streams.remove(this.#stream);
     this.mirror.end();
     this.#rejectSyncs(reason);

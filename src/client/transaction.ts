@@ -6,7 +6,7 @@
  */
 
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
-import type { TransactionOptions, UpdateOptions } from './api.ts';
+import type { TransactionContext, TransactionOptions, UpdateOptions } from './api.ts';
 import {
   checkFunction,
   checkOptions,
@@ -22,9 +22,10 @@ import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
+import type { Reservation } from './nodes/failover.ts';
 import { type Change, UpdateQueue } from './update-queue.ts';
 
-type AttemptCallback<Result> = (attempt: TransactionAttempt) => Promise<Result>;
+type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
 
 /** A turn may last this long plus twice its transaction's previous run. Covers a slow commit. */
 const TURN_SLACK_MS = 500;
@@ -48,13 +49,10 @@ export class Transactions {
     this.#turns = new KeyTurns(settings);
   }
 
-  transact<Result>(
-    work: (transaction: TransactionAttempt['transaction']) => Promise<Result>,
-    options: TransactionOptions = {},
-  ): Promise<Result> {
+  transact<Result>(work: Work<Result>, options: TransactionOptions = {}): Promise<Result> {
     checkFunction('work', work);
     checkOptions(options, TRANSACT_OPTION_RULES);
-    return this.#retryOnConflict(async (attempt) => work(attempt.transaction), options.signal);
+    return this.#retryOnConflict(work, options.signal);
   }
 
   update<Text extends string | null>(
@@ -83,6 +81,12 @@ export class Transactions {
     });
   }
 
+  /** A `get` that directly follows an update joins its batch. Otherwise, alternating calls would each need a write. */
+  get(key: string): Promise<string | null> {
+    const queue = this.#updateQueues.get(key);
+    return queue?.isLastOnKey ? queue.add((text) => ({ result: text }), {}) : this.#commands.get(key);
+  }
+
   #enqueueUpdate<Result>(key: string, options: UpdateOptions, change: Change<Result>): Promise<Result> {
     // The read accepts more keys than the write.
     this.#commands.toPrefixedKey(key);
@@ -93,19 +97,18 @@ export class Transactions {
     return queue.add(change, options);
   }
 
-  async #retryOnConflict<Result>(work: AttemptCallback<Result>, signal: AbortSignal | undefined): Promise<Result> {
+  async #retryOnConflict<Result>(work: Work<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
-    // Without this, a steady stream of new transactions could starve those that wait.
-    const mustYield = (attempt: TransactionAttempt) => turn === undefined && this.#turns.wouldOvertake(attempt.readSet);
     try {
       for (;;) {
         signal?.throwIfAborted();
+        this.#closedSignal.throwIfAborted();
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
         const attempt = new TransactionAttempt(this.#commands, clock);
-        const outcome = await runAttempt(attempt, work, signal, mustYield);
+        const outcome = await this.#runAttempt(attempt, work, signal, turn !== undefined);
         if (outcome !== 'conflict') {
           turn?.endAfter(turn.backoff.recordCommit());
           return outcome.result;
@@ -129,6 +132,38 @@ export class Transactions {
     }
   }
 
+  async #runAttempt<Result>(
+    attempt: TransactionAttempt,
+    work: Work<Result>,
+    signal: AbortSignal | undefined,
+    hasTurn: boolean,
+  ): Promise<{ readonly result: Result } | 'conflict'> {
+    let result: Result;
+    let reservation: Reservation | undefined;
+    try {
+      result = await unlessAborted(Promise.resolve(work(attempt.transaction)), signal, this.#closedSignal);
+      attempt.end();
+      reservation = attempt.reserveIfNeeded();
+      if (reservation !== undefined) await unlessAborted(attempt.awaitReservation(reservation), signal);
+      signal?.throwIfAborted();
+    } catch (error) {
+      attempt.end();
+      reservation?.release();
+      if (error === attempt.readError || error === this.#closedSignal.reason) throw error;
+      markApplicationError(error);
+      // The function may have failed only because its reads were inconsistent. In that case it runs again.
+      if (signal?.aborted || (await attempt.validateReads().catch(() => true))) throw error;
+      return 'conflict';
+    }
+    try {
+      // Without this, a steady stream of new transactions could starve those that wait.
+      if (!hasTurn && this.#turns.wouldOvertake(attempt.readSet)) return 'conflict';
+      return (await attempt.commit()) ? { result } : 'conflict';
+    } finally {
+      reservation?.release();
+    }
+  }
+
   async #waitForTurn(turn: Turn, deadlineMs: number, signal: AbortSignal | undefined): Promise<void> {
     const started = new AbortController();
     void turn.started.then(() => started.abort('started'));
@@ -139,27 +174,4 @@ export class Transactions {
   #pause(ms: number, ...signals: (AbortSignal | undefined)[]): Promise<void> {
     return withAnySignal([...signals, this.#closedSignal], (aborted) => pause(ms, aborted, this.#settings.clock));
   }
-}
-
-async function runAttempt<Result>(
-  attempt: TransactionAttempt,
-  work: AttemptCallback<Result>,
-  signal: AbortSignal | undefined,
-  mustYield: (attempt: TransactionAttempt) => boolean,
-): Promise<{ readonly result: Result } | 'conflict'> {
-  let result: Result;
-  try {
-    result = await unlessAborted(work(attempt), signal);
-    attempt.end();
-    await unlessAborted(attempt.awaitPendingOperations(), signal);
-    signal?.throwIfAborted();
-  } catch (error) {
-    attempt.end();
-    if (error === attempt.readError) throw error;
-    markApplicationError(error);
-    // The function may have failed only because its reads were inconsistent. In that case it runs again.
-    if (signal?.aborted || (await attempt.validateReads().catch(() => true))) throw error;
-    return 'conflict';
-  }
-  return !mustYield(attempt) && (await attempt.commit()) ? { result } : 'conflict';
 }

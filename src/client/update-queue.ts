@@ -1,6 +1,7 @@
 /**
  * The pending `update` calls of one key. They run in batches that share one read and one conditional write, with the
- * same outcomes as if they had run one by one.
+ * same outcomes as if they had run one by one. Consecutive calls share a reservation of the key, and any other call for
+ * the key ends it, and so the batch.
  */
 import { AsyncResource } from 'node:async_hooks';
 import { pause } from '../base/abort.ts';
@@ -11,15 +12,25 @@ import { ConflictBackoff, conflictTimeoutError, type RetrySettings } from './bac
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import type { Write } from './items.ts';
+import type { Reservation } from './nodes/failover.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 
-/** Returns the caller's result, and the value to store. Null stands for no item. */
-export type Change<Result> = (text: string | null) => { readonly result: Result; readonly value: Uint8Array | null };
+/** Returns the caller's result, and the value to store, unless the call only reads. Null stands for no item. */
+export type Change<Result> = (text: string | null) => {
+  readonly result: Result;
+  readonly value?: Uint8Array | null | undefined;
+};
+
+interface SharedReservation {
+  readonly reservation: Reservation;
+  callCount: number;
+}
 
 interface Call {
   /** Runs the application's function. The result is a function that resolves the call. */
   readonly change: Change<() => void>;
   readonly options: UpdateOptions;
+  readonly shared: SharedReservation;
   readonly reject: (error: unknown) => void;
   cancelTimeout?: () => void;
   hasTimedOut: boolean;
@@ -31,7 +42,8 @@ interface Call {
 /** What a call's function did. It holds only if the write of its batch succeeds. */
 interface Outcome {
   readonly call: Call;
-  readonly hasThrown: boolean;
+  /** False for a read, and for a function that threw. */
+  readonly hasWritten: boolean;
   readonly settle: () => void;
 }
 
@@ -48,6 +60,7 @@ const ALWAYS_VALID_TTL_SECONDS = 366 * 24 * 3600;
 export class UpdateQueue {
   readonly #key: string;
   readonly #commands: Commands;
+  readonly #reservedCommands: Commands;
   readonly #settings: RetrySettings;
   readonly #closedSignal: AbortSignal;
   readonly #onIdle: () => void;
@@ -55,17 +68,28 @@ export class UpdateQueue {
   readonly #calls = new Set<Call>();
   /** The calls in flight, which cannot time out because their write may succeed. */
   #batch: readonly Call[] = [];
+  #lastShared: SharedReservation | undefined;
   #isDraining = false;
 
   constructor(key: string, commands: Commands, settings: RetrySettings, closed: AbortSignal, onIdle: () => void) {
     this.#key = key;
     this.#commands = commands;
+    this.#reservedCommands = commands.forReservedKeys();
     this.#settings = settings;
     this.#closedSignal = closed;
     this.#onIdle = onIdle;
   }
 
+  /** Whether the last call for the key is in this queue. */
+  get isLastOnKey(): boolean {
+    return this.#lastShared?.reservation.isLast() === true;
+  }
+
   add<Result>(change: Change<Result>, options: UpdateOptions): Promise<Result> {
+    if (this.#lastShared === undefined || !this.isLastOnKey)
+      this.#lastShared = { reservation: this.#commands.reserve([[this.#key, 'write']]), callCount: 0 };
+    const shared = this.#lastShared;
+    shared.callCount++;
     const callerContext = new AsyncResource('raftkv.update');
     return new Promise((resolve, reject) => {
       const call: Call = {
@@ -74,6 +98,7 @@ export class UpdateQueue {
           return { result: () => resolve(result), value };
         },
         options,
+        shared,
         reject,
         hasTimedOut: false,
         hasConflicted: false,
@@ -92,8 +117,12 @@ export class UpdateQueue {
     while (this.#calls.size > 0) {
       // A batch is chosen before its read is sent. Otherwise a call could see a value from before it was made.
       this.#batch = this.#nextBatch();
-      const startMs = clock.monotonicMs();
-      const outcome = await this.#runBatch().catch((error) => {
+      let startMs = clock.monotonicMs();
+      const run = () => {
+        startMs = clock.monotonicMs();
+        return this.#runBatch();
+      };
+      const outcome = await this.#batch[0]?.shared.reservation.ready.then(run).catch((error) => {
         for (const call of this.#batch) this.#reject(call, error);
       });
       for (const call of this.#batch) if (call.hasTimedOut) this.#rejectAsTimedOut(call);
@@ -109,6 +138,7 @@ export class UpdateQueue {
   #nextBatch(): Call[] {
     const batch: Call[] = [];
     for (const call of this.#calls) {
+      if (call.shared !== (batch[0] ?? call).shared) break;
       batch.push(call);
       if (call.mustRunAlone || batch.length === BATCH_CALLS_MAX) break;
     }
@@ -117,7 +147,7 @@ export class UpdateQueue {
 
   /** Calls that this does not settle stay at the front of the queue. Rejects if the read fails. */
   async #runBatch(): Promise<'conflict' | 'done'> {
-    const item = await this.#commands.getItem(this.#key);
+    const item = await this.#reservedCommands.getItem(this.#key);
     const { outcomes, write } = applyChanges(this.#batch, item);
     try {
       if (!(await this.#commit(item, write))) {
@@ -135,8 +165,8 @@ export class UpdateQueue {
   }
 
   async #commit(item: Item | null, write: PendingWrite): Promise<boolean> {
-    if (write) return this.#commands.store(this.#key, write, item?.unique ?? null);
-    return write === undefined || item === null || this.#commands.delete(this.#key, item.unique);
+    if (write) return this.#reservedCommands.store(this.#key, write, item?.unique ?? null);
+    return write === undefined || item === null || this.#reservedCommands.delete(this.#key, item.unique);
   }
 
   #onConflict(call: Call): void {
@@ -147,10 +177,10 @@ export class UpdateQueue {
   #onWriteFailed(outcomes: readonly Outcome[], error: unknown): void {
     const isRefusal =
       error instanceof RaftkvError && ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'].includes(error.code);
-    for (const { call, hasThrown } of outcomes) {
+    for (const { call, hasWritten } of outcomes) {
       if (isRefusal && outcomes.length > 1) call.mustRunAlone = true;
-      // A function that threw runs again: it wrote nothing, and may have seen a value that was never stored.
-      else if (!hasThrown) this.#reject(call, error);
+      // A call that wrote nothing runs again, because it may have seen a value that was never stored.
+      else if (hasWritten) this.#reject(call, error);
     }
   }
 
@@ -177,7 +207,7 @@ export class UpdateQueue {
 
   #remove(call: Call): void {
     call.cancelTimeout?.();
-    this.#calls.delete(call);
+    if (this.#calls.delete(call) && --call.shared.callCount === 0) call.shared.reservation.release();
   }
 }
 
@@ -190,12 +220,12 @@ function applyChanges(calls: readonly Call[], item: Item | null): { outcomes: Ou
       const current = write === undefined ? item : write;
       const { result, value } = call.change(current && Buffer.from(current.value).toString());
       const next = value && buildNextWrite(item, write, value, call.options);
-      if (write && !canSupersede(next, write)) break;
-      write = next;
-      outcomes.push({ call, hasThrown: false, settle: result });
+      if (write && next !== undefined && !canSupersede(next, write)) break;
+      if (next !== undefined) write = next;
+      outcomes.push({ call, hasWritten: next !== undefined, settle: result });
     } catch (error) {
       markApplicationError(error);
-      outcomes.push({ call, hasThrown: true, settle: () => call.reject(error) });
+      outcomes.push({ call, hasWritten: false, settle: () => call.reject(error) });
     }
   }
   return { outcomes, write };

@@ -3,7 +3,8 @@
  * wrapper around one.
  *
  * Testing for a method is not enough. `{ ...client, list }` has a `keys` that bypasses its `list`, and a wrapper's
- * `touch` may drop the third argument. A wrapper is therefore called only through the methods of `Client`.
+ * `touch` may drop the third argument. A wrapper is therefore called only through the methods of `Client`. It may
+ * also delay any call, so a call that depends on another is made only after that has returned.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, Copy, Item, RaftkvClient } from './api.ts';
@@ -11,7 +12,8 @@ import { isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
-const INTERNALS = Symbol.for('raftkv.ClientInternals');
+/** The number changes with the interface, because an application may mix versions of the package. */
+const INTERNALS = Symbol.for('raftkv.ClientInternals.2');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 
 /** The item of a lock or hold. */
@@ -23,12 +25,16 @@ export interface NewItem {
   readonly unlessExists?: string | undefined;
 }
 
-/** What locks and holds need beyond the public methods. */
+export type CountingClient = Pick<Client, 'get' | 'incr' | 'update'>;
+
+/** What locks, holds and counters need beyond the public methods. */
 interface ClientInternals {
   /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
   createItem(key: string, item: NewItem): Promise<string | null>;
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
+  /** Runs an addition that needs several requests in its place among the calls for `key`, beside other additions. */
+  countInOrder(key: string, add: (client: CountingClient) => Promise<bigint>): Promise<bigint>;
   emitError(error: RaftkvError): void;
 }
 
@@ -98,12 +104,7 @@ export async function createItem(client: Client, key: string, item: NewItem): Pr
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
     if (unique !== undefined) return unique;
     if (item.unlessExists !== undefined) return null;
-    const [result, read] = await Promise.all([
-      client[command](key, value.toString(), { ttlSeconds }),
-      readUniqueOf(client, key, value).catch(() => undefined),
-    ]);
-    if (result === false) return null;
-    if (read !== undefined) return read;
+    if ((await client[command](key, value.toString(), { ttlSeconds })) === false) return null;
   } catch (error) {
     // If such an `add` takes effect only after the read below, its item has no holder until it expires.
     if (!(command === 'add' && error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN')) throw error;
@@ -147,9 +148,6 @@ export async function renewItem(
     const isTouched = await client.touch(key, ttlSeconds, item.unique).catch(ignoreTransactionsUnsupported);
     if (isTouched !== undefined) return isTouched ? item.unique : null;
   }
-  const [isStored, current] = await Promise.all([
-    client.cas(key, item.value, item.unique, { flags: item.flags, ...(ttlSeconds !== undefined && { ttlSeconds }) }),
-    client.getItem(key),
-  ]);
-  return isStored && current?.value.equals(item.value) ? current.unique : null;
+  const options = { flags: item.flags, ...(ttlSeconds !== undefined && { ttlSeconds }) };
+  return (await client.cas(key, item.value, item.unique, options)) ? readUniqueOf(client, key, item.value) : null;
 }

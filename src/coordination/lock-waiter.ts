@@ -9,12 +9,12 @@
 import { unlessAborted, withAnySignal } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
-import { TurnQueue } from '../client/turn-queue.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { type Lock, type LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
 import * as tickets from './tickets.ts';
+import { TurnQueue } from './turn-queue.ts';
 
 /** Taking a lock that has become free needs up to two round trips. The rest is a margin. */
 const TICKET_TIMEOUT_ROUND_TRIPS = 4;

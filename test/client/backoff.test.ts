@@ -2,7 +2,6 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { pause } from '../../src/base/abort.ts';
 import { systemClock as clock } from '../../src/base/clock.ts';
 import { Commands } from '../../src/client/commands.ts';
-import type { Sender } from '../../src/client/nodes/failover.ts';
 import { Transactions } from '../../src/client/transaction.ts';
 import { seededRandom } from '../support/random.ts';
 
@@ -26,14 +25,14 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
     return 'STORED';
   };
   const travel = () => pause(1 + Math.floor(3 * random()), undefined, clock);
-  const sender: Sender = {
-    async send(_keys, request) {
+  const sender = {
+    async send(_keys: unknown, request: Buffer) {
       await travel();
       const reply = { line: execute(request.toString()), values: new Map([['', Buffer.from(value)]]) };
       await travel();
       return reply;
     },
-    close() {},
+    reserve: () => ({ ready: Promise.resolve(), isLast: () => true, release() {} }),
   };
   const { signal } = new AbortController();
   const endMs = clock.monotonicMs() + DURATION_MS;

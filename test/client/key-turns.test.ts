@@ -32,10 +32,12 @@ async function sellTicket(transaction: RaftkvTransaction) {
 function hangInTurn(store: RaftkvClient): Promise<void> {
   let runs = 0;
   return new Promise((resolve) => {
-    void store.transact(async ({ get, incr }) => {
+    const hung = store.transact(async ({ get, incr }) => {
       await Promise.all([get('config'), incr('sold')]);
       await (++runs === 1 ? store.set('sold', '0') : new Promise(() => resolve()));
     });
+    // Closing the client rejects it.
+    hung.catch(() => {});
   });
 }
 

@@ -101,10 +101,11 @@ describe('close with drain', () => {
   it('gives up after timeoutMs on a transaction whose function never returns', async () => {
     const time = createManualClock();
     const client = clientOf([await fakeNode(holds)], time.clock);
-    void client.transact(() => new Promise(() => {}));
+    const hung = client.transact(() => new Promise(() => {})).catch((error) => error);
     const closed = client.close({ drain: true });
     time.advance(15_000);
     await closed;
+    expect(await hung).toMatchObject(CLOSED);
     expect(time.pending()).toBe(0);
   });
 

@@ -160,7 +160,7 @@ describe('a transaction', () => {
       return listeners();
     };
     const counts = await Promise.all(Array.from({ length: 12 }, () => store.transact(count, { signal })));
-    expect([Math.max(...counts), listeners()]).toEqual([12, 0]);
+    expect([Math.max(...counts), listeners()]).toEqual([1, 0]);
     const stop = new AbortController();
     await Promise.all([store.follow('a', { signal: stop.signal }), store.follow('b', { signal: stop.signal })]);
     stop.abort();

@@ -53,6 +53,8 @@ interface Caller {
  */
 export class Call implements OrderedCall<Call>, SequencedCall {
   readonly isRead: boolean;
+  /** A reservation only has a place in the `KeyOrder`. It is never sent, and so fails as a read does. */
+  readonly isReservation: boolean;
   readonly result: Promise<Reply>;
   // Owned by `KeyOrder`.
   epoch: number = READ_CONNECTION_EPOCH;
@@ -66,10 +68,11 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   #channel: Channel<Call> | null = null;
   #caller: Caller | null = null;
 
-  constructor(bytes: Buffer, effect: RequestEffect, shape: ResponseShape) {
+  constructor(bytes: Buffer, effect: RequestEffect | 'reservation', shape: ResponseShape) {
     this.#bytes = bytes;
     this.#shape = shape;
-    this.isRead = effect === 'read';
+    this.isRead = effect !== 'once';
+    this.isReservation = effect === 'reservation';
     this.result = new Promise((resolve, reject) => {
       this.#caller = { resolve, reject };
     });

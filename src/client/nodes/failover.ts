@@ -26,6 +26,7 @@ import { Channels } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
+import type { KeyUse } from './key-order.ts';
 import {
   accessRefusedError,
   classifyReply,
@@ -42,7 +43,7 @@ import type { Reply } from './reply-reader.ts';
 import { SessionWindow } from './session-window.ts';
 import { Shutdown } from './shutdown.ts';
 
-export type { RequestEffect };
+export type { KeyUse, RequestEffect };
 
 interface SenderSettings extends ClientSettings {
   /** Whether to open a session, in which each write takes effect exactly once. Opening it costs one write. */
@@ -61,8 +62,19 @@ export interface Sender {
   close(): void;
 }
 
-/** A sender that supports graceful shutdown. */
+/** The place of a call that needs several requests in the order of its keys. It sends them without keys. */
+export interface Reservation {
+  /** Resolves when the earlier calls for its keys have settled. @throws RaftkvError NOT_DONE */
+  readonly ready: Promise<unknown>;
+  /** Whether it still has its place, and no later call has been made for its first key. */
+  isLast(): boolean;
+  /** Lets the later calls proceed. May be called at any time, and repeatedly. */
+  release(): void;
+}
+
+/** A sender that supports reservations and graceful shutdown. */
 export interface GracefulSender extends Sender {
+  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -73,6 +85,7 @@ export interface GracefulSender extends Sender {
 }
 
 const SINGLE_LINE_RESPONSE: ResponseShape = {};
+const NO_BYTES = Buffer.alloc(0);
 
 export function createSender(settings: SenderSettings, pool = createNodePool(settings)): GracefulSender {
   return new FailoverSender(settings, pool);
@@ -119,6 +132,18 @@ class FailoverSender implements GracefulSender {
       this.#calls.reject(call, error);
     }
     return call.result;
+  }
+
+  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
+    const call = new Call(NO_BYTES, 'reservation', SINGLE_LINE_RESPONSE);
+    this.#calls.reserve(call, uses);
+    // It may time out before its owner gets to await it.
+    call.result.catch(() => {});
+    const release = () => {
+      this.#calls.resolve(call);
+      this.#dispatcher.dispatch();
+    };
+    return { ready: call.result, isLast: () => call.groups[0]?.next === null, release };
   }
 
   async drain(): Promise<void> {

@@ -29,6 +29,14 @@ const EMPTY_ARRAY: never[] = [];
 export const READ_CONNECTION_EPOCH = 0;
 
 /**
+ * How a reservation uses a key, as its epoch there. Uses that commute share an epoch, so that a hot counter is not
+ * changed by one call at a time. NaN equals no epoch, not even itself, so a `write` waits for every earlier call.
+ */
+const RESERVATION_EPOCHS = { read: READ_CONNECTION_EPOCH, increase: -1, decrease: -2, count: -3, write: Number.NaN };
+
+export type KeyUse = keyof typeof RESERVATION_EPOCHS;
+
+/**
  * Keeps the calls for each key in the order in which the application made them, although they use several connections.
  * Calls in the same epoch can be pipelined, because a node preserves the order of a connection or session. A read joins
  * the epoch of a pending write to its key. A call waits only for earlier calls for its keys that are in another epoch,
@@ -36,6 +44,9 @@ export const READ_CONNECTION_EPOCH = 0;
  *
  *   get a, get a          set a, get a, set a, get a
  *   epoch READS           write epoch: these wait for the first two reads, and are then pipelined
+ *
+ * A call that needs several requests, such as `update`, enters as a *reservation*, and leaves when it has settled. It
+ * sends its requests only once the earlier calls have left, and later calls wait for it.
  */
 export class KeyOrder<Call extends OrderedCall<Call>> {
   /** The last group of each key that has pending calls. */
@@ -48,9 +59,13 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
       return last !== undefined && last.pendingWriteCount > 0 && last.epoch === writeEpoch;
     });
     call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
-    call.groups = keys.map((key) => this.#joinGroup(call, key));
-    if (call.blockedKeyCount > 0)
-      for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
+    call.groups = keys.map((key) => this.#joinGroup(call, key, call.epoch));
+    queueIfBlocked(call);
+  }
+
+  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
+    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, RESERVATION_EPOCHS[use]));
+    queueIfBlocked(call);
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
@@ -69,8 +84,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     return moved === EMPTY_ARRAY ? EMPTY_ARRAY : this.#collectUnblockedCalls(moved);
   }
 
-  #joinGroup(call: Call, key: string): KeyCallGroup<Call> {
-    const { epoch } = call;
+  #joinGroup(call: Call, key: string, epoch: number): KeyCallGroup<Call> {
     const last = this.#lastGroupByKey.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
@@ -122,4 +136,9 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     }
     return ready;
   }
+}
+
+function queueIfBlocked<Call extends OrderedCall<Call>>(call: Call): void {
+  if (call.blockedKeyCount === 0) return;
+  for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
 }

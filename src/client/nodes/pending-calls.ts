@@ -6,13 +6,14 @@ import type { RaftkvError } from '../../base/errors.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
 import type { ClientSettings } from './connection.ts';
-import { KeyOrder, READ_CONNECTION_EPOCH } from './key-order.ts';
+import { KeyOrder, type KeyUse, READ_CONNECTION_EPOCH } from './key-order.ts';
 import { notDoneError, outcomeUnknownError } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import { type AttemptFailure, chooseRecovery } from './retry-policy.ts';
 import type { SessionWindow } from './session-window.ts';
 
 const NO_CALLS: readonly Call[] = [];
+const NO_REPLY: Reply = { line: '', values: new Map() };
 
 export class PendingCalls {
   readonly #settings: ClientSettings;
@@ -43,10 +44,15 @@ export class PendingCalls {
   }
 
   add(call: Call, keys: readonly string[]): void {
-    const { clock, timeoutMs } = this.#settings;
-    const cancelTimeout = clock.after(timeoutMs, () => this.#reportTimeout(call));
-    this.#calls.set(call, cancelTimeout);
+    this.#startTimeout(call);
     this.#keyOrder.enter(call, keys, this.#writeEpoch);
+  }
+
+  /** A reservation is pending only until its keys are free. It then keeps them until it is passed to `resolve`. */
+  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
+    this.#keyOrder.reserve(call, uses);
+    if (call.isBlocked) this.#startTimeout(call);
+    else call.resolve(NO_REPLY);
   }
 
   /** Makes new writes wait for pending ones they could overtake: in a new session, or on a new node without one. */
@@ -92,7 +98,7 @@ export class PendingCalls {
     return this.#window.findResumeSequence((call) => this.#calls.has(call));
   }
 
-  resolve(call: Call, reply: Reply): void {
+  resolve(call: Call, reply = NO_REPLY): void {
     this.#remove(call);
     call.resolve(reply);
   }
@@ -116,6 +122,12 @@ export class PendingCalls {
     this.#unblockedCalls.length = 0;
   }
 
+  #startTimeout(call: Call): void {
+    const { clock, timeoutMs } = this.#settings;
+    const cancelTimeout = clock.after(timeoutMs, () => this.#reportTimeout(call));
+    this.#calls.set(call, cancelTimeout);
+  }
+
   /** If the application was suspended, the response may have arrived long ago, so read the sockets first. */
   #reportTimeout(call: Call): void {
     const report = () => {
@@ -126,14 +138,22 @@ export class PendingCalls {
   }
 
   #remove(call: Call): void {
-    const cancelTimeout = this.#calls.get(call);
-    cancelTimeout?.();
-    this.#calls.delete(call);
+    this.#stopTimeout(call);
     this.#window.withdraw(call);
     this.#releaseKeys(call);
   }
 
+  #stopTimeout(call: Call): void {
+    this.#calls.get(call)?.();
+    this.#calls.delete(call);
+  }
+
   #releaseKeys(call: Call): void {
-    for (const next of this.#keyOrder.leave(call)) this.#unblockedCalls.push(next);
+    for (const next of this.#keyOrder.leave(call)) {
+      if (next.isReservation) {
+        this.#stopTimeout(next);
+        next.resolve(NO_REPLY);
+      } else this.#unblockedCalls.push(next);
+    }
   }
 }
