@@ -5,6 +5,7 @@ import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createErrorReporter } from '../client/wrappers.ts';
+import { RETRY_DELAY_MS } from './held-items.ts';
 import { awaitRelease, type Lock, type WaitOptions } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
@@ -23,8 +24,6 @@ export interface Leadership {
 
 type LeaderCallback = (leadership: Leadership) => Promise<void>;
 
-/** The delay after a failed attempt, for example because no node was reachable. */
-const RETRY_DELAY_MS = 250;
 /** A full store or quota rejects writes only until items expire. */
 const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED'];
 

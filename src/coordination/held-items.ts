@@ -21,6 +21,8 @@ const POLLED_VALUE_BYTES_MAX = 4096;
 
 /** Four renewals per TTL leave time for retries. */
 export const renewalIntervalMs = (ttlSeconds: number): number => (ttlSeconds * 1000) / 4;
+/** The delay after a failed write. It is short, so that an item is kept or returns as soon as an outage ends. */
+export const RETRY_DELAY_MS = 250;
 
 interface HeldItem {
   readonly key: string;
@@ -75,8 +77,7 @@ export class HeldItems {
 
   /** Ignores an unreachable cluster, which each holder notices when it renews. */
   async #poll(items: readonly HeldItem[]): Promise<void> {
-    const [first] = items;
-    if (first === undefined) return;
+    if (items.length === 0) return;
     try {
       const values = await this.#client.getMany(items.map(({ key }) => key));
       for (const held of items)
@@ -86,9 +87,9 @@ export class HeldItems {
       // A wrapper may have no `closeSignal`.
       if (error instanceof ClientClosed) this.#reportClosed();
       if (!(error instanceof RaftkvError && error.code === 'ACCESS_REFUSED')) return;
-      // One denied key fails the whole read. Find it, and leave it out until its next attempt to subscribe.
-      if (items.length === 1) this.#setPolled(first, false);
-      else await Promise.all(items.map((held) => this.#poll([held])));
+      // One denied key fails the whole read, so bisect. It stays polled, because its grant may return at any time.
+      const half = Math.floor(items.length / 2);
+      if (half > 0) await Promise.all([this.#poll(items.slice(0, half)), this.#poll(items.slice(half))]);
     }
   }
 

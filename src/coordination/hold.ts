@@ -11,7 +11,7 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createErrorReporter, createItem, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
-import { renewalIntervalMs } from './held-items.ts';
+import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
 
 /** An item that exists for as long as its application runs. */
@@ -23,9 +23,6 @@ export interface Hold {
   /** Calls `release`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
-
-/** The delay after a failed renewal. It is short, so that an item that expired in an outage returns promptly. */
-const RETRY_DELAY_MS = 250;
 
 export async function holdItem(
   context: Context,

@@ -4,13 +4,13 @@
  */
 import { randomUUID } from 'node:crypto';
 import { pause, unlessAborted } from '../base/abort.ts';
-import { type Clock, repeat } from '../base/clock.ts';
+import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createItem, deleteIfValue, readUniqueOf, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
-import { renewalIntervalMs } from './held-items.ts';
+import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import { awaitHandoff, readQueue } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. */
@@ -148,10 +148,11 @@ export class LockLease {
   readonly #context: Context;
   readonly #key: string;
   readonly #item: LockItem;
-  readonly #cleanups: (() => unknown)[];
+  #stopWatching = () => {};
   #state: 'held' | 'released' | 'lost' = 'held';
   #deadlineMs = 0;
   #cancelDeadline = () => {};
+  #cancelRenewal = () => {};
   #renewalError: unknown;
 
   constructor(context: Context, key: string, item: LockItem, sentMs: number) {
@@ -161,11 +162,8 @@ export class LockLease {
     this.#item = item;
     const onChanged = () => this.#markLost(ITEM_CHANGED);
     const onClosed = () => this.#markLost('the client was closed');
-    this.#setDeadline(sentMs);
-    this.#cleanups = [
-      repeat(context.clock, renewalIntervalMs(item.ttlSeconds), () => this.#renew()),
-      context.heldItems.watch({ key, value: item.value, onChanged, onClosed }),
-    ];
+    this.#startTimers(sentMs);
+    this.#stopWatching = context.heldItems.watch({ key, value: item.value, onChanged, onClosed });
   }
 
   get signal(): AbortSignal {
@@ -210,19 +208,26 @@ export class LockLease {
       if (unique === null) return this.#markLost(ITEM_CHANGED);
       this.#item.unique = unique;
       if (renewed === null) return this.#renew();
-      this.#setDeadline(sentMs);
+      this.#startTimers(sentMs);
     } catch (error) {
       // The next renewal may succeed. If none does, this error is the cause of the loss.
       this.#renewalError = error;
+      if (this.#state === 'held') this.#cancelRenewal = clock.after(RETRY_DELAY_MS, () => this.#renew());
     }
   }
 
-  /** The write was sent after `sentMs`, so the item cannot expire before `sentMs` plus its TTL. */
-  #setDeadline(sentMs: number): void {
+  /**
+   * The write was sent after `sentMs`, so the item cannot expire before `sentMs` plus its TTL. The next renewal counts
+   * from then too, or it could come after the deadline if this write was slow.
+   */
+  #startTimers(sentMs: number): void {
     const { clock } = this.#context;
+    const { ttlSeconds } = this.#item;
+    const at = (ms: number, callback: () => void) => clock.after(Math.max(0, ms - clock.monotonicMs()), callback);
     this.#cancelDeadline();
-    this.#deadlineMs = sentMs + this.#item.ttlSeconds * 1000 * SAFE_TTL_FRACTION;
-    this.#cancelDeadline = clock.after(Math.max(0, this.#deadlineMs - clock.monotonicMs()), () => this.#expire());
+    this.#deadlineMs = sentMs + ttlSeconds * 1000 * SAFE_TTL_FRACTION;
+    this.#cancelDeadline = at(this.#deadlineMs, () => this.#expire());
+    this.#cancelRenewal = at(sentMs + renewalIntervalMs(ttlSeconds), () => this.#renew());
   }
 
   /** The deadline's timer cannot fire during the application's synchronous work. */
@@ -244,6 +249,7 @@ export class LockLease {
   #end(state: 'released' | 'lost'): void {
     this.#state = state;
     this.#cancelDeadline();
-    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+    this.#cancelRenewal();
+    this.#stopWatching();
   }
 }

@@ -3,6 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { CallTrace, Client } from '../../src/client/api.ts';
+import { RETRY_DELAY_MS } from '../../src/coordination/held-items.ts';
 import { hold, tryLock } from '../../src/coordination/main.ts';
 import { joinQueue } from '../../src/coordination/tickets.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
@@ -23,7 +24,7 @@ async function newLock(store: Client) {
     time,
     /** Triggers the next renewal, and resolves once it has scheduled another or the lock is lost. */
     async renew() {
-      const isRenewal = (delayMs: number) => delayMs === RENEWAL_MS;
+      const isRenewal = (delayMs: number) => delayMs === RENEWAL_MS || delayMs === RETRY_DELAY_MS;
       const before = time.scheduled.filter(isRenewal).length;
       const lost = new Promise((resolve) => lock.signal.addEventListener('abort', resolve));
       time.advance(RENEWAL_MS);
@@ -90,7 +91,7 @@ describe('a lock', () => {
   ])('has an unknown outcome, and is removed, if %s cannot read it back', async (_, take) => {
     const { store } = await newStore();
     const failure = new RaftkvError('NOT_DONE', 'no node');
-    const getItem = vi.fn(store.getItem).mockRejectedValueOnce(failure).mockRejectedValueOnce(failure);
+    const getItem = vi.fn(store.getItem).mockRejectedValueOnce(failure);
     await expect(take({ ...store, getItem })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
     while ((await store.get('job')) !== null);
   });
