@@ -6,8 +6,8 @@ import type { RunResult } from './run-result.ts';
 const TRIES_MAX = 40;
 
 /** Runs one seed. Throws if an invariant was violated, or if the linearizability check reached no verdict. */
-export async function runChecked(seed: number): Promise<RunResult> {
-  const result = await run(seed);
+export async function runChecked(seed: number, simulate = runSeed): Promise<RunResult> {
+  const result = await run(seed, simulate);
   if (result.violation !== null) throw new Error(`seed ${seed}: ${result.violation.message}`);
   if (result.undecided) throw new Error(`seed ${seed}: the linearizability check was inconclusive`);
   return result;
@@ -35,11 +35,11 @@ export async function runUntilInjected(
 }
 
 /** The simulation drains microtasks itself, so it must not run inside a microtask. */
-function run(seed: number): Promise<RunResult> {
+function run(seed: number, simulate: typeof runSeed): Promise<RunResult> {
   return new Promise((resolve, reject) => {
     setImmediate(() => {
       try {
-        resolve(runSeed(seed));
+        resolve(simulate(seed));
       } catch (error) {
         reject(error);
       }

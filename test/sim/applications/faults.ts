@@ -76,7 +76,7 @@ export class Faults {
     const target = kind in NODE_FAULTS || kind === 'killAllNodes' ? 'nodes' : application.name;
     if (this.#faulty.has(target)) return;
     onInjected();
-    const durationMs = random.between(0, random.pick([300, 1_500, 5_000]));
+    const durationMs = random.between(0, random.pick([300, 1_500, 1_500, 5_000, 9_000]));
     this.#stage.world.trace(() => `FAULT ${kind} of ${target} for ${Math.round(durationMs)} ms`);
     const end = this.#begin(kind, application, durationMs);
     if (end === null) return;

@@ -9,6 +9,13 @@ const NOTICE_MS = 200;
 /** "If the subscription's node is frozen or partitioned, the holder finds out within about 10 seconds." */
 const SILENT_SUBSCRIPTION_MS = 11_000;
 
+/** How soon after a fault a holder that is about to lose its lock must have tried again. */
+const RETRY_MS = 500;
+/** "A waiter gets 100 ms to take the lock when its turn comes." It may also have to poll, or be distant. */
+const HANDOFF_MS = 250 + 100;
+/** "After an abort, it … spends up to half a second releasing the lock." */
+const ABORT_MS = 500;
+
 /** One call that may create the lock's item, from the call until its release has finished. */
 interface Claim {
   readonly app: Application;
@@ -38,22 +45,30 @@ class ContendedLock {
   readonly #removals: { readonly fromMs: number; untilMs: number }[] = [];
   /** When each holder got the lock. */
   readonly #grantsMs: number[] = [];
+  /** Whether any call has had a signal, and so may have held the lock briefly or left a ticket. */
+  #hasAborts = false;
   #lastToken = 0n;
+  #lastReleaseMs = 0;
 
   constructor(stage: Stage, key: string) {
     this.#stage = stage;
     this.key = key;
-    this.ttlSeconds = stage.random.pick([2, 10, 10]);
+    this.ttlSeconds = stage.random.pick([2, 5, 10]);
     this.#slackMs = 6 * (stage.cluster.roundTripMs + WRAPPER_DELAY_MS_MAX);
   }
 
   async take(app: Application, method: 'lock' | 'tryLock', holdMs: number, signal?: AbortSignal): Promise<void> {
     const { key, ttlSeconds } = this;
     const claim = this.#claim(app);
+    this.#hasAborts ||= signal !== undefined;
     const options = { ttlSeconds, signal };
     const wasAborted = signal?.aborted;
     const take = () => (method === 'lock' ? lock : tryLock)(app.client, key, options);
+    let abortedMs = Number.POSITIVE_INFINITY;
+    signal?.addEventListener('abort', () => (abortedMs = app.nowMs));
     const outcome = await app.call(`${method} ${key}`, take, { key });
+    const isPrompt = app.nowMs <= abortedMs + ABORT_MS + 1 || app.disturbedMs(claim.startMs, ['frozen']) > 0;
+    app.check('completion', isPrompt, () => `${method} went on for ${app.nowMs - abortedMs} ms after its abort`);
     app.check('true errors', !wasAborted || outcome.status === 'failed', () => `${method} ignored its signal`);
     if (outcome.status !== 'done') this.hasAbandonedTickets = true;
     else if (outcome.result === null) this.#checkWasTaken(claim);
@@ -62,6 +77,7 @@ class ContendedLock {
       if (method === 'lock') this.#checkWasFair(claim);
       const value = this.#stage.peek(key);
       await this.#keep(claim, held, holdMs);
+      this.#lastReleaseMs = app.nowMs;
       await app.call(`release ${key}`, () => held.release(), { key });
       if (app.isCalmSince(claim.startMs) && !this.#wasRemovedSince(claim.startMs))
         app.check('cleanup', this.#stage.peek(key) !== value, () => `${key} still exists after release()`);
@@ -72,6 +88,7 @@ class ContendedLock {
   async lead(app: Application, holdMs: number, signal?: AbortSignal): Promise<void> {
     const { key, ttlSeconds } = this;
     const claim = this.#claim(app);
+    this.#hasAborts ||= signal !== undefined;
     const options = { ttlSeconds, signal, value: app.name };
     const work = async (leadership: Holder['held']) => {
       const sinceMs = app.nowMs;
@@ -80,6 +97,7 @@ class ContendedLock {
       if (named.status === 'done' && app.isCalmSince(sinceMs) && !this.#wasRemovedSince(claim.startMs))
         app.check('exclusion', named.result === app.name, () => `leads ${key}, but ${named.result} is named`);
       await keeping;
+      this.#lastReleaseMs = app.nowMs;
       if (app.random.chance(0.1)) throw new OwnError('the work failed');
     };
     const { status } = await app.call(`lead ${key}`, () => lead(app.client, key, options, work), { key });
@@ -134,7 +152,8 @@ class ContendedLock {
     if (signal.aborted) return;
     this.#holders.add(holder);
     const lost = new Promise((resolve) => signal.addEventListener('abort', resolve));
-    await Promise.race([lost, app.sleep(holdMs)]);
+    // Once the work is over, the remaining waiters pass the lock on quickly.
+    await Promise.race([lost, app.sleep(Math.min(holdMs, Math.max(0, this.#stage.workUntilMs - app.nowMs)))]);
     this.#holders.delete(holder);
     if (app.endedAtMs === null && !stop?.aborted) this.#checkKept(holder);
   }
@@ -149,12 +168,14 @@ class ContendedLock {
     }
   }
 
-  /** A lock is lost only if it was removed, or if renewing it was impossible for most of its TTL. */
+  /** A lock is lost only if it was removed, or if renewing it was impossible for most of its TTL, and still is. */
   #checkKept({ claim: { app, startMs }, held: { signal } }: Holder): void {
     const ttlMs = this.ttlSeconds * 1000;
     if (signal.aborted) this.#stage.count('locksLost');
     const disturbedMs = app.disturbedMs(app.nowMs - ttlMs, undefined, this.key);
-    const isExcused = !signal.aborted || this.#wasRemovedSince(startMs) || disturbedMs > ttlMs / 2;
+    const wasImpossible =
+      disturbedMs > ttlMs / 2 && app.disturbedMs(app.nowMs - RETRY_MS - this.#slackMs, undefined, this.key) > 0;
+    const isExcused = !signal.aborted || this.#wasRemovedSince(startMs) || wasImpossible;
     app.check('keeping', isExcused, () => `${signal.reason?.message}, after ${Math.round(disturbedMs)} ms of faults`);
   }
 
@@ -168,6 +189,10 @@ class ContendedLock {
   /** "Waiters are served in order: they queue within a client, and clients queue in the item `<key>.waiting`." */
   #checkWasFair({ app, startMs }: Claim): void {
     if (!this.#stage.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
+    if (this.#stage.isCalmSince(0) && this.#removals.length === 0 && !this.#hasAborts) {
+      const freeSinceMs = Math.max(startMs, this.#lastReleaseMs);
+      app.checkWithin('independence', `taking the free ${this.key}`, freeSinceMs, HANDOFF_MS + this.#slackMs);
+    }
     const rivals = this.#claims.filter((other) => other.startMs <= startMs && other.endMs >= startMs);
     const localCount = rivals.filter((other) => other.app === app).length;
     // Each call of its client waits for one round of the clients, and `tryLock` can get in between any two holders.
@@ -184,7 +209,7 @@ class ContendedLock {
 export function locks(stage: Stage): Workload {
   const all = stage.someOf(['lock:a', 'lock:b']).map((key) => new ContendedLock(stage, key));
   const methods = stage.someOf(['lock', 'lock', 'tryLock', 'lead'] as const);
-  const holdMsMax = stage.random.pick([30, 600, 6_000, 6_000]);
+  const holdMsMax = stage.random.pick([30, 600, 4_000, 12_000]);
   const abortShare = stage.random.pick([0, 0, 0.3]);
   return {
     async setUp(operator) {
@@ -197,8 +222,7 @@ export function locks(stage: Stage): Workload {
         app.loop(random.pick([20, 1_000]), async () => {
           if (stepsLeft-- <= 0) return app.sleep(1_000);
           const [contended, method] = [random.pick(all), random.pick(methods)];
-          // Once the work is over, the remaining waiters pass the lock on quickly.
-          const holdMs = Math.min(random.between(0, holdMsMax), Math.max(0, stage.workUntilMs - app.nowMs) / 2);
+          const holdMs = random.between(0.3, 1) * holdMsMax;
           const signal = app.maybeSignal(abortShare, 500);
           return method === 'lead' ? contended.lead(app, holdMs, signal) : contended.take(app, method, holdMs, signal);
         });

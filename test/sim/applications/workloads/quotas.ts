@@ -79,7 +79,10 @@ export function quotas(stage: Stage): Workload {
     const [from, to] = [`${keyPrefix}${PREFIX}renamed`, `${keyPrefix}${PREFIX}initial`];
     const commands = `begin\r\nadd ${to} 0 0 4\r\nname\r\ncas ${from} 0 -1 0 ${unique}\r\n\r\ncommit\r\n`;
     await operator.call('the undo of a rename', () =>
-      sender.send([], Buffer.from(commands), 'once', { lastLine: /^(NOT_)?COMMITTED/, numberAt: commands.lastIndexOf('commit') }),
+      sender.send([], Buffer.from(commands), 'once', {
+        lastLine: /^(NOT_)?COMMITTED/,
+        numberAt: commands.lastIndexOf('commit'),
+      }),
     );
     await sender.close();
   }

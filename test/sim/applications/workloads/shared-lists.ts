@@ -44,8 +44,7 @@ export function sharedLists(stage: Stage): Workload {
     if (habit === 'throws') throw new OwnError('changed its mind');
     if (habit === 'readsOutside') await store.get(random.pick(keys));
     if (habit === 'writesOutside') await store.update(`${app.name}-notes`, (text) => `${Number(text) + 1}`);
-    // Only an abort or `close` can end a transaction whose function never returns.
-    if (habit === 'hangs' && (signal !== undefined || app.endedAtMs !== null)) await new Promise(() => {});
+    if (habit === 'hangs' && signal !== undefined) await new Promise(() => {});
   }
 
   function transact(app: Application): Promise<void> {
@@ -97,6 +96,7 @@ export function sharedLists(stage: Stage): Workload {
         const { signal } = controller;
         const outcome = await app.call('followJson', () => app.store.followJson<number[]>(PREFIX, { signal }));
         mirror = outcome.status === 'done' ? outcome.result : undefined;
+        if (mirror !== undefined) iterate(app, mirror);
       }
       const current = mirror;
       if (current === undefined) return;
@@ -104,6 +104,19 @@ export function sharedLists(stage: Stage): Workload {
         await current.current();
         for (const key of keys) reads.set(key, current.items.get(key) ?? []);
       });
+    });
+  }
+
+  /** The changes that a loop receives add up to the mirror. `close` checks that the loop ends. */
+  function iterate(app: Application, mirror: Subscription<number[]>): void {
+    const copy = new Map<string, number[] | null>();
+    void app.call('a loop over changes', async () => {
+      for await (const changes of mirror) {
+        for (const [key, list] of changes) copy.set(key, list);
+        const isSame = keys.every((key) => copy.get(key)?.length === mirror.items.get(key)?.length);
+        app.check('mirrors', isSame, () => 'the changes do not add up to the items');
+        if (app.random.chance(0.3)) await app.sleep(app.random.between(0, 300));
+      }
     });
   }
 
@@ -118,6 +131,9 @@ export function sharedLists(stage: Stage): Workload {
         for (; app.isWorking; await app.sleep(1000 - (app.nowMs % 1000))) await Promise.all(burst());
       });
       if (hasMirrors) follow(app);
+      // Only `close` can end this call.
+      if (habits.includes('hangs'))
+        void app.call('a transaction that hangs', () => app.store.transact(() => new Promise(() => {})));
     },
     async finish({ store }) {
       const found = await store.getMany([...keys, TOTAL_KEY]);

@@ -1,0 +1,25 @@
+import { expect, it } from 'vitest';
+import { runChecked } from '../seeds.ts';
+import { runSeed } from './run.ts';
+
+/** `npm run sim -- --applications` runs as many seeds as time allows. */
+const SEEDS = Array.from({ length: 12 }, (_, i) => i + 1);
+
+it('simulated applications get what the manual promises, and a seed gives the same trace twice', async () => {
+  const hashes = [];
+  for (const seed of SEEDS) hashes.push((await runChecked(seed, runSeed)).traceHash);
+  expect(new Set(hashes).size).toBe(SEEDS.length);
+  for (const seed of SEEDS.slice(0, 3)) expect((await runChecked(seed, runSeed)).traceHash).toBe(hashes[seed - 1]);
+});
+
+it('a hundred seeds check every property, and replay exactly', { tags: 'long' }, async () => {
+  const counted = new Set<string>();
+  for (let seed = 100; seed < 200; seed++) {
+    const { counts, traceHash } = await runChecked(seed, runSeed);
+    for (const name of Object.keys(counts)) counted.add(name);
+    if (seed % 4 === 0) expect((await runChecked(seed, runSeed)).traceHash, `seed ${seed}`).toBe(traceHash);
+  }
+  const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota'];
+  const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup'];
+  expect([...safety, ...progress].filter((property) => !counted.has(`checked: ${property}`))).toEqual([]);
+});
