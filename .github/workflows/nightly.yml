@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:long', 'sim:mutants']
+        script: ['test:long', 'sim:mutants', 'sim -- --applications --seeds 20000']
     steps:
       - uses: actions/checkout@v5
         with:
