@@ -3,9 +3,10 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
+import { chooseMetricsPort } from '../../src/cli/commands/archive/directory.ts';
 import { ARCHIVE_METRICS } from '../../src/cli/commands/archive/metrics.ts';
 import { UNIT_ARCHIVE } from '../../src/cli/production/operator-directory.ts';
-import { loadConfig } from '../../src/config/load.ts';
+import { loadConfig, readEnvironment } from '../../src/config/load.ts';
 
 /** The archiver's files in `deploy` agree with the settings, the metrics and the guide. */
 const root = resolve(import.meta.dirname, '../..');
@@ -22,14 +23,19 @@ function archiveSettings(environment: Record<string, string>) {
 const IN_CONTAINER = { dir: resolve('/var/lib/raftkv/archive'), metricsPort: 16_211, metricsListenHost: '0.0.0.0' };
 
 describe('the archiver is configured by', () => {
-  it('the systemd unit', () => {
+  it('the systemd unit, which has defaults and overrides no setting', () => {
     const unit = readText('deploy/systemd/raftkv-archiver.service');
-    const environment = Object.fromEntries(
-      Array.from(unit.matchAll(/^Environment=(\w+)=(.*)$/gm), ([, k, v]) => [k, v]),
-    );
+    const variables = Object.fromEntries(Array.from(unit.matchAll(/^Environment=(\w+)=(.*)$/gm), ([, k, v]) => [k, v]));
+    expect(readEnvironment(variables).settings).toEqual([]);
     const dir = `/var/lib/${/^StateDirectory=(.*)$/m.exec(unit)?.[1]}`;
-    expect({ dir, metricsPort: archiveSettings(environment)?.metricsPort }).toEqual(UNIT_ARCHIVE);
-    expect(archiveSettings(environment)?.dir).toBeUndefined();
+    const portWith = (environment: Record<string, string>) =>
+      chooseMetricsPort(
+        loadConfig({ file: join(root, 'deploy/docker/cluster.json'), environment }).config,
+        environment,
+      );
+    expect({ dir, metricsPort: portWith({ STATE_DIRECTORY: dir }) }).toEqual(UNIT_ARCHIVE);
+    expect(portWith({ STATE_DIRECTORY: dir, RAFTKV_ARCHIVE_METRICS_PORT: '9100' })).toBe(9100);
+    expect(portWith({ STATE_DIRECTORY: '/var/lib/another-unit' })).toBeUndefined();
   });
 
   it('the Compose file', () => {
