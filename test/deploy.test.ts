@@ -66,6 +66,7 @@ describe('the image', () => {
 
   it.each([
     ['at its own host only, as with the network of the machine', { host: '127.0.0.5' }, '127.0.0.5'],
+    ['at a host that is written with padding and a final dot', { host: ' 127.0.0.5. ' }, '127.0.0.5'],
     ['at all addresses', { host: 'node-2.invalid', listenHost: '0.0.0.0' }, '127.0.0.1'],
   ])('has a working health check for a node that listens %s', async (_, place, at) => {
     const asked: unknown[] = [];
@@ -89,6 +90,7 @@ describe('the image', () => {
     ['in variables', undefined, { RAFTKV_TLS_CA: 'a', RAFTKV_TLS_CERT: 'b', RAFTKV_TLS_KEY: 'c' }, true],
     ['except on the admin port', { ...files, admin: 'plain' }, {}, false],
     ['that a variable turns off for the admin port', files, { RAFTKV_TLS_ADMIN: 'plain' }, false],
+    ['that a quoted variable turns off', files, { RAFTKV_TLS_ADMIN: '"plain"\r' }, false],
   ])('has a working readiness check with TLS %s', async (_, tls, variables, isSecure) => {
     const respond: RequestListener = ({ url }, response) => response.writeHead(url === '/readyz' ? 200 : 404).end();
     const authority = await newAuthority();
@@ -271,6 +273,25 @@ it('the systemd unit and the StatefulSet disable flush_all', () => {
   expect(readText('kubernetes/base/raftkv.yaml')).toContain("{ name: RAFTKV_FLUSH_ENABLED, value: 'false' }");
   const environment = { RAFTKV_FLUSH_ENABLED: 'false' };
   expect(loadConfig({ file: join(deploy, 'docker/cluster.json'), environment }).config.flushEnabled).toBe(false);
+});
+
+it('a node warns about each setting that its systemd unit overrides', () => {
+  const variables = Array.from(readText(UNIT).matchAll(/^Environment=(\w+)=(.*)$/gm), ([, name, value]) => [
+    name,
+    value,
+  ]);
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-unit-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'cluster.json');
+  const warningsFor = (settings: object) => {
+    writeFileSync(file, JSON.stringify({ ...JSON.parse(readText('docker/cluster.json')), ...settings }));
+    return loadConfig({ file, environment: Object.fromEntries(variables) }).warnings;
+  };
+  expect(warningsFor({ dataDir: '/var/lib/raftkv', flushEnabled: false })).toEqual([]);
+  expect(warningsFor({ dataDir: '/mnt/disk', flushEnabled: true })).toEqual([
+    expect.stringMatching(/dataDir.*RAFTKV_DATA_DIR|RAFTKV_DATA_DIR.*dataDir/),
+    expect.stringContaining('RAFTKV_FLUSH_ENABLED'),
+  ]);
 });
 
 it('the systemd unit restarts a node without a limit', () => {

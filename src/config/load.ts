@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
-import { closestMatch, isError, RaftkvError } from '../base/errors.ts';
+import { closestMatch, isError, previewValue, RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
@@ -60,6 +60,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   // `$schema` is only for editors, and is not a setting.
   if (isRecord(raw)) delete raw['$schema'];
   const fromEnvironment = readEnvironment(environment);
+  const overridden = overrideWarnings(raw, fromEnvironment.settings, file);
   /** For each overridden field, the environment variable or flag that set it. */
   const origins = new Map<string, string>();
 
@@ -74,8 +75,17 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   const checked = checkConfig(raw, file, origins, dirname(path));
   const config = Object.freeze({ ...checked.config, file: path });
   const usageWarnings = fromEnvironment.warnings;
-  const warnings = [...usageWarnings, ...duplicateWarnings(text, file), ...checked.warnings];
+  const warnings = [...usageWarnings, ...overridden, ...duplicateWarnings(text, file), ...checked.warnings];
   return { config, file: path, warnings, usageWarnings };
+}
+
+/** Whoever edits the file rarely sees the variables that a unit, an image or a manifest sets. */
+function overrideWarnings(raw: unknown, settings: readonly EnvironmentSetting[], file: string): string[] {
+  return settings.flatMap(({ name, path, value }) => {
+    const inFile = path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), raw);
+    if (inFile === undefined || inFile === value) return [];
+    return `${formatPath(path)}: ${previewValue(inFile)} in ${file} has no effect, because ${name} overrides it`;
+  });
 }
 
 /** These are not errors, because released versions start with such a file. */

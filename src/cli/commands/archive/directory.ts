@@ -2,7 +2,6 @@ import { basename } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
 import { isSamePath } from '../../../base/user-input.ts';
-import { loadConfig } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { type ArchiveOptions, listFolders, requireArchiveDirectory } from '../../history/locate.ts';
 import { UNIT_ARCHIVE } from '../../production/operator-directory.ts';
@@ -26,17 +25,15 @@ export async function chooseDirectory(
   options: ArchiveOptions,
   environment: NodeJS.ProcessEnv,
 ): Promise<ChosenDirectory> {
-  const { RAFTKV_ARCHIVE_DIR: override, ...others } = environment;
-  const inFile = loadConfig({ file: options.config, environment: others }).config.archive?.dir;
   const state = stateDirectoryOf(environment);
-  const isExplicit = (options.archive ?? override) !== undefined;
-  const usesState = !isExplicit && state !== undefined && (inFile === undefined || (await hasArchive(state)));
-  const directory = usesState ? state : requireArchiveDirectory(config, options.archive);
-  if (inFile === undefined || inFile === directory || options.archive !== undefined) return { directory };
-  const reason = usesState ? 'the existing archive is there' : 'RAFTKV_ARCHIVE_DIR is set';
+  if (state === undefined || (options.archive ?? environment['RAFTKV_ARCHIVE_DIR']) !== undefined)
+    return { directory: requireArchiveDirectory(config, options.archive) };
+  const configured = config.archive?.dir;
+  if (configured === undefined || isSamePath(configured, state)) return { directory: state };
+  if (!(await hasArchive(state))) return { directory: configured };
   return {
-    directory,
-    warning: `writing to ${directory} because ${reason}, but commands read archive.dir (${inFile}); change the setting, or move the archive`,
+    directory: state,
+    warning: `writing to ${state} because the existing archive is there, but commands read archive.dir (${configured}); change the setting, or move the archive`,
   };
 }
 

@@ -41,11 +41,11 @@ describe.runIf(platformHas('POSIX paths'))('under systemd, the archiver', () => 
     expect(await choose({ dir: 'disk' })).toEqual({ directory: at('disk') });
   });
 
-  it('obeys RAFTKV_ARCHIVE_DIR, and warns if commands look elsewhere', async () => {
+  it('obeys RAFTKV_ARCHIVE_DIR', async () => {
     createArchive('state');
     const variables = { RAFTKV_ARCHIVE_DIR: at('other') };
     expect(await choose({}, variables)).toEqual({ directory: at('other') });
-    expect((await choose({ dir: 'disk' }, variables)).warning).toContain(at('disk'));
+    expect(await choose({ dir: 'disk' }, variables)).toEqual({ directory: at('other') });
   });
 
   it('explains how to allow a directory outside its sandbox', () => {
