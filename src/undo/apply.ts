@@ -22,6 +22,8 @@ export interface ApplyJob {
 
 /** Enough to encode one transaction while another commits, and few enough to leave capacity for other clients. */
 const TRANSACTIONS_IN_FLIGHT = 2;
+/** Each round without progress halves the batches. This bounds the rejected writes of an undo that cannot fit. */
+const STALLED_ROUNDS_MAX = 6;
 const CONDITION_FAILED = ['NOT_STORED', 'EXISTS', 'NOT_FOUND'];
 const META_CONDITION_FAILED = ['NS', 'EX', 'NF'];
 const COMMIT_END = /^(NOT_)?COMMITTED/;
@@ -30,13 +32,60 @@ const LIST_END = /^EN/;
 /** @throws RaftkvError as `Sender.send`, once the other transactions in flight have finished */
 export async function applyUndo(groups: readonly Group[], job: ApplyJob): Promise<void> {
   if (isAtomic(groups, job.itemBytesMax)) return writeGroups(groups, job);
-  // Freeing space first means that the store never holds more than it does at the start or at the end.
-  const grows = (group: Group) => group.reduce((sum, { growthBytes }) => sum + growthBytes, 0) > 0;
-  for (const phase of [groups.filter((group) => !grows(group)), groups.filter(grows)]) await writeGroups(phase, job);
+  const grows = (group: Group) => group.some(({ growthBytes }) => growthBytes > 0);
+  const frees = (group: Group) => group.some(({ growthBytes }) => growthBytes < 0);
+  const freeing = groups.filter((group) => !grows(group));
+  const moving = groups.filter((group) => grows(group) && frees(group));
+  const growing = groups.filter((group) => grows(group) && !frees(group));
+  // The first phase always fits, and the last one does if the result fits.
+  await writeGroups(freeing, job);
+  await writeMoves(moving, job);
+  await writeGroups(growing, job);
 }
 
-async function writeGroups(groups: readonly Group[], job: ApplyJob): Promise<void> {
-  const batches = packBatches(groups, job.itemBytesMax);
+/**
+ * Writes groups that both free and take space, possibly under different quotas, so that one may fit only after or
+ * together with another. Each batch is an even sample of the remaining groups, which fits about as well as all of them.
+ * A batch that does not fit is left for the next round.
+ */
+async function writeMoves(groups: readonly Group[], job: ApplyJob): Promise<void> {
+  const remaining = new Set(groups);
+  const onOutcome: ApplyJob['onOutcome'] = (group, outcome) => {
+    remaining.delete(group);
+    job.onOutcome(group, outcome);
+  };
+  const postpone = (error: unknown) => {
+    if (!(error instanceof RaftkvError && (error.code === 'QUOTA_EXCEEDED' || error.reason === 'STORE_FULL')))
+      throw error;
+  };
+  for (let stalledRounds = 0; stalledRounds < STALLED_ROUNDS_MAX; ) {
+    const round = [...remaining];
+    const batchCount = [...packBatches(round, job.itemBytesMax)].length;
+    if (batchCount <= 1) break;
+    const batches = packSamples(round, batchCount * 2 ** stalledRounds, job.itemBytesMax);
+    await writeBatches(batches, { ...job, onOutcome }, postpone);
+    stalledRounds = remaining.size < round.length ? 0 : stalledRounds + 1;
+  }
+  await writeGroups([...remaining], job);
+}
+
+/** Distributes the groups round-robin over `count` samples, and yields the batches of each. */
+function* packSamples(groups: readonly Group[], count: number, itemBytesMax: number): Generator<Group[]> {
+  const samples = groups.slice(0, count).map((): Group[] => []);
+  for (const [i, group] of groups.entries()) samples[i % count]?.push(group);
+  for (const sample of samples) yield* packBatches(sample, itemBytesMax);
+}
+
+function writeGroups(groups: readonly Group[], job: ApplyJob): Promise<void> {
+  return writeBatches(packBatches(groups, job.itemBytesMax), job);
+}
+
+/** @param onError called if a transaction fails; the remaining batches are written unless it throws */
+async function writeBatches(
+  batches: Generator<Group[]>,
+  job: ApplyJob,
+  onError?: (error: unknown) => void,
+): Promise<void> {
   // A worker that leaves the loop closes the shared generator, which also stops the others.
   const work = async () => {
     for (const batch of batches) {
@@ -44,7 +93,7 @@ async function writeGroups(groups: readonly Group[], job: ApplyJob): Promise<voi
       // No condition detects a touch, so look for one as late as possible.
       const current = await dropChanged(batch, (write) => write.cas !== null && !keepsTtl(write), job);
       if (current[0]?.some(needsBase64)) await settleAll(current.map((group) => writeSeparately(group, job)));
-      else await writeAtomically(current, job);
+      else await writeAtomically(current, job).catch(onError);
     }
   };
   await settleAll(Array.from({ length: TRANSACTIONS_IN_FLIGHT }, work));

@@ -96,8 +96,8 @@ export const undoMutants: readonly Mutant[] = [
     name: 'undo-fills-store-first',
     fault: 'restores items before it frees space, and gets stuck in a nearly full store',
     file: 'undo/apply.ts',
-    find: 'sum + growthBytes',
-    replace: 'sum - growthBytes',
+    find: 'growthBytes > 0',
+    replace: 'growthBytes < 0',
     test: 'test/undo/plan.test.ts',
   },
 ];
