@@ -15,6 +15,8 @@ export interface Survey {
   readonly failures: readonly string[];
   /** Whether nodes are running, but all of them rejected the login or its grants. */
   readonly isDenied: boolean;
+  /** Whether a node of another cluster responded at a configured address. */
+  readonly isForeign?: boolean;
   /** The leader's wall clock, rounded down to seconds; 0 if no leader responded. */
   readonly leaderTimeMs: number;
 }

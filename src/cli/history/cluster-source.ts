@@ -71,7 +71,8 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
           : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
     });
   }
-  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), leaderTimeMs };
+  const isForeign = reports.some((report) => report.isForeign);
+  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), isForeign, leaderTimeMs };
 }
 
 interface Download {

@@ -4,7 +4,7 @@ import { unreachableSourceError } from '../../archive/log-copier.ts';
 import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
-import { accessDeniedError, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { accessDeniedError, loadOperatorAccess, type OperatorAccess, unreachableError } from '../admin/admin-client.ts';
 import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
 import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
@@ -39,7 +39,8 @@ export function hasLeader({ nodes }: Survey): boolean {
 }
 
 /** Explains a survey that found no node. */
-export function noNodeError({ isDenied, failures }: Survey): RaftkvError {
+export function noNodeError({ isDenied, isForeign, failures }: Survey): RaftkvError {
+  if (isForeign) return unreachableError(failures.join('\n'), true);
   return isDenied ? accessDeniedError(failures) : unreachableSourceError(failures);
 }
 

@@ -132,7 +132,7 @@ describe('a command in another project with the same cluster name and ports', ()
     const { code, stdout, stderr } = await runCommandInProcess([...args, '--config', cloneWith(stopped.directory(1))]);
     expect([code, stdout]).toEqual([1, '']);
     expect(stderr).toContain('another cluster named test');
-    if (!/^(snapshot save --at|changes|undo|top)/.test(line)) expect(stderr).toContain('(WRONG_CLUSTER)');
+    expect(stderr).toContain('(WRONG_CLUSTER)');
     expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
   });
 
