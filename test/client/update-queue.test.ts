@@ -57,11 +57,13 @@ describe('queued updates', () => {
     expect(writes() - before).toBe(2);
   });
 
-  it('count exactly when several clients compete', async () => {
-    const { newClient } = await newStore();
-    const clients = [newClient(), newClient(), newClient()];
-    const calls = clients.flatMap((client) => Array.from({ length: 300 }, () => client.update('n', increment)));
-    expect(new Set(await Promise.all(calls))).toEqual(new Set(calls.map((_, i) => `${i + 1}`)));
+  it('share their writes although they alternate with reads, which see each value', async () => {
+    const { store, writes } = await newStore();
+    await store.set('n', '0');
+    const before = writes();
+    const pairs = Array.from({ length: 100 }, () => Promise.all([store.update('n', increment), store.get('n')]));
+    expect(await Promise.all(pairs)).toEqual(pairs.map((_, i) => [`${i + 1}`, `${i + 1}`]));
+    expect(writes() - before).toBe(2);
   });
 
   it('are not repeated if the outcome of their shared write is unknown', async () => {
