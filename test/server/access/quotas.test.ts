@@ -52,6 +52,9 @@ describe('a prefix that is over its quota', () => {
     'cas b:1 0 0 3 1\r\n100\r\n',
     'append b:1 0 0 1\r\n1\r\n',
     'prepend b:1 0 0 1\r\n1\r\n',
+    'cas b:1 0 0 3 1 keepttl\r\nabc\r\n',
+    'ms b:2 1 ME\r\n1\r\n',
+    'ms b:1 3 C1\r\n100\r\n',
     'ms b:1 1 MA q\r\n1\r\n',
     `ms ${btoa('b: 2')} 1 b\r\n1\r\n`,
     'ma b:2 N0\r\n',
@@ -75,15 +78,23 @@ describe('a prefix that is over its quota', () => {
     ['mg b:1 N30\r\n', 'HD'],
     ['mg b:2 T30\r\n', 'EN'],
     [`begin\r\ncheck b:1 1\r\ndelete b:1\r\n${set('b:2')}commit\r\n`, 'COMMITTED 2'],
+    [`begin\r\ncas b:1 0 -1 0 1\r\n\r\n${set('b:2')}commit\r\n`, 'COMMITTED 2'],
+    ['cas b:1 0 0 3 1 keepttl\r\n100\r\n', 'STORED'],
+    ['begin\r\ncas b:1 0 0 3 1 keepttl\r\n100\r\ncommit\r\n', 'STORED'],
   ])('accepts %j', async (request, reply) => {
     const { send } = await serveOverQuota();
     expect((await send(request)).split('\r\n')).toContain(reply);
   });
 
-  it('rejects a whole transaction, and ends it', async () => {
-    const { send } = await serveOverQuota();
-    expect(await send(`begin\r\n${set('s:1')}${set('b:2')}commit\r\nmg s:1\r\n`)).toBe(`OK\r\n${exceeded(100)}EN\r\n`);
-  });
+  it.each(['', 'check b:1 1\r\ncheck b:3 0\r\n'])(
+    'rejects a whole transaction with the conditions %j, and ends it',
+    async (checks) => {
+      const { send } = await serveOverQuota();
+      expect(await send(`begin\r\n${checks}${set('s:1')}${set('b:2')}commit\r\nmg s:1\r\n`)).toBe(
+        `OK\r\n${exceeded(100)}EN\r\n`,
+      );
+    },
+  );
 
   it('rejects binary and HTTP writes', async () => {
     const { send, server } = await serveOverQuota();
@@ -112,6 +123,118 @@ describe('a prefix that is over its quota', () => {
     ]);
     reload({});
     expect(await send(set('b:4'))).toBe('STORED\r\n');
+  });
+});
+
+describe('a write that exceeds a quota, and whose condition is false', () => {
+  const STALE = 999;
+  const ADD = 'add b:1 0 0 3\r\n100\r\n';
+  const transaction = (command: string) => `begin\r\n${set('b:3')}${command}commit\r\n`;
+  /** In a transaction, and for a resent write, the reason is that of the `cas` that the node logs instead. */
+  const ANY_FAILURE = /\b(NOT_STORED|EXISTS|NOT_FOUND|NS|EX|NF)\b/;
+  const withoutReason = (reply: string) => reply.replace(ANY_FAILURE, 'failure');
+  const FALSE_CONDITIONS = [
+    [ADD, 'NOT_STORED'],
+    ['replace b:2 0 0 3\r\n100\r\n', 'NOT_STORED'],
+    [`cas b:1 0 0 3 ${STALE}\r\n100\r\n`, 'EXISTS'],
+    [`cas b:1 0 0 3 ${STALE} keepttl\r\nabc\r\n`, 'EXISTS'],
+    ['cas b:2 0 0 3 1\r\n100\r\n', 'NOT_FOUND'],
+    ['ms b:1 3 ME\r\n100\r\n', 'NS'],
+    [`ms ${btoa('b:1')} 3 b ME k Oa\r\n100\r\n`, 'NS'],
+    [`ms b:1 3 C${STALE} q\r\n100\r\n`, 'EX'],
+    [`ms b:1 3 C${STALE} c k\r\n100\r\n`, 'EX'],
+    ['ms b:2 3 C1\r\n100\r\n', 'NF'],
+    [transaction(`cas b:1 0 0 1 ${STALE}\r\n1\r\n`), 'NOT_COMMITTED 2 EXISTS'],
+    [transaction(`check b:1 ${STALE}\r\n`), 'NOT_COMMITTED 2 EXISTS'],
+    [transaction('check b:1 0\r\n'), 'NOT_COMMITTED 2 EXISTS'],
+    [transaction('check b:2 1\r\n'), 'NOT_COMMITTED 2 NOT_FOUND'],
+  ];
+
+  it.each(FALSE_CONDITIONS)('gets the same reply as without a quota: %j', async (request, reply) => {
+    const { send, reload, replica, server } = await serveOverQuota();
+    const limited = await send(request);
+    expect(limited).toContain(reply);
+    expect([replica.machine.items, replica.get('b:1')?.value, server.quotas[0]?.rejectedWrites]).toEqual([1, '99', 0]);
+    reload({});
+    expect(limited).toBe(await send(request));
+  });
+
+  it.each([ADD, 'replace b:2 0 0 1\r\n1\r\n'])('fails a transaction at its position: %j', async (command) => {
+    const { send, replica } = await serveOverQuota();
+    expect(withoutReason(await send(transaction(command)))).toBe('OK\r\nNOT_COMMITTED 2 failure\r\n');
+    expect([replica.machine.items, replica.get('b:1')?.value]).toEqual([1, '99']);
+  });
+
+  it('gets its usual status in the binary protocol', async () => {
+    const { send, reload } = await serveOverQuota();
+    const requests = [
+      storage(Opcode.add, 'b:1', '100'),
+      storage(Opcode.replace, 'b:2', '100'),
+      storage(Opcode.setQ, 'b:1', '100', { cas: BigInt(STALE) }),
+      storage(Opcode.set, 'b:2', '100', { cas: 1n }),
+    ].join('');
+    const limited = responsesOf(await send(requests));
+    expect(limited.map(({ status }) => status)).toEqual([2, 1, 2, 1]);
+    reload({});
+    expect(limited).toEqual(responsesOf(await send(requests)));
+  });
+
+  it('gets its usual response over HTTP', async () => {
+    const { server, reload } = await serveOverQuota();
+    const operations = [{ op: 'cas', key: 'b:1', value: '100', cas: `${STALE}` }];
+    const sendAll = async () => {
+      const port = server.httpPort ?? 0;
+      const responses = await Promise.all([
+        ask(port, 'PUT /items/b%3A1', { body: '100', headers: { 'if-none-match': '*' } }),
+        ask(port, 'PUT /items/b%3A1', { body: '100', headers: { 'if-match': `"${STALE}"` } }),
+        ask(port, 'PUT /items/b%3A2', { body: '100', headers: { 'if-match': '"1"' } }),
+        ask(port, 'PUT /items/b%3A2', { body: '100', headers: { 'if-match': '*' } }),
+        ask(port, 'POST /transactions', { body: JSON.stringify({ operations }) }),
+      ]);
+      return responses.map(({ status, body }) => ({ status, ...JSON.parse(body) }));
+    };
+    const limited = await sendAll();
+    expect(limited.map(({ code }) => code)).toEqual([...Array(4).fill('CONDITION_FAILED'), 'NOT_COMMITTED']);
+    reload({});
+    expect(limited).toEqual(await sendAll());
+  });
+
+  it.each([
+    [`1 ${ADD}`, 'NOT_STORED'],
+    ['1 ms b:1 3 ME\r\n100\r\n', 'NS'],
+    [`1 cas b:1 0 0 3 ${STALE}\r\n100\r\n`, 'EXISTS'],
+    ['1 replace b:2 0 0 3\r\n100\r\n', 'NOT_STORED'],
+    [`begin\r\ncas b:1 0 0 3 ${STALE}\r\n100\r\n1 commit\r\n`, 'OK\r\nNOT_COMMITTED 1 EXISTS'],
+  ])(
+    'uses its sequence number in a session, and still fails if it is resent after a delete: %j',
+    async (request, reply) => {
+      const { send, replica } = await serveOverQuota();
+      const first = await send(`session\r\n${request}2 delete b:1\r\n`);
+      const [, id] = /^OK (\S+) 0\r\n/.exec(first) ?? [];
+      expect(first).toBe(`OK ${id} 0\r\n${reply}\r\nDELETED\r\n`);
+      const resent = await send(`session ${id} 1\r\n${request}`);
+      expect(withoutReason(resent)).toBe(withoutReason(`OK ${id} 2\r\n${reply}\r\n`));
+      expect(replica.machine.items).toBe(0);
+    },
+  );
+
+  it.each([
+    [ADD, 'NOT_STORED\r\n'],
+    ['ms b:1 3 ME\r\n100\r\n', 'NS\r\n'],
+    [transaction(ADD), 'OK\r\nNOT_COMMITTED 2 failure\r\n'],
+    [transaction('check b:1 0\r\n'), 'OK\r\nNOT_COMMITTED 2 failure\r\n'],
+  ])('stores nothing even if another connection deletes the item first: %j', async (request, reply) => {
+    const { send, replica } = await serveOverQuota();
+    const propose = replica.propose.bind(replica);
+    vi.spyOn(replica, 'propose').mockImplementation((command, completion) => {
+      // The quota check has read the item by now: its own proposal is an `mg`.
+      if (command.op !== Op.metaGet)
+        propose(commandOf(Op.delete, 'b:1', ''), { onWriteResult() {}, onWriteFailed() {} });
+      propose(command, completion);
+    });
+    const actual = await send(request);
+    expect(replica.machine.items).toBe(0);
+    expect(request.startsWith('begin') ? withoutReason(actual) : actual).toBe(reply);
   });
 });
 
