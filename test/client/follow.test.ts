@@ -130,10 +130,6 @@ describe('a mirror created by follow', () => {
       code: 'NOT_DONE',
       message: expect.stringContaining('the node answered "ERROR"'),
     });
-    for (let tries = 1; tries < 4; tries++) {
-      await time.until(() => time.scheduled.filter((delayMs) => [100, 200, 400].includes(delayMs)).length === tries);
-      time.advance(5_000);
-    }
-    await failed;
+    await time.settle(failed, 60_000);
   });
 });

@@ -19,7 +19,7 @@ describe('close', () => {
   ])('ends the locks, elections, holds, waiters and timers of %s at once', async (_, wrap, options) => {
     const { store: other, newClient } = await newStore();
     const store = wrap(newClient());
-    const { clock, pending, until, scheduled } = createManualClock();
+    const { clock, pending } = createManualClock();
     await other.set('busy', 'x');
     const lock = await takeLock(store, 'lock', TTL, clock);
     const held = await holdItem(store, 'hold', 'x'.repeat(5000), TTL, clock);
@@ -30,7 +30,7 @@ describe('close', () => {
     };
     const leaders = [1, 2].map(() => runForLeadership(store, 'leader', TTL, work, clock));
     const waiters = Promise.allSettled([1, 2].map(() => waitForLock(store, 'busy', TTL, clock)));
-    await until(() => scheduled.includes(250));
+    while ((await other.get('busy.waiting')) === null);
     while (!isLeading) await turn();
 
     const closed = store.close(options);

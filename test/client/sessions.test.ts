@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
@@ -321,12 +321,12 @@ describe('a session', () => {
     nodes[0].freeze();
     const frozen = Promise.all([client.set('a', 'second'), client.incr('n')]);
     await nodes[0].received('ma n');
-    replica.mayPropose = () => false;
+    const mayPropose = vi.fn(() => false);
+    replica.mayPropose = mayPropose;
     time.advance(3_000);
-    await Promise.race([frozen, time.until(() => time.scheduled.includes(1_000))]);
+    await time.advanceUntil(() => mayPropose.mock.calls.length > 0, 5_000);
     replica.mayPropose = () => true;
-    time.advance(1_000);
-    expect(await frozen).toEqual([undefined, 1n]);
+    expect(await time.settle(frozen, 5_000)).toEqual([undefined, 1n]);
     await client.set('a', 'third');
     nodes[0].thaw();
     const late = await newClient(nodes[0].port);

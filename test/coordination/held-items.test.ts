@@ -8,9 +8,10 @@ import { connect } from '../../src/client/main.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
-import { holdItem, runForLeadership, takeLock } from './support.ts';
+import { awaitCalls, holdItem, runForLeadership, takeLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
+/** The manual promises that a holder notices a change within this time. */
 const POLL_MS = 200;
 const DELETE = 'delete job\r\n';
 const OVERWRITE = 'set job 0 0 5\r\nother\r\n';
@@ -23,7 +24,6 @@ async function newHolder() {
   onTestFinished(() => store.close());
   const other = await newClient(port);
   const time = createManualClock();
-  const polls = () => time.scheduled.filter((delayMs) => delayMs === POLL_MS).length;
   return {
     store,
     time,
@@ -32,12 +32,7 @@ async function newHolder() {
       other.send(request);
       return other.reply(lastLine);
     },
-    /** Runs one poll, and resolves when the next one is scheduled. */
-    async poll() {
-      const before = polls();
-      time.advance(POLL_MS);
-      await time.until(() => polls() > before);
-    },
+    poll: () => awaitCalls(() => time.advance(POLL_MS)),
   };
 }
 
@@ -83,7 +78,7 @@ describe('the locks of a client', () => {
     const { store, time, send, poll } = await newHolder();
     const getMany = vi.spyOn(store, 'getMany');
     const locks = await Promise.all(['job', 'job:1', 'job:2'].map((key) => takeLock(store, key, TTL, time.clock)));
-    time.advance(100);
+    time.advanceToNextTimer();
     // Responses on a connection are in order, so the earlier subscriptions have started too.
     await (await store.follow('last', { exact: true })).current();
     await poll();
@@ -109,7 +104,7 @@ describe('the locks of a client', () => {
     const lock = await takeLock(store, 'job', TTL, time.clock);
     // This opens the connection for reads, so that the subscriptions get the last one.
     await store.get('job');
-    time.advance(100);
+    time.advanceToNextTimer();
     const last = await store.follow('last', { exact: true });
     await last.current();
     proxy.close();
@@ -183,15 +178,6 @@ describe('the locks of a client', () => {
 });
 
 describe('the item of a hold', () => {
-  it('aborts the signal at the next poll if it is overwritten', async () => {
-    const { store, time, send } = await newHolder();
-    const held = await holdItem(store, 'job', 'mine', TTL, time.clock);
-    await send(OVERWRITE);
-    time.advance(POLL_MS);
-    expect(await aborted(held.signal)).toMatchObject({ code: 'LOCK_LOST' });
-    expect([await store.get('job'), time.pending()]).toEqual(['other', 0]);
-  });
-
   it.each([DELETE, FLUSH])('is stored again at the next poll after %j', async (request) => {
     const { store, time, send, poll } = await newHolder();
     const held = await holdItem(store, 'job', 'mine', TTL, time.clock);

@@ -4,8 +4,7 @@ import type { Client } from '../../src/client/api.ts';
 import { hold } from '../../src/coordination/main.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { turn } from '../support/text-client.ts';
-import { holdItem } from './support.ts';
+import { awaitCalls, holdItem } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
@@ -17,14 +16,7 @@ async function newHold(store: Client, value = 'here') {
   return {
     held,
     time,
-    /** Resolves when the next renewal has ended. */
-    async renew() {
-      const renewals = () => time.scheduled.filter((delayMs) => delayMs === RENEWAL_MS).length;
-      const before = renewals();
-      const lost = new Promise((resolve) => held.signal.addEventListener('abort', resolve));
-      time.advance(RENEWAL_MS);
-      await Promise.race([lost, time.until(() => renewals() > before)]);
-    },
+    renew: () => awaitCalls(() => time.advance(RENEWAL_MS)),
   };
 }
 
@@ -63,15 +55,15 @@ describe('a hold', () => {
   });
 
   it('is re-created right after an outage instead of at the next renewal, even if it is too large to poll', async () => {
-    const { store, advance } = await newStore();
+    const { store, replica, advance } = await newStore();
     const flaky = { ...store };
     const { time, renew } = await newHold(flaky, 'x'.repeat(5000));
     flaky.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no quorum'));
     await renew();
     await advance(101_000);
+    const expired = replica.get('service')?.cas;
     flaky.getItem = store.getItem;
-    time.advance(250);
-    while ((await store.get('service')) === null) await turn();
+    await time.advanceUntil(() => (replica.get('service')?.cas ?? expired) !== expired, 1000);
     expect((await store.getItem('service'))?.ttlSeconds).toBe(100);
   });
 

@@ -1,16 +1,22 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { lock, tryLock } from '../../src/coordination/main.ts';
+import { connect } from '../../src/client/main.ts';
+import { lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { advanceQueue, joinQueue, readQueue } from '../../src/coordination/tickets.ts';
 import { newStore } from '../client/support.ts';
+import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { waitForLock } from './support.ts';
+import { takeLock, waitForLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100_000 };
 /** Timers fire, but no deadline passes, so no ticket is skipped however slow the machine is. */
 const patientClock: Clock = { ...systemClock, monotonicMs: () => 0 };
+
+/** Calls through the same client object would queue locally instead of competing in the cluster. */
+const asAnotherClient = (store: Client): Client => ({ ...store });
 
 /** Lets each client take the lock `perClient` times in parallel. Returns the tokens in the order of acquisition. */
 async function contend(clients: readonly Client[], perClient: number): Promise<bigint[]> {
@@ -33,6 +39,102 @@ async function queueLength(store: Client): Promise<number> {
   return issued - served;
 }
 
+describe('a client that waits for a lock', () => {
+  it('is woken when the lock is free', async () => {
+    const store = await newLibraryClient();
+    const released: Promise<void>[] = [];
+    let held = await lock(asAnotherClient(store), 'job', TTL);
+    for (let i = 0; i < 3; i++) {
+      const time = createManualClock();
+      const waiting = waitForLock(asAnotherClient(store), 'job', TTL, time.clock);
+      // The waiter has seen the item, and would poll again only after a delay that never elapses here.
+      await time.until(() => time.pending() > 0);
+      released.push(held.release());
+      held = await waiting;
+    }
+    await Promise.all(released);
+    await held.release();
+  });
+
+  it('is noticed by the previous holder, however briefly it holds the lock', async () => {
+    const store = await newLibraryClient();
+    const [time, own] = [createManualClock(), createManualClock()];
+    const first = await takeLock(store, 'job', TTL, time.clock);
+    const passing = waitForLock(store, 'job', TTL, own.clock).then((second) => second.release());
+    await own.until(() => own.pending() > 0);
+    const released = first?.release();
+    await passing;
+    // It would wait for half a second if it had missed the handoff.
+    await time.settle(released, 250);
+    expect(await store.get('job')).toBeNull();
+  });
+
+  it('delays the release of a tryLock by half a second if it has given up', async () => {
+    const store = await newLibraryClient();
+    const time = createManualClock();
+    const held = await takeLock(store, 'job', TTL, time.clock);
+    await joinQueue(store, 'job');
+    await time.settle(held?.release(), 1000);
+    expect(time.clock.monotonicMs()).toBeGreaterThan(250);
+    expect(await store.get('job.waiting')).toBeNull();
+  });
+
+  it('keeps waiting although the store accepts no writes', async () => {
+    const store = await newLibraryClient();
+    const time = createManualClock();
+    const first = await lock(asAnotherClient(store), 'job', TTL);
+    const full: Client = { ...store, incr: () => Promise.reject(new RaftkvError('NOT_DONE', 'disk full')) };
+    const waiting = waitForLock(full, 'job', TTL, time.clock);
+    await Promise.race([waiting, time.until(() => time.pending() > 0)]);
+    await first.release();
+    await (await time.settle(waiting, 1000)).release();
+  });
+
+  it("leaves the lock unchanged, whatever its node's clock shows", async () => {
+    const replica = new FakeReplica();
+    const wallMs = () => systemClock.wallMs() + 3_600_000;
+    const { port } = await serveStore({}, replica, { clock: { ...systemClock, wallMs } });
+    const store = connect({ nodes: [`127.0.0.1:${port}`] });
+    onTestFinished(() => store.close());
+    const first = await lock(asAnotherClient(store), 'job', TTL);
+    const state = () => [replica.get('job')?.cas, replica.get('job')?.expiresAtMs];
+    const before = state();
+    const time = createManualClock();
+    const stop = new AbortController();
+    const waiting = waitForLock(store, 'job', { ...TTL, signal: stop.signal }, time.clock).catch(() => {});
+    await time.until(() => time.pending() > 0);
+    expect(state()).toEqual(before);
+    stop.abort();
+    await waiting;
+    await first.release();
+  });
+
+  it('stops waiting when its signal is aborted', async () => {
+    const store = await newLibraryClient();
+    const time = createManualClock();
+    const first = await lock(asAnotherClient(store), 'job', TTL);
+    const stop = new AbortController();
+    const waiting = waitForLock(store, 'job', { ...TTL, signal: stop.signal }, time.clock);
+    await time.until(() => time.pending() > 0);
+    stop.abort();
+    await expect(waiting).rejects.toBe(stop.signal.reason);
+    expect(time.pending()).toBe(0);
+    await first.release();
+  });
+});
+
+describe('clients that compete for a lock', () => {
+  it('react to their signal while no node responds', async () => {
+    const store = await newLibraryClient();
+    const stop = new AbortController();
+    const hung: Client = { ...store, getItem: () => new Promise(() => {}) };
+    const options = { ...TTL, signal: stop.signal };
+    const waiting = [lock(hung, 'job', options).catch((error) => error), lead(hung, 'job', options, async () => {})];
+    stop.abort();
+    expect(await Promise.all(waiting)).toEqual([stop.signal.reason, undefined]);
+  });
+});
+
 describe('a slow waiter', () => {
   /** Frees the lock, and checks that a later client still leaves it to the queue after `ms`. */
   async function expectPatience(store: Client, ms: number): Promise<void> {
@@ -40,7 +142,7 @@ describe('a slow waiter', () => {
     const time = createManualClock();
     const get = vi.fn(store.get);
     const rival = waitForLock({ ...store, get }, 'job', TTL, time.clock).then(() => 'overtook');
-    await time.until(() => time.scheduled.includes(100));
+    await time.until(() => time.pending() > 0);
     time.advance(ms);
     const waitsAgain = time.until(() => get.mock.calls.length > 0).then(() => 'waits');
     expect(await Promise.race([rival, waitsAgain])).toBe('waits');
@@ -62,7 +164,7 @@ describe('a slow waiter', () => {
     const isIdle = () => time.pending() > 0;
     await time.until(isIdle);
     const poll = () => {
-      time.advance(250);
+      time.advanceToNextTimer();
       return time.until(isIdle);
     };
     return { store, advance, waiting, poll };
@@ -105,13 +207,14 @@ describe('a slow waiter', () => {
     const revoked = new AbortController();
     const follow = vi.fn((key: string) => store.follow(key, { exact: true, signal: revoked.signal }));
     const waiting = waitForLock({ ...store, follow }, 'job', TTL, time.clock);
-    await time.until(() => time.scheduled.includes(5000));
+    await time.advanceUntil(
+      () => follow.mock.settledResults.filter(({ type }) => type === 'fulfilled').length === 2,
+      0,
+    );
     revoked.abort();
-    await time.until(() => time.scheduled.at(-1) === 250 && time.pending() === 3);
+    await time.advanceUntil(() => follow.mock.calls.length >= 4, 60_000);
     await store.delete('job');
-    time.advance(10_000);
-    await waiting;
-    expect(follow).toHaveBeenCalledTimes(4);
+    await time.settle(waiting, 1000);
   });
 });
 

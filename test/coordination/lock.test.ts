@@ -3,13 +3,12 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { CallTrace, Client } from '../../src/client/api.ts';
-import { RETRY_DELAY_MS } from '../../src/coordination/held-items.ts';
 import { hold, tryLock } from '../../src/coordination/main.ts';
 import { joinQueue } from '../../src/coordination/tickets.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { takeLock, waitForLock } from './support.ts';
+import { awaitCalls, takeLock, waitForLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
@@ -22,14 +21,7 @@ async function newLock(store: Client) {
   return {
     lock,
     time,
-    /** Triggers the next renewal, and resolves once it has scheduled another or the lock is lost. */
-    async renew() {
-      const isRenewal = (delayMs: number) => delayMs === RENEWAL_MS || delayMs === RETRY_DELAY_MS;
-      const before = time.scheduled.filter(isRenewal).length;
-      const lost = new Promise((resolve) => lock.signal.addEventListener('abort', resolve));
-      time.advance(RENEWAL_MS);
-      await Promise.race([lost, time.until(() => time.scheduled.filter(isRenewal).length > before)]);
-    },
+    renew: () => awaitCalls(() => time.advance(RENEWAL_MS)),
   };
 }
 
@@ -199,10 +191,10 @@ describe('a lock', () => {
     const { lock, time } = await newLock(store);
     await joinQueue(store, 'job');
     const released = lock.release();
-    await time.until(() => time.scheduled.includes(8));
+    while ((await store.get('job')) !== null);
+    await time.until(() => time.pending() > 0);
     store.close();
-    time.advance(8);
-    await released;
+    await time.settle(released, 1000);
   });
 
   it('is held if an acquisition with an unknown outcome turns out to have succeeded', async () => {

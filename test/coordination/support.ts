@@ -1,4 +1,5 @@
 /** The coordination functions, on a clock that the test chooses. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Clock } from '../../src/base/clock.ts';
 import type { Client } from '../../src/client/api.ts';
 import { createContext } from '../../src/coordination/context.ts';
@@ -6,6 +7,7 @@ import * as elections from '../../src/coordination/election.ts';
 import * as holds from '../../src/coordination/hold.ts';
 import * as locks from '../../src/coordination/lock.ts';
 import * as waiters from '../../src/coordination/lock-waiter.ts';
+import { turn } from '../support/text-client.ts';
 
 const contexts = new WeakMap<Client, Map<Clock, waiters.WaitContext>>();
 
@@ -32,3 +34,16 @@ export const runForLeadership = (
   work: (leadership: elections.Leadership) => Promise<void>,
   clock: Clock,
 ) => elections.runForLeadership(contextOf(client, clock), key, options, work);
+
+/** Runs `action`, and resolves when the client calls that it caused have finished, and those that they caused. */
+export async function awaitCalls(action: () => unknown): Promise<void> {
+  const calls = new Set<unknown>();
+  const [onStart, onEnd] = [(call: unknown) => calls.add(call), (call: unknown) => calls.delete(call)];
+  subscribe('tracing:raftkv:call:start', onStart);
+  subscribe('tracing:raftkv:call:asyncEnd', onEnd);
+  action();
+  do await turn();
+  while (calls.size > 0);
+  unsubscribe('tracing:raftkv:call:start', onStart);
+  unsubscribe('tracing:raftkv:call:asyncEnd', onEnd);
+}

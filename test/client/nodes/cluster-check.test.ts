@@ -88,12 +88,9 @@ describe('a client whose nodes belong to one cluster', () => {
   });
 
   it('waits only briefly for an unresponsive node', async () => {
-    const { clock, advance, scheduled, until } = createManualClock();
+    const { clock, settle } = createManualClock();
     const client = createClient({ nodes: [await nodeOf(ONE), await silentNode()] }, clock, () => 0);
     onTestFinished(() => client.close());
-    const call = client.set('a', 'x');
-    await until(() => scheduled.includes(100));
-    advance(100);
-    await call;
+    expect(await settle(client.add('a', 'x'), 500)).toBe(true);
   });
 });

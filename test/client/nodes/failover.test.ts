@@ -258,9 +258,10 @@ describe('a client with no reachable node', () => {
     const address = `127.0.0.1:${closedPort()}`;
     const client = clientOf([{ address }, { address }], time.clock);
     const count = client.incr('n').catch((error) => error);
-    await time.until(() => time.scheduled.includes(100));
-    time.advance(15_000);
-    expect(await count).toMatchObject({ code: 'NOT_DONE', message: expect.stringContaining('ECONNREFUSED') });
+    expect(await time.settle(count, 15_000)).toMatchObject({
+      code: 'NOT_DONE',
+      message: expect.stringContaining('ECONNREFUSED'),
+    });
   });
 
   it('rejects its pending calls when it is closed', async () => {
