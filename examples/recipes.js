@@ -1,5 +1,6 @@
 // The functions shown in the guides under docs/guides. `store` is the client that `connect` returns.
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead, lock } from 'raftkv';
 
 const SESSION_SECONDS = 30 * 60;
@@ -43,6 +44,28 @@ export async function withLock(store, key, work) {
 export async function runScheduler(store, runNextJob, signal) {
   await lead(store, 'scheduler', { ttlSeconds: 10, signal }, async (leadership) => {
     while (!leadership.signal.aborted) await runNextJob(leadership);
+  });
+}
+
+export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, signal }, job) {
+  const key = `cron:${keyPart(name)}`;
+  // The key holds the time up to which all runs are complete. Returns how long to wait.
+  const runIfDue = async (transaction) => {
+    await transaction.add(key, `${Date.now()}`);
+    const dueMs = (Math.floor(Number(await transaction.get(key)) / periodMs) + 1) * periodMs;
+    if (dueMs > Date.now()) return dueMs - Date.now();
+    await job(transaction, new Date(dueMs));
+    transaction.set(key, `${dueMs}`);
+    return 0;
+  };
+  await lead(store, `${key}:lock`, { ttlSeconds, signal }, async ({ signal }) => {
+    while (!signal.aborted) {
+      const waitMs = await store.transact(runIfDue, { signal }).catch((error) => {
+        if (!signal.aborted) console.error(`${name} failed:`, error);
+        return periodMs;
+      });
+      await sleep(Math.min(waitMs, 60_000), undefined, { signal });
+    }
   });
 }
 
@@ -90,6 +113,16 @@ export async function findServices(store, name, signal) {
 export async function followConfig(store, key, onChange, signal) {
   const mirror = await store.followJson(key, { exact: true, signal });
   for await (const changes of mirror) onChange(changes.get(key) ?? null);
+}
+
+export function* validEntries(items, onInvalid) {
+  for (const key of items.keys()) {
+    try {
+      yield [key, items.get(key)];
+    } catch (error) {
+      onInvalid(key, error);
+    }
+  }
 }
 
 export async function openNearCache(store, prefix) {

@@ -1,5 +1,6 @@
-// A web shop whose processes share sessions, rate limits and stock. Start as many as you like, on different ports: `npm
-// start`, then `npm install express express-session express-rate-limit` and `node examples/shop.js 8080`.
+// A web shop whose processes share sessions, rate limits, stock and background jobs. Start as many as you like, on
+// different ports: `npm start`, then `npm install express express-session express-rate-limit` and
+// `node examples/shop.js 8080`.
 import { randomUUID } from 'node:crypto';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
@@ -7,6 +8,7 @@ import session from 'express-session';
 import { connect, RaftkvError } from 'raftkv';
 import { rateLimitStore } from 'raftkv/rate-limit';
 import { sessionStore } from 'raftkv/session';
+import { enqueue, work } from './jobs.js';
 
 // To use other nodes than those of `raftkv spawn`: node examples/shop.js 8080 10.0.0.1:11211 10.0.0.2:11211
 const [, , port = '8080', ...addresses] = process.argv;
@@ -78,8 +80,17 @@ async function placeOrder({ id, articles }) {
       transaction.set(`stock:${article}`, `${left - 1}`);
     }
     transaction.setJson(`order:${id}`, articles);
+    // No order is left without a confirmation, even if this process dies right after the commit.
+    enqueue(transaction, 'confirmations', { order: id });
   });
 }
+
+const stopping = new AbortController();
+const working = work(store, 'confirmations', { signal: stopping.signal }, async (transaction, { data }) => {
+  // This stands for an email, which can be sent twice. The write below commits exactly once.
+  console.log(`confirming order ${data.order}`);
+  transaction.set(`confirmed:${data.order}`, new Date().toISOString());
+});
 
 app.use((error, _request, response, next) => {
   if (error instanceof SoldOut) response.status(409).json({ error: error.message });
@@ -91,3 +102,11 @@ app.use((error, _request, response, next) => {
 const server = app.listen(Number(port), '127.0.0.1', () => {
   console.log(`the shop is open at http://127.0.0.1:${server.address().port}/`);
 });
+
+/** Finishes the running requests and jobs, and hands the queue over to the other processes. */
+async function shutDown() {
+  stopping.abort();
+  await Promise.all([working, new Promise((resolve) => server.close(resolve))]);
+  await store.close();
+}
+process.once('SIGINT', shutDown).once('SIGTERM', shutDown);

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Client, connect, counter, type Lock } from '../../src/library/main.ts';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { type Client, connect, counter, type Lock, type TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
 /** Runs the functions of examples/recipes.js, which the guides show, against one real cluster. */
@@ -112,6 +112,38 @@ describe('the recipe', () => {
     await Promise.all(programs);
     expect([...new Set(jobs)]).toHaveLength(2);
     expect(jobs.slice(0, 5).every((job) => job === jobs[0])).toBe(true);
+  });
+
+  it('for cron jobs completes each period once, although runs fail and servers take turns', async () => {
+    const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+    const periodMs = 100;
+    const failure = new Error('the first run fails');
+    let runs = 0;
+    const job = async (transaction: TransactionContext, date: Date) => {
+      await transaction.incr(`report:${date.getTime() / periodMs}`);
+      if (++runs === 1) throw failure;
+    };
+    const stops = [new AbortController(), new AbortController(), new AbortController()];
+    const servers = stops.map(({ signal }) => recipes.runEveryPeriod(newClient(), 'report', { periodMs, signal }, job));
+    for (const stop of stops) {
+      const { size } = await store.list('report:');
+      await until('two more periods', async () => (await store.list('report:')).size >= size + 2 || undefined);
+      stop.abort();
+    }
+    await Promise.all(servers);
+    const reports = [...(await store.list('report:'))].map(([key, { value }]) => [Number(key.slice(7)), `${value}`]);
+    expect(reports).toEqual(reports.map((_, i) => [Number(reports[0]?.[0]) + i, '1']));
+    expect(logged).toHaveBeenCalledWith('report failed:', failure);
+  });
+
+  it('for flags reports a value that is not JSON, and lists the others', async () => {
+    await Promise.all([store.set('flag:a', 'true'), store.set('flag:banner', 'on'), store.set('flag:c', '3')]);
+    const client = connect({ nodes: cluster.addresses });
+    clients.push(client);
+    const { items } = await client.followJson('flag:');
+    const onInvalid = vi.fn();
+    expect(Object.fromEntries(recipes.validEntries(items, onInvalid))).toEqual({ 'flag:a': true, 'flag:c': 3 });
+    expect(onInvalid.mock.calls).toEqual([['flag:banner', expect.objectContaining({ code: 'REQUEST_REFUSED' })]]);
   });
 
   it('for counters counts exactly once while the leader dies', async () => {

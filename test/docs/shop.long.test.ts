@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { connect } from '../../src/client/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
 /** Runs two instances of examples/shop.js with the built adapters. */
@@ -31,7 +32,7 @@ async function openShop(): Promise<string> {
   throw new Error('the shop has ended');
 }
 
-it('sells only its stock, and enforces its rate limit, while the leader dies', async () => {
+it('sells only its stock, confirms each order, and enforces its rate limit, while the leader dies', async () => {
   const shops = await Promise.all([openShop(), openShop()]);
   const post = async (shop: number, path: string, cookie = '') =>
     fetch(`${shops[shop]}${path}`, { method: 'POST', headers: { cookie } });
@@ -58,4 +59,11 @@ it('sells only its stock, and enforces its rate limit, while the leader dies', a
     expect(stock).toEqual({ tea: 0, milk: 100 });
   }
   expect((await post(0, '/cart/caviar')).status).toBe(404);
+
+  const store = connect({ nodes: cluster.addresses });
+  onTestFinished(() => store.close());
+  await until('the jobs to finish', async () => (await store.list('jobs:')).size === 0 || undefined);
+  const idsUnder = async (prefix: string) => [...(await store.list(prefix)).keys()].map((key) => key.split(':')[1]);
+  expect(await idsUnder('confirmed:')).toHaveLength(5);
+  expect(await idsUnder('confirmed:')).toEqual(await idsUnder('order:'));
 });

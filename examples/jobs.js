@@ -1,0 +1,235 @@
+// Background jobs. This is an example to copy and adapt, not an API: see docs/guides/background-jobs.md.
+//
+// A job is an item. It is created in the transaction that makes it necessary, and deleted in the transaction that
+// stores its results, so those writes commit exactly once. Anything else that a job does, such as sending email, can
+// repeat.
+//
+//   jobs:<queue>:todo:<partition>:<id>   a job that is waiting or running
+//   jobs:<queue>:dead:<partition>:<id>   a job that has used up its attempts
+//   job-locks:<queue>:<partition>        the lock of the worker that runs the partition's jobs
+//   job-workers:<queue>:<id>             a running worker
+//
+// Give `jobs:` a storage quota, and keep the other two prefixes outside it. If jobs filled the whole store, it would
+// reject the workers' locks, and the queue would never drain.
+import { randomInt, randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { hold, keyPart, lead } from 'raftkv';
+
+/**
+ * How many jobs of a queue run at once, in all workers together. Workers lock whole partitions, because most claims
+ * would conflict if they raced for the oldest job. Lower it only while the queue is empty.
+ */
+const PARTITIONS = 8;
+/** How long a worker waits after a request to the cluster has failed. */
+const ERROR_PAUSE_MS = 1000;
+/** Keeps the doubling retry delay useful, and a worker's sleep within the range of `setTimeout`. */
+const WAIT_MS_MAX = 3600 * 1000;
+
+const DEFAULTS = {
+  /** At most 999. */
+  attemptsMax: 8,
+  /** The time from the start of the first attempt to the second, at least. It doubles with each attempt. */
+  retryDelayMs: 5000,
+  /** An attempt fails after this long, so that a job that hangs does not block its partition. */
+  timeoutMs: 60_000,
+  /** How long a crashed or frozen worker keeps its partitions. */
+  ttlSeconds: 10,
+  /** `job` is undefined for errors of the worker itself, which it also retries. */
+  onError: (error, job) => console.error(job ? `job ${job.id}, attempt ${job.attempt}:` : 'job worker:', error),
+};
+
+const todoPrefix = (queue) => `jobs:${keyPart(queue)}:todo:`;
+const deadPrefix = (queue) => `jobs:${keyPart(queue)}:dead:`;
+const idOf = (key) => key.slice(key.lastIndexOf(':') + 1);
+/** Like `sleep`, but resolves when it is aborted. */
+const pause = (ms, signal) => sleep(ms, undefined, { signal }).catch(() => {});
+
+/**
+ * The numbers have a fixed width, and `todo` is as long as `dead`. A job therefore never grows, and can be attempted,
+ * retried and given up at a full quota.
+ */
+function encode({ attempts, dueMs, json }) {
+  return `${String(attempts).padStart(3, '0')} ${String(Math.ceil(dueMs)).padStart(15, '0')} ${json}`;
+}
+
+/** An item that someone has edited into something else counts as due, fails, and ends up as a dead job. */
+function decode(value) {
+  const text = value.toString();
+  return { attempts: Number(text.slice(0, 3)) || 0, dueMs: Number(text.slice(4, 19)) || 0, json: text.slice(20) };
+}
+
+/** Adds a job if the transaction commits, and returns its id. Jobs start roughly in the order of their creation. */
+export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
+  if (!Number.isFinite(delayMs)) throw new RangeError(`delayMs must be a finite number, not ${delayMs}`);
+  const id = `${Date.now()}-${randomUUID()}`;
+  // A job without a delay must not wait for a worker whose clock is behind.
+  const dueMs = delayMs > 0 ? Date.now() + delayMs : 0;
+  const job = { attempts: 0, dueMs, json: JSON.stringify(data ?? null) };
+  transaction.set(`${todoPrefix(queue)}${randomInt(PARTITIONS)}:${id}`, encode(job));
+  return id;
+}
+
+/** Yields the jobs that have used up their attempts. They count toward the quota until you revive or delete them. */
+export async function* deadJobs(store, queue) {
+  for await (const [key, { value }] of store.entries(deadPrefix(queue)))
+    yield { key, id: idOf(key), json: decode(value).json };
+}
+
+/** Gives a job from `deadJobs` a new set of attempts. */
+export async function revive(store, queue, { key }) {
+  await store.transact(async (transaction) => {
+    const value = await transaction.get(key);
+    if (value === null) return;
+    transaction.delete(key);
+    transaction.set(
+      key.replace(deadPrefix(queue), todoPrefix(queue)),
+      encode({ ...decode(value), attempts: 0, dueMs: 0 }),
+    );
+  });
+}
+
+/**
+ * Runs a share of the queue's jobs with `handler(transaction, { id, data, attempt, signal })`. The job's `signal` aborts
+ * at its timeout. After `options.signal` aborts, resolves once the running jobs have finished and the partitions are
+ * released.
+ */
+export async function work(store, queue, options, handler) {
+  const worker = { ...DEFAULTS, ...options, store, queue, handler };
+  const failed = new AbortController();
+  const stopped = AbortSignal.any([failed.signal, options.signal ?? store.closeSignal]);
+  const prefix = `job-workers:${keyPart(queue)}:`;
+  const self = prefix + randomUUID();
+  const registration = await hold(store, self, '', { ttlSeconds: worker.ttlSeconds });
+  /** The partitions that are assigned to this worker, each with the controller that gives it up. */
+  const assigned = new Map();
+  const running = new Set();
+
+  function start(partition) {
+    const controller = new AbortController();
+    assigned.set(partition, controller);
+    const run = runPartition(worker, partition, controller.signal)
+      .catch((error) => failed.abort(error))
+      .finally(() => running.delete(run));
+    running.add(run);
+  }
+
+  function stop(partition) {
+    assigned.get(partition)?.abort();
+    assigned.delete(partition);
+  }
+
+  try {
+    // Every worker deals the partitions out in the same way. While their lists differ, the locks decide.
+    const workers = await store.follow(prefix, { signal: stopped });
+    for await (const _changes of workers) {
+      const keys = [...workers.items.keys()].sort();
+      for (let partition = 0; partition < PARTITIONS; partition++) {
+        if (keys[partition % keys.length] !== self) stop(partition);
+        else if (!assigned.has(partition)) start(partition);
+      }
+    }
+    if (workers.status === 'denied') throw workers.lastError;
+  } catch (error) {
+    if (!stopped.aborted) throw error;
+  } finally {
+    for (const partition of assigned.keys()) stop(partition);
+    // If the release fails, the registration expires.
+    await Promise.allSettled([registration.release(), ...running]);
+  }
+  failed.signal.throwIfAborted();
+}
+
+/** Runs the partition's jobs one at a time, whenever this worker holds its lock. */
+async function runPartition(worker, partition, unassigned) {
+  const { store, queue, ttlSeconds, onError } = worker;
+  const lockKey = `job-locks:${keyPart(queue)}:${partition}`;
+  await lead(store, lockKey, { ttlSeconds, signal: unassigned }, async ({ token, signal }) => {
+    while (!signal.aborted) {
+      try {
+        for await (const key of dueKeys(worker, `${todoPrefix(queue)}${partition}:`, signal))
+          await runJob(worker, { key: lockKey, token }, key);
+      } catch (error) {
+        if (!signal.aborted) onError(error);
+        await pause(ERROR_PAUSE_MS, signal);
+      }
+    }
+  });
+}
+
+/** Returns 0 or less if the job is to be run or given up now. */
+function waitMsOf(worker, job) {
+  return job.attempts < worker.attemptsMax ? job.dueMs - Date.now() : 0;
+}
+
+/**
+ * Yields the keys of due jobs, oldest first, until `signal` aborts. It reads a mirror, and so never polls. Each pass
+ * starts from the beginning: a cursor would skip a job that commits after one with a later id.
+ */
+async function* dueKeys(worker, prefix, signal) {
+  const ended = new AbortController();
+  try {
+    const mirror = await worker.store.follow(prefix, { signal: AbortSignal.any([signal, ended.signal]) });
+    const changes = mirror[Symbol.asyncIterator]();
+    let changed = null;
+    while (!signal.aborted) {
+      // Without this, a mirror that lags would offer finished jobs again and again.
+      await mirror.current();
+      const jobs = [...mirror.items].map(([key, { value }]) => ({ key, waitMs: waitMsOf(worker, decode(value)) }));
+      const due = jobs.filter(({ waitMs }) => waitMs <= 0).map(({ key }) => key);
+      for (const key of due.sort()) if (!signal.aborted) yield key;
+      if (due.length > 0) continue;
+
+      const sleepMs = jobs.reduce((least, { waitMs }) => Math.min(least, waitMs), WAIT_MS_MAX);
+      const woken = new AbortController();
+      changed ??= changes.next().then(() => {
+        changed = null;
+      });
+      await Promise.race([changed, pause(sleepMs, woken.signal)]).finally(() => woken.abort());
+    }
+  } finally {
+    ended.abort();
+  }
+}
+
+/**
+ * Reads a job, or returns null if it is gone or the lock is lost. This is the fence: the commit checks both items
+ * again, so a worker that was frozen in the middle of a job cannot complete it.
+ */
+async function readIfOwner(transaction, lock, key) {
+  const [held, value] = await Promise.all([transaction.getItem(lock.key), transaction.get(key)]);
+  return held?.unique === String(lock.token) && value !== null ? decode(value) : null;
+}
+
+/**
+ * Counts an attempt and schedules the next one before the job runs. A job that crashes its worker would otherwise
+ * repeat forever. Returns null if the job must not run.
+ */
+function recordAttempt(worker, lock, key) {
+  return worker.store.transact(async (transaction) => {
+    const job = await readIfOwner(transaction, lock, key);
+    if (job === null || waitMsOf(worker, job) > 0) return null;
+    if (job.attempts >= worker.attemptsMax) {
+      transaction.delete(key);
+      transaction.set(key.replace(todoPrefix(worker.queue), deadPrefix(worker.queue)), encode(job));
+      return null;
+    }
+    // The jitter separates a job that crashes its worker from the jobs that happened to run beside it.
+    const delayMs = Math.min(worker.retryDelayMs * 2 ** job.attempts, WAIT_MS_MAX) * (1 + Math.random());
+    const attempted = { ...job, attempts: job.attempts + 1, dueMs: Date.now() + delayMs };
+    transaction.set(key, encode(attempted));
+    return attempted;
+  });
+}
+
+async function runJob(worker, lock, key) {
+  const recorded = await recordAttempt(worker, lock, key);
+  if (recorded === null) return;
+  const job = { id: idOf(key), attempt: recorded.attempts, signal: AbortSignal.timeout(worker.timeoutMs) };
+  const complete = async (transaction) => {
+    if ((await readIfOwner(transaction, lock, key)) === null) return;
+    transaction.delete(key);
+    await worker.handler(transaction, { ...job, data: JSON.parse(recorded.json) });
+  };
+  // A failure needs no write, because the retry is already scheduled.
+  await worker.store.transact(complete, { signal: job.signal }).catch((error) => worker.onError(error, job));
+}

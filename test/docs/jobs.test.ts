@@ -1,0 +1,231 @@
+import { tracingChannel } from 'node:diagnostics_channel';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import type { RaftkvClient } from '../../src/library/main.ts';
+import { type Cluster, showLogOfFailure, until } from '../support/cluster.ts';
+import { countKeys, example, type Handler, startWithQuota } from './jobs.ts';
+
+/** Runs examples/jobs.js with the built library. Each test has its own queue. */
+
+const { connect } = await import(new URL('../../dist/library.js', import.meta.url).href);
+const { enqueue, work, deadJobs, revive } = example;
+
+let cluster: Cluster;
+let store: RaftkvClient;
+showLogOfFailure(() => cluster);
+beforeAll(async () => {
+  cluster = await startWithQuota('jobs:full:', 3000, { nodes: 1, inProcess: true });
+  store = connect({ nodes: cluster.addresses });
+});
+afterAll(async () => {
+  await store?.close();
+  await cluster?.stop();
+});
+
+function startWorker(queue: string, options: object, handler: Handler) {
+  const client: RaftkvClient = connect({ nodes: cluster.addresses });
+  const stopping = new AbortController();
+  const onError = vi.fn();
+  const working = work(client, queue, { retryDelayMs: 1, onError, signal: stopping.signal, ...options }, handler);
+  onTestFinished(async () => {
+    await client.close();
+    await working;
+  });
+  const stop = () => {
+    stopping.abort();
+    return working;
+  };
+  return { client, onError, stop };
+}
+
+const add = (queue: string, data: unknown = null, delayMs = 0) =>
+  store.transact(async (transaction) => enqueue(transaction, queue, data, { delayMs }));
+const untilCount = (prefix: string, count: number) =>
+  until(`${count} keys under ${prefix}`, async () => (await countKeys(store, prefix)) === count || undefined);
+const untilDrained = (queue: string) => untilCount(`jobs:${queue}:todo:`, 0);
+
+/** A point in a handler that reports when it is reached, and waits until it is opened. */
+function createGate() {
+  const events = { reach: () => {}, open: () => {} };
+  const reached = new Promise<void>((resolve) => Object.assign(events, { reach: resolve }));
+  const opened = new Promise<void>((resolve) => Object.assign(events, { open: resolve }));
+  const pass = () => {
+    events.reach();
+    return opened;
+  };
+  return { reached, pass, open: events.open };
+}
+
+it('runs a job only if its transaction commits, and not before its delay', async () => {
+  const runs: { data: unknown; atMs: number }[] = [];
+  startWorker('basic', {}, (_, { data }) => runs.push({ data, atMs: Date.now() }));
+  const abandoned = store.transact(async (transaction) => {
+    enqueue(transaction, 'basic', 'abandoned');
+    throw new Error('sold out');
+  });
+  await expect(abandoned).rejects.toThrow('sold out');
+  const startMs = Date.now();
+  await add('basic', { name: '名' }, 300);
+  await untilDrained('basic');
+  expect(runs.map(({ data }) => data)).toEqual([{ name: '名' }]);
+  expect(runs[0]?.atMs).toBeGreaterThanOrEqual(startMs + 300);
+});
+
+it('retries after growing delays, and commits only the writes of the attempt that succeeds', async () => {
+  await add('retry');
+  const startMs = Date.now();
+  const { onError } = startWorker('retry', { retryDelayMs: 100 }, (transaction, { attempt }) => {
+    transaction.sum('retry:attempts', attempt);
+    if (attempt < 3) throw new Error('not yet');
+  });
+  await untilDrained('retry');
+  expect(Date.now() - startMs).toBeGreaterThanOrEqual(100 + 200);
+  expect(await store.get('retry:attempts')).toBe('3');
+  expect(onError.mock.calls.map(([, job]) => job.attempt)).toEqual([1, 2]);
+});
+
+it('retries a job that hangs', async () => {
+  await add('hang');
+  const { onError } = startWorker('hang', { timeoutMs: 500 }, (_, { attempt }) => attempt > 1 || createGate().pass());
+  await untilCount('jobs:hang:', 0);
+  expect(onError.mock.calls[0]?.[0]).toMatchObject({ name: 'TimeoutError' });
+});
+
+it('gives up a job that crashes every worker', async () => {
+  await add('poison', 'pill');
+  const options = { attemptsMax: 2, ttlSeconds: 2 };
+  for (let crashes = 0; crashes < options.attemptsMax; crashes++) {
+    const gate = createGate();
+    const { client } = startWorker('poison', options, gate.pass);
+    await gate.reached;
+    await client.close();
+    // Saves waiting for them to expire.
+    await Promise.all([store.deleteAll('job-locks:poison:'), store.deleteAll('job-workers:poison:')]);
+  }
+  const handler = vi.fn();
+  startWorker('poison', options, handler);
+  await untilDrained('poison');
+  expect(handler).not.toHaveBeenCalled();
+  expect(await countKeys(store, 'jobs:poison:dead:')).toBe(1);
+});
+
+it('gives up an item that is not a job', async () => {
+  await store.set('jobs:edited:todo:0:1', 'a typing mistake');
+  startWorker('edited', { attemptsMax: 2 }, () => {});
+  await untilCount('jobs:edited:dead:', 1);
+  await expect(add('edited', null, Number.NaN)).rejects.toThrow('delayMs must be a finite number');
+});
+
+it('does not let a worker complete a job after it has lost the lock', async () => {
+  await add('fence');
+  const gate = createGate();
+  const worker = startWorker('fence', {}, async (transaction) => {
+    transaction.set('fence:result', 'stale');
+    await gate.pass();
+  });
+  await gate.reached;
+  const stopped = worker.stop();
+  await store.deleteAll('job-locks:fence:');
+  gate.open();
+  await stopped;
+  expect(await store.get('fence:result')).toBeNull();
+  startWorker('fence', {}, (transaction) => transaction.set('fence:result', 'new'));
+  await untilDrained('fence');
+  expect(await store.get('fence:result')).toBe('new');
+});
+
+it('attempts, retries, gives up, revives and completes jobs at a full quota', async () => {
+  for (let i = 0; i < 5; i++) await add('full', i);
+  // Fills the quota to the last byte.
+  for (let filler = '', bytes = 2048; bytes >= 1; bytes /= 2) {
+    const larger = filler + 'x'.repeat(bytes);
+    filler = await store.set('jobs:full:filler', larger).then(
+      () => larger,
+      () => filler,
+    );
+  }
+  await expect(add('full')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' });
+  let isBroken = true;
+  const { onError } = startWorker('full', { attemptsMax: 11, retryDelayMs: 0 }, (transaction) => {
+    if (isBroken) throw new Error('broken');
+    transaction.sum('full:done', 1);
+  });
+  await untilCount('jobs:full:dead:', 5);
+  expect(onError.mock.calls.map(([error]) => error.message)).toEqual(Array(5 * 11).fill('broken'));
+  isBroken = false;
+  const revived = [];
+  for await (const job of deadJobs(store, 'full')) {
+    await Promise.all([revive(store, 'full', job), revive(store, 'full', job)]);
+    revived.push(JSON.parse(job.json));
+  }
+  await untilDrained('full');
+  expect(revived.sort()).toEqual([0, 1, 2, 3, 4]);
+  expect(await store.get('full:done')).toBe('5');
+});
+
+it('runs a job that commits after a newer one has finished', async () => {
+  const handler = vi.fn();
+  startWorker('late', {}, handler);
+  const gate = createGate();
+  const late = store.transact(async (transaction) => {
+    enqueue(transaction, 'late', 'old');
+    await gate.pass();
+  });
+  await Promise.all(Array.from({ length: 50 }, () => add('late', 'new')));
+  await untilDrained('late');
+  gate.open();
+  await late;
+  await untilDrained('late');
+  expect(handler).toHaveBeenCalledTimes(51);
+});
+
+it('spreads the partitions evenly when workers join', async () => {
+  const partitions = [new Set(), new Set(), new Set()];
+  for (const seen of partitions) {
+    startWorker('fair', {}, async (_, { id }) => {
+      for await (const key of store.keys('jobs:fair:')) if (key.endsWith(id)) seen.add(key.split(':')[3]);
+    });
+    await until('a lock', async () => (await store.get('job-locks:fair:7')) ?? undefined);
+  }
+  await until('shares of 2, 3 and 3 partitions', async () => {
+    for (const seen of partitions) seen.clear();
+    await Promise.all(Array.from({ length: 50 }, () => add('fair')));
+    await untilDrained('fair');
+    return `${partitions.map(({ size }) => size).sort()}` === '2,3,3' || undefined;
+  });
+});
+
+it('does not poll while no job is due', async () => {
+  await add('idle', null, 3_600_000);
+  startWorker('idle', { ttlSeconds: 600 }, () => {});
+  await untilCount('job-locks:idle:', 8);
+  let calls = 0;
+  const { start } = tracingChannel('raftkv:call');
+  const count = () => calls++;
+  start.subscribe(count);
+  onTestFinished(() => void start.unsubscribe(count));
+  await until('a second without calls', async () => {
+    calls = 0;
+    await sleep(1000);
+    return calls === 0 || undefined;
+  });
+  await add('idle');
+  await untilCount('jobs:idle:', 1);
+  expect(calls).toBeGreaterThan(0);
+});
+
+it('finishes the running job when it stops, and leaves no lock behind', async () => {
+  await add('stop');
+  const gate = createGate();
+  const worker = startWorker('stop', { ttlSeconds: 600 }, gate.pass);
+  await gate.reached;
+  const stopped = worker.stop();
+  await untilCount('job-locks:stop:', 1);
+  await add('stop');
+  gate.open();
+  await stopped;
+  expect(await countKeys(store, 'jobs:stop:')).toBe(1);
+  await untilCount('job-locks:stop:', 0);
+  expect(await countKeys(store, 'job-workers:stop:')).toBe(0);
+  expect(worker.onError).not.toHaveBeenCalled();
+});
