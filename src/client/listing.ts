@@ -62,11 +62,20 @@ export class Listings {
   /** Skips pages that have only binary keys, since an empty result means the end of the listing. */
   async list(prefix: string, options: ListOptions = {}): Promise<Map<string, Item>> {
     checkOptions(options, LIST_OPTION_RULES);
-    for await (const page of this.#fetchPages(prefix, FLAGS_WITH_VALUES, options.after)) {
-      const entries = this.#decode(page);
-      if (entries.length > 0) return new Map(entries.slice(0, options.limit));
-    }
-    return new Map();
+    const { after, limit } = options;
+    const firstPage = async (flags: string) => {
+      for await (const page of this.#fetchPages(prefix, flags, after)) {
+        const entries = this.#decode(page);
+        if (entries.length > 0) return new Map(entries.slice(0, limit));
+      }
+      return new Map<string, Item>();
+    };
+    if (limit === undefined) return firstPage(FLAGS_WITH_VALUES);
+    return firstPage(`${FLAGS_WITH_VALUES} L${limit}`).catch((error: unknown) => {
+      // Nodes before 0.5.0 reject the flag L.
+      if (error instanceof RaftkvError && error.code === 'REQUEST_REFUSED') return firstPage(FLAGS_WITH_VALUES);
+      throw error;
+    });
   }
 
   async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {

@@ -12,13 +12,13 @@ import type { TextRequest } from './text-request.ts';
 /** As in `mg`, k and c may be asked for, but they are always shown. */
 const LISTING_FLAG_LETTERS = 'vfstebkco';
 /** Up to 15 digits, which a number holds exactly. */
-const SUBSCRIPTION_ID_PATTERN = /^\d{1,15}$/;
+const NUMBER_PATTERN = /^\d{1,15}$/;
 const ALL_KEYS_WILDCARD = '*';
 const EMPTY_KEY = Buffer.alloc(0);
 const NUL_BYTE = Buffer.alloc(1);
 
 /**
- * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so has the I of `follow`.
+ * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I of `follow` and the L of `list`.
  * Returns what `RequestParser.parse` does.
  */
 export function readListing(
@@ -33,19 +33,25 @@ export function readListing(
   const prefix = buffer.toString('latin1', tokens.start(1), tokens.end(1));
   let shown = '';
   let value: string | null = null;
-  let id: number | null = null;
+  /** The I of `follow`, or the L of `list`. */
+  let number: number | null = null;
+  const numberFlag = command === Command.follow ? 'I' : 'L';
   for (let i = 2; i < tokens.count; i++) {
     const flag = buffer.toString('latin1', tokens.start(i), tokens.end(i));
     const letter = flag.charAt(0);
-    if (shown.includes(letter) || (letter === argument && value !== null) || (letter === 'I' && id !== null)) {
+    if (
+      shown.includes(letter) ||
+      (letter === argument && value !== null) ||
+      (letter === numberFlag && number !== null)
+    ) {
       return request.replyWith(DUPLICATE_FLAG, consumed);
     }
     if (letter === argument) value = flag.slice(1);
-    else if (letter === 'I' && command === Command.follow && SUBSCRIPTION_ID_PATTERN.test(flag.slice(1)))
-      id = Number(flag.slice(1));
+    else if (letter === numberFlag && NUMBER_PATTERN.test(flag.slice(1))) number = Number(flag.slice(1));
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
+  if (numberFlag === 'L' && number === 0) return request.replyWith(INVALID_FLAG, consumed);
   const isExact = shown.includes('o');
   const isEncoded = shown.includes('b');
   const key = prefix === ALL_KEYS_WILDCARD && !isExact ? EMPTY_KEY : parseKeyArgument(prefix, isEncoded);
@@ -62,7 +68,7 @@ export function readListing(
     isExact,
     from,
     position,
-    ...(id !== null && { id }),
+    ...(number !== null && (numberFlag === 'I' ? { id: number } : { itemsMax: number })),
   });
 }
 
@@ -79,7 +85,7 @@ export function readSubscriptionId({ tokens }: TextRequest, flag: string, buffer
   if (tokens.count !== 2) return null;
   const word = buffer.toString('latin1', tokens.start(1), tokens.end(1));
   const id = word.slice(flag.length);
-  return word.startsWith(flag) && SUBSCRIPTION_ID_PATTERN.test(id) ? { kind: 'subscription', id: Number(id) } : null;
+  return word.startsWith(flag) && NUMBER_PATTERN.test(id) ? { kind: 'subscription', id: Number(id) } : null;
 }
 
 function parseKeyArgument(text: string, isEncoded: boolean): Buffer | null {

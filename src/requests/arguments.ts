@@ -35,6 +35,8 @@ export interface ListingRequest {
   readonly position: string | null;
   /** The id of a subscription that shares its connection with others. */
   readonly id?: number;
+  /** Limits a page of a `list` further. */
+  readonly itemsMax?: number;
 }
 
 export type SessionRequest = { readonly kind: 'session' } & (

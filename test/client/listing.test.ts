@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { connect } from '../../src/client/main.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
+import { converse } from '../support/text-client.ts';
 import { answers, clientOf, fakeNode } from './fake-node.ts';
 import { collect } from './support.ts';
 
@@ -39,6 +40,23 @@ describe('a list of items', () => {
     await store.get('a').then(() => ended.push('get'));
     await listed;
     expect(ended).toEqual(['get', 'list']);
+  });
+
+  it('downloads no more items than its limit', async () => {
+    const { port } = await serveStore();
+    await converse(port, ['a', 'b', 'c'].map((key) => `set ${key} 0 0 1\r\n1\r\n`).join(''));
+    expect(await converse(port, 'list * L2\r\n')).toMatch(/^HD ka c\d+\r\nHD kb c\d+\r\nEN m\r\n$/);
+    for (const request of ['list * L0', 'list * L', 'list * L1 L2', 'follow * L1'])
+      expect(await converse(port, `${request}\r\n`)).toMatch(/^CLIENT_ERROR/);
+  });
+
+  it('asks a node that rejects the limit for a whole page', async () => {
+    const page = ['a', 'b'].map((key) => `VA 1 k${btoa(key)} c1 b f0 t-1\r\n1\r\n`).join('');
+    const node = await fakeNode((socket, text) =>
+      socket.write(text.includes(' L1') ? 'CLIENT_ERROR invalid flag\r\n' : `${page}EN\r\n`),
+    );
+    expect([...(await clientOf([node]).list('', { limit: 1 })).keys()]).toEqual(['a']);
+    expect(node.requests).toEqual(['list * v f t b L1\r\n', 'list * v f t b\r\n']);
   });
 
   it('leaves no connection open when its client is closed', async () => {

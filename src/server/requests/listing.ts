@@ -25,6 +25,7 @@ export function buildListingPage(
     while (!ensureKeyOrder(store, listing));
   }
   const page = createPage(listing, Math.max(timeMs, context.nowMs));
+  if (listing.itemsMax !== undefined) page.lowerItemsMax(listing.itemsMax);
   const from =
     progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
   const next = writeSelectedItems(store, listing, from, timeMs, page);

@@ -72,6 +72,10 @@ export abstract class Page implements ItemWriter {
     this.bytesMax = Math.min(this.bytesMax, bytes);
   }
 
+  lowerItemsMax(count: number): void {
+    this.#itemsLeft = Math.min(this.#itemsLeft, count);
+  }
+
   onExpiredItemSkipped(): void {
     this.#countedBytes += PER_ITEM_OVERHEAD_BYTES;
   }
