@@ -60,6 +60,11 @@ const TOOLS = [
     run: () => import('./applications/main.ts'),
   },
   {
+    name: 'page-views',
+    summary: 'signed-in page views through Express, beside Redis',
+    run: () => import('./page-views/main.ts'),
+  },
+  {
     name: 'compare',
     summary: 'throughput beside etcd, ZooKeeper, Redis and memcached',
     run: () => import('./compare/main.ts'),
@@ -69,9 +74,9 @@ const TOOLS = [
 
 const USAGE = [
   'Usage: npm run bench -- [--quick] [name...]',
-  '       npm run bench -- applications|compare|profile [options]',
+  '       npm run bench -- applications|page-views|compare|profile [options]',
   '',
-  'Runs the named benchmarks, or all but the last three. --quick uses tiny sizes, as a smoke test.',
+  'Runs the named benchmarks, or all but the last four. --quick uses tiny sizes, as a smoke test.',
   '',
   ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');

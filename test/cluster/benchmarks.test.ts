@@ -21,12 +21,15 @@ it('rejects an unknown name, and lists the benchmarks', () => {
   expect(stderr).toMatch(/no benchmark named bogus[\s\S]*\n {2}failover /);
 });
 
-it('prints the rows of the application table in the manual', () => {
-  const { status, stdout, stderr } = run('applications', '--quick');
+it.each([
+  ['applications', 'Applications', 'Orders, 64 callers'],
+  ['page-views', 'Page views', '64 at a time'],
+])('%s prints the rows of its table in the manual', (name, heading, row) => {
+  const { status, stdout, stderr } = run(name, '--quick');
   expect(status, stderr).toBe(0);
   const page = readFileSync(new URL('../../docs/reference/benchmarks.md', import.meta.url), 'utf8');
-  const section = page.split('\n## ').find((text) => text.startsWith('Applications')) ?? '';
+  const section = page.split('\n## ').find((text) => text.startsWith(heading)) ?? '';
   const rowsWithFigures = (text: string) => [...text.matchAll(/^\| ([^|]+) \| \d/gm)].map(([, label]) => label);
-  expect(rowsWithFigures(stdout)).toContain('Orders, 64 callers');
+  expect(rowsWithFigures(stdout)).toContain(row);
   expect(rowsWithFigures(stdout)).toEqual(rowsWithFigures(section));
 });
