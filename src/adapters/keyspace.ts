@@ -10,7 +10,7 @@ import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE, toBy
 import { DIGEST_SUFFIX, digestSuffixOf, truncateUtf8 } from '../client/key-part.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
-import { clientPrefixOf, listEntries, listKeys, renewItem } from '../client/wrappers.ts';
+import { clientPrefixOf, extendItem, listEntries, listKeys } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -26,13 +26,18 @@ export interface Keyspace {
   set(name: string, value: string | Uint8Array, options: WriteOptions): Promise<void>;
   /**
    * Atomically replaces the value of an existing item, or deletes the item if `change` returns null. Returns false if
-   * the item is missing.
+   * the item is missing. `known` is an earlier result of `get`, which saves a read unless the item has changed.
    */
-  update(name: string, change: (item: Item) => Promise<string | null>, options: WriteOptions): Promise<boolean>;
-  /** Sets the TTL of an item returned by `get`, unless the item has been written or deleted since. */
-  renew(name: string, item: Item, options: WriteOptions): Promise<void>;
+  update(
+    name: string,
+    change: (item: Item) => Promise<string | null>,
+    options: WriteOptions,
+    known?: Item,
+  ): Promise<boolean>;
+  /** Sets the TTL of an item returned by `get`. Returns false if the item has been written or deleted since. */
+  renew(name: string, item: Item, options: WriteOptions): Promise<boolean>;
   /** Like `renew`, but also replaces the value. */
-  replace(name: string, item: Item, value: string, options: WriteOptions): Promise<void>;
+  replace(name: string, item: Item, value: string, options: WriteOptions): Promise<boolean>;
   delete(name: string): Promise<boolean>;
   entries(namePrefix: string): AsyncGenerator<readonly [name: string, item: Item]>;
   /** Lists names without transferring values, except for names that are too long for a key. */
@@ -65,6 +70,11 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     }
   }
 
+  async function replace(name: string, item: Item, value: string, options: WriteOptions) {
+    const [key, encoded, encodedOptions] = encode(name, value, options);
+    return client.cas(key, encoded, item.unique, encodedOptions);
+  }
+
   return {
     fullPrefix,
     keyOf,
@@ -74,25 +84,24 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       return item && decode(key, item)[1];
     },
     set: async (name, value, options) => client.set(...encode(name, value, options)),
-    async update(name, change, options) {
+    async update(name, change, options, known) {
       const key = keyOf(name);
+      const value = known && (await change(known));
+      if (known && typeof value === 'string' && (await replace(name, known, value, options))) return true;
       return client.transact(async (transaction) => {
         const item = await transaction.getItem(key);
         if (item === null) return false;
-        const value = await change(decode(key, item)[1]);
-        if (value === null) transaction.delete(key);
-        else transaction.set(...encode(name, value, options));
+        const next = await change(decode(key, item)[1]);
+        if (next === null) transaction.delete(key);
+        else transaction.set(...encode(name, next, options));
         return true;
       });
     },
     async renew(name, item, { ttlSeconds }) {
       const [key, value] = encode(name, item.value, {});
-      await renewItem(client, key, { ...item, value: Buffer.from(value) }, ttlSeconds);
+      return (await extendItem(client, key, { ...item, value: Buffer.from(value) }, ttlSeconds)) !== 'changed';
     },
-    async replace(name, item, value, options) {
-      const [key, encoded, encodedOptions] = encode(name, value, options);
-      await client.cas(key, encoded, item.unique, encodedOptions);
-    },
+    replace,
     delete: async (name) => client.delete(keyOf(name)),
     async *entries(namePrefix) {
       for await (const [key, item] of listEntries(client, keyPrefixOf(namePrefix).head)) {
@@ -199,6 +208,9 @@ export function toName(key: unknown): string {
     throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${previewValue(key)}`);
   return name;
 }
+
+/** A TTL is rounded up to whole seconds, so an item can expire this much earlier than its `ttlSeconds` says. */
+export const TTL_ROUNDING_MS = 1_000;
 
 /** Expires an item in `ms`, rounded up to whole seconds. A deadline that has passed gives the shortest TTL. */
 export function ttlOptions(ms: number): WriteOptions {

@@ -6,12 +6,10 @@ import type { Store } from 'express-rate-limit';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
-import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
+import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
 
 /** The default of express-rate-limit. */
 const DEFAULT_WINDOW_MS = 60_000;
-/** A TTL is rounded up to whole seconds, so a window can end this much earlier than its cached reset time. */
-const TTL_ROUNDING_MS = 1_000;
 
 /** What this process last saw of a visitor's window. */
 interface Window {

@@ -83,6 +83,7 @@ export function clientPrefixOf(client: Client): string {
 }
 
 export async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
+  if (isOriginal(client)) return yield* client.entries(keyPrefix);
   for (let page = await client.list(keyPrefix); page.size > 0; ) {
     yield* page;
     page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '' });
@@ -132,22 +133,29 @@ function ignoreTransactionsUnsupported(error: unknown): undefined {
 }
 
 /**
- * Sets the TTL of `item` in one write, unless it has changed since it was read. Returns its cas unique afterwards, or
- * null if it has changed.
+ * Sets the TTL of `item` in one write, unless it has changed since it was read.
  *
  * A conditional `touch` keeps the cas unique and notifies no subscriber. The value is rewritten instead if the cluster
  * has no transactions, or if the client is a wrapper: one that dropped the condition would renew another holder's lock.
  */
-export async function renewItem(
+export async function extendItem(
   client: Client,
   key: string,
   item: Omit<Item, 'ttlSeconds'>,
   ttlSeconds: number | undefined,
-): Promise<string | null> {
+): Promise<'touched' | 'rewritten' | 'changed'> {
   if (isOriginal(client)) {
     const isTouched = await client.touch(key, ttlSeconds, item.unique).catch(ignoreTransactionsUnsupported);
-    if (isTouched !== undefined) return isTouched ? item.unique : null;
+    if (isTouched !== undefined) return isTouched ? 'touched' : 'changed';
   }
   const options = { flags: item.flags, ...(ttlSeconds !== undefined && { ttlSeconds }) };
-  return (await client.cas(key, item.value, item.unique, options)) ? readUniqueOf(client, key, item.value) : null;
+  return (await client.cas(key, item.value, item.unique, options)) ? 'rewritten' : 'changed';
+}
+
+/** Like `extendItem`, but returns the item's cas unique afterwards, or null if it has changed. */
+export async function renewItem(...args: Parameters<typeof extendItem>): Promise<string | null> {
+  const [client, key, { unique, value }] = args;
+  const outcome = await extendItem(...args);
+  if (outcome === 'rewritten') return readUniqueOf(client, key, value);
+  return outcome === 'touched' ? unique : null;
 }

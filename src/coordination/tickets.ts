@@ -18,7 +18,7 @@ import { pause } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { lockIdOf, lockValueOf } from '../base/lock-id.ts';
 import type { Client, Item } from '../client/api.ts';
-import { createItem, renewItem } from '../client/wrappers.ts';
+import { createItem, extendItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 
 /** A snapshot of the queue. The tickets from `served + 1` to `issued` are waiting. */
@@ -86,7 +86,7 @@ export async function advanceQueue(client: Client, key: string, queue: TicketQue
 /** Keeps the queue from expiring while a lock is held for long. */
 export async function renewQueue(client: Client, key: string, { item }: TicketQueue): Promise<void> {
   const { ttlSeconds } = QUEUE_TTL;
-  if (item?.ttlSeconds && item.ttlSeconds < ttlSeconds / 2) await renewItem(client, queueKeyOf(key), item, ttlSeconds);
+  if (item?.ttlSeconds && item.ttlSeconds < ttlSeconds / 2) await extendItem(client, queueKeyOf(key), item, ttlSeconds);
 }
 
 export async function readTicketTimeoutMs(client: Client, key: string): Promise<number> {

@@ -2,9 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { sessionStore } from '../../src/adapters/session.ts';
-import { newLibraryClient } from '../support/client-port.ts';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { type SessionStoreOptions, sessionStore } from '../../src/adapters/session.ts';
+import { connect } from '../../src/client/main.ts';
+import { serveStore } from '../support/client-port.ts';
+import { FakeReplica } from '../support/fake-replica.ts';
 import { installPackages } from '../support/install-packages.ts';
 
 /** A dependency of these packages declares that it needs Node.js 22, so they are not dev dependencies. */
@@ -12,6 +14,7 @@ const PACKAGES = ['fastify@5', '@fastify/cookie@11', '@fastify/session@11'];
 
 interface Session {
   user?: string;
+  cookie: { maxAge: number; originalMaxAge: number };
   destroy(): Promise<void>;
   regenerate(): Promise<void>;
 }
@@ -27,11 +30,13 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 beforeEach(({ skip }) => skip(!isInstalled, 'npm cannot install Fastify here'));
 
 /** Logs in, and returns a function that runs a handler in a request with that login's cookie. */
-async function logIn() {
+async function logIn(options: SessionStoreOptions = {}, replica = new FakeReplica()) {
   const load = createRequire(join(folder, 'package.json'));
   const app = load('fastify')();
   onTestFinished(() => app.close());
-  const store = sessionStore(await newLibraryClient());
+  const client = connect({ nodes: [`127.0.0.1:${(await serveStore({}, replica)).port}`] });
+  onTestFinished(() => client.close());
+  const store = sessionStore(client, options);
   const cookie = { secure: false, maxAge: 600_000 };
   await app.register(load('@fastify/cookie'));
   await app.register(load('@fastify/session'), { store, cookie, secret: 's'.repeat(32) });
@@ -55,8 +60,21 @@ it('keeps a Fastify session through concurrent requests', async () => {
   expect(await request(({ user }) => user)).toBe('grace');
 });
 
-it.each(['destroy', 'regenerate'] as const)('does not let a slow Fastify request undo %s', async (method) => {
-  const request = await logIn();
-  await request(() => request((session) => session[method]()));
-  expect(await request(({ user }) => user)).toBeUndefined();
+describe.each([{}, { touchAfter: 300 }])('with %j', (options) => {
+  it.each(['destroy', 'regenerate'] as const)('does not let a slow Fastify request undo %s', async (method) => {
+    const request = await logIn(options);
+    await request(() => request((session) => session[method]()));
+    expect(await request(({ user }) => user)).toBeUndefined();
+  });
+
+  it('reads once per page view, and saves changed data and cookies', async () => {
+    const replica = new FakeReplica();
+    const request = await logIn(options, replica);
+    [replica.reads, replica.proposals] = [0, []];
+    for (let view = 0; view < 10; view++) await request(({ user }) => user);
+    expect([replica.reads, replica.proposals.length]).toEqual([10, 'touchAfter' in options ? 0 : 10]);
+    await request((session) => Object.assign(session, { user: 'grace' }));
+    await request(({ cookie }) => Object.assign(cookie, { maxAge: 610_000 }));
+    expect(await request(({ user, cookie }) => [user, cookie.originalMaxAge])).toEqual(['grace', 610_000]);
+  });
 });

@@ -96,8 +96,8 @@ async function newClockedStore(options: SessionStoreOptions = {}) {
 }
 
 /** Serves a logged-in session through express-session. `/slow` responds only after `slow.finish()`. */
-async function newApp(maxAge = MINUTE_MS) {
-  const clocked = await newClockedStore();
+async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}) {
+  const clocked = await newClockedStore(storeOptions);
   const app = express();
   const options = { secret: 'test', resave: false, saveUninitialized: false, rolling: true, genid: () => 'id' };
   app.use(session({ ...options, store: clocked.store, cookie: { maxAge } }));
@@ -110,6 +110,7 @@ async function newApp(maxAge = MINUTE_MS) {
     request.session.cookie.maxAge = Number(request.params.ms);
     response.end();
   });
+  app.get('/logout', (request, response) => request.session.destroy(() => response.end()));
   app.get('/slow', (_, response) => {
     slow.finish = () => response.end();
   });
@@ -188,6 +189,34 @@ describe('renewing a session', () => {
     expect(await request()).toBe('nobody');
   });
 
+  it('does not bring back a session that was destroyed during a slower request', async () => {
+    const { request, startSlowRequest } = await newApp();
+    const finishSlowRequest = await startSlowRequest();
+    await request('/logout');
+    await finishSlowRequest();
+    expect(await request()).toBe('nobody');
+  });
+
+  it('counts from the end of a slower request, even if the session was saved meanwhile', async () => {
+    const { store, advance, ttlOf, startSlowRequest } = await newApp();
+    const finishSlowRequest = await startSlowRequest();
+    await store.set('id', dataOf(MINUTE_MS, { user: 'grace' }));
+    advance(30_000);
+    await finishSlowRequest();
+    expect([await ttlOf('id'), await store.get('id')]).toMatchObject([61, { user: 'grace' }]);
+  });
+
+  it('does not undo a later renewal, although the item looks unchanged', async () => {
+    const { store, advance, ttlOf } = await newClockedStore();
+    await store.set('a', dataOf(MINUTE_MS));
+    advance(1_000);
+    const streaming = Object.assign((await store.get('a')) ?? {}, dataOf(MINUTE_MS));
+    advance(30_000);
+    await store.touch('a', dataOf(MINUTE_MS));
+    await store.touch('a', streaming);
+    expect(await ttlOf('a')).toBe(61);
+  });
+
   it('never shortens the session with an older cookie', async () => {
     const { store, advance, ttlOf } = await newClockedStore();
     const older = dataOf(MINUTE_MS);
@@ -206,6 +235,67 @@ describe('renewing a session', () => {
     vi.spyOn(client, 'getItem').mockResolvedValueOnce(stale);
     await store.touch('a', dataOf(MINUTE_MS));
     expect(await ttlOf('a')).toBe(86_400);
+  });
+});
+
+describe('touchAfter', () => {
+  it('costs one read per page view, and one write per interval', async () => {
+    const { replica, advance, request } = await newApp(3600_000, { touchAfter: 60 });
+    [replica.reads, replica.proposals] = [0, []];
+    for (let view = 0; view < 250; view++) {
+      advance(500);
+      expect(await request()).toBe('ada');
+    }
+    const writes = replica.proposals.filter((write) => !/session$/i.test(write));
+    expect([replica.reads, writes.length]).toEqual([250, 2]);
+  });
+
+  it.each([1_000, 2_000, 3_500, MINUTE_MS])(
+    'keeps an active session of %i ms alive, whatever its value',
+    async (maxAge) => {
+      const { advance, request } = await newApp(maxAge, { touchAfter: 3600 });
+      for (const share of [0.1, 0.3, 0.45, 0.1, 0.1, 0.1, 0.1, 0.45, 0.2, 0.2, 0.45]) {
+        advance(share * maxAge);
+        expect(await request()).toBe('ada');
+      }
+    },
+  );
+
+  it('ends an idle session at most that much earlier', async () => {
+    const { advance, request } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    for (const activeMs of [9_999, 10_000, 10_999, 1]) {
+      advance(activeMs);
+      await request();
+      advance(MINUTE_MS - 10_000);
+      expect(await request()).toBe('ada');
+    }
+  });
+
+  it('saves a changed cookie at once', async () => {
+    const { store, request } = await newApp(MINUTE_MS, { touchAfter: 30 });
+    await request('/max-age/70000');
+    expect(await store.get('id')).toMatchObject({ cookie: { originalMaxAge: 70_000 } });
+  });
+
+  it('lets compareAndSet skip only a save that changes nothing', async () => {
+    const { store, replica } = await newClockedStore({ touchAfter: 30 });
+    const writesOf = async (...saves: SessionData[]) => {
+      await store.get('a');
+      replica.proposals = [];
+      for (const data of saves) await store.compareAndSet('a', 'a', data);
+      return replica.proposals.length;
+    };
+    const cart = (items: string, maxAge = MINUTE_MS) => dataOf(maxAge, { items });
+    const until = (ms: number) => ({ cookie: { originalMaxAge: null, expires: new Date(Date.now() + ms) } });
+    await store.set('a', cart('tea'));
+    expect(await writesOf(cart('tea'))).toBe(0);
+    expect(await writesOf(cart('milk'), cart('tea'))).toBe(2);
+    expect(await writesOf(cart('tea', 70_000))).toBe(1);
+    expect([await writesOf(until(70_000)), await writesOf(until(70_000)), await writesOf(until(75_000))]).toEqual([
+      1, 0, 1,
+    ]);
+    await store.destroy('a');
+    await expect(store.compareAndSet('a', 'a', until(75_000))).rejects.toMatchObject({ code: 'ENOENT' });
   });
 });
 

@@ -1,0 +1,246 @@
+/**
+ * Loads, saves and renews sessions.
+ *
+ * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
+ * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
+ * value is rewritten if the request changed the cookie itself, which express-session does not count as a change, and
+ * once per cookie lifetime for the 0.2.0 adapter (see `stringifyPadded`).
+ *
+ * Renewals and conditional saves start from the item that their request read, and read again only if it has changed.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { SessionData } from 'express-session';
+import { previewValue, RaftkvError } from '../base/errors.ts';
+import type { Client, Item } from '../client/main.ts';
+import { notDoneError } from '../client/nodes/outcomes.ts';
+import { type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
+import {
+  type CookieSettings,
+  cookieMsLeft,
+  cookieSettingsOf,
+  hasWholeLifetime,
+  isSameCookie,
+  isSameMaxAge,
+  outlivesStoredDate,
+  parsePadded,
+  RENEWAL_MARGIN_MS,
+  refreshCookieExpiry,
+  renewedCookieMsLeft,
+  stringifyPadded,
+} from './session-cookie.ts';
+import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
+
+export interface SessionStoreOptions extends KeyspaceOptions {
+  /**
+   * As a number: the idle timeout, in seconds, of a session whose cookie has no expiration date. Default: one day.
+   * As a function: returns the TTL of every session, in seconds, regardless of its cookie.
+   */
+  readonly ttl?: number | ((session: SessionData) => number) | undefined;
+  /** The same as a numeric `ttl`. */
+  readonly ttlSeconds?: number | undefined;
+  /** Store sessions without a TTL, so that they stay until they are destroyed. Implies `disableTouch`. */
+  readonly disableTTL?: boolean | undefined;
+  /** Do not renew a session on requests that leave it unchanged. */
+  readonly disableTouch?: boolean | undefined;
+  /**
+   * Renew an unchanged session only if its last renewal is this many seconds old, or half of its lifetime if that is
+   * less. An idle session may end that much earlier. By default, every request renews it.
+   */
+  readonly touchAfter?: number | undefined;
+  /** Default: `JSON`. */
+  readonly serializer?:
+    | {
+        stringify(session: SessionData): string;
+        parse(text: string): SessionData | Promise<SessionData>;
+      }
+    | undefined;
+}
+
+const DAY_SECONDS = 24 * 3600;
+
+/** A request's session object as it was loaded or last saved. */
+interface Origin {
+  readonly cookie: CookieSettings;
+  readonly read?: SessionRead | undefined;
+}
+
+export function openSessions(client: Client, options: SessionStoreOptions) {
+  const { prefix = 'session:', ttlSeconds = DAY_SECONDS, ttl = ttlSeconds } = options;
+  const { disableTTL = false, disableTouch = false, touchAfter = 0 } = options;
+  const items = openKeyspace(client, prefix);
+  const expiresWithCookie = !disableTTL && typeof ttl === 'number';
+  // Only sessions that are renewed, and stored as the 0.2.0 adapter would store them, need the padded date.
+  const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
+  const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
+  const origins = new WeakMap<object, Origin>();
+  const latestReads = new LatestReads();
+  const inOrder = createSaveQueue();
+
+  const track = <Data extends SessionData>(data: Data, read?: SessionRead): Data => {
+    origins.set(data, { cookie: cookieSettingsOf(data), read });
+    return data;
+  };
+  const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
+  const load = async (item: Item) => (expiresWithCookie ? refreshCookieExpiry(await parse(item), item) : parse(item));
+  const lifetimeMs = (data: SessionData): number => {
+    if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
+    const seconds: unknown = ttl(data);
+    if (typeof seconds === 'number' && !Number.isNaN(seconds)) return seconds * 1000;
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `the ttl function must return a number of seconds, not ${previewValue(seconds)}`,
+    );
+  };
+  const destroy = async (id: string) => void (await latestReads.write(id, () => items.delete(id)));
+  /** Whether `touchAfter` skips a renewal that would let the session in `item` last for `ms` from now. */
+  const isRecent = (item: Item, stored: SessionData, ms: number): boolean => {
+    if (touchAfter === 0) return false;
+    if (disableTTL || item.ttlSeconds === null)
+      return item.ttlSeconds === null && (disableTTL || ms === Number.POSITIVE_INFINITY);
+    const ageMs = ms - ((expiresWithCookie ? renewedCookieMsLeft(stored, item) : null) ?? item.ttlSeconds * 1000);
+    // Leaving half of the lifetime keeps an active session alive, whatever the option says.
+    return -TTL_ROUNDING_MS < ageMs && ageMs < touchAfter * 1000 && ageMs + TTL_ROUNDING_MS <= ms / 2;
+  };
+  /** Whether saving `value` would change nothing, and `touchAfter` skips the renewal. */
+  const isRedundant = async (item: Item, value: string, ms: number): Promise<boolean> => {
+    const [stored, saved] = await Promise.all([parse(item), serializer.parse(value)]);
+    // Without a `maxAge`, a new date is not a renewal but a change.
+    const contentOf = ({ cookie, ...data }: SessionData) => [data, cookie?.originalMaxAge ? null : cookie?.expires];
+    return (
+      isRecent(item, stored, ms) &&
+      isSameCookie(cookieSettingsOf(stored), cookieSettingsOf(saved)) &&
+      isDeepStrictEqual(contentOf(stored), contentOf(saved))
+    );
+  };
+  const lastRead = (id: string) => {
+    const read = latestReads.get(id);
+    return read === undefined ? null : itemAsOfNow(read);
+  };
+
+  /**
+   * Returns false if that needs a current item: `item` has changed, or `isCurrent` is false and another request may
+   * have renewed it for longer.
+   */
+  async function renew(id: string, data: SessionData, item: Item, isCurrent: boolean): Promise<boolean> {
+    // `data` is as old as its request. Only its cookie is used, because another request may have changed the rest.
+    const stored = await parse(item);
+    const { cookie } = data;
+    const ms = lifetimeMs({ ...stored, cookie });
+    const renewal = ttlOptions(expiresWithCookie && cookieMsLeft(data) !== null ? ms + RENEWAL_MARGIN_MS : ms);
+    const isExtension = ms > 0 && (renewal.ttlSeconds ?? Number.POSITIVE_INFINITY) >= (item.ttlSeconds ?? 0);
+
+    // A cookie that differs from the stored one was either changed by this request, or is outdated because another
+    // request changed it. For a session object of unknown origin, accept the cookie only if it extends the session.
+    const [given, current, known] = [cookieSettingsOf(data), cookieSettingsOf(stored), origins.get(data)?.cookie];
+    const isChanged = !isSameCookie(given, current) && (known ? !isSameCookie(given, known) : isExtension);
+    if (!isChanged && isRecent(item, stored, ms)) return true;
+    if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
+    if (isChanged) {
+      const replaceCookie = async (latest: Item) => serializer.stringify({ ...(await parse(latest)), cookie });
+      await (ms <= 0
+        ? destroy(id)
+        : latestReads.write(id, () => items.update(id, replaceCookie, ttlOptions(ms), item)));
+      return true;
+    }
+    if (!isExtension || !isSameMaxAge(given, current)) return false;
+    if (!isPadded || !outlivesStoredDate(data, item)) return items.renew(id, item, renewal);
+    Object.assign(stored.cookie, { expires: cookie.expires });
+    return items.replace(id, item, serializer.stringify(stored), renewal);
+  }
+
+  async function* entries() {
+    for await (const [id, item] of items.entries('')) {
+      const data = await load(item);
+      if (data !== null) yield [id, data] as const;
+    }
+  }
+
+  return {
+    /** express-session has wrapped `loaded` in `data`. Its request keeps the read from now on. */
+    track<Data extends SessionData>(data: Data, loaded: SessionData): Data {
+      const read = origins.get(loaded)?.read;
+      if (read !== undefined) latestReads.forget(read.id);
+      return track(data, read);
+    },
+    destroy,
+    ids: () => items.names(''),
+    clear: () => items.clear('').finally(() => latestReads.clear()),
+    async get(id: string) {
+      const read = await latestReads.read(id, () => items.get(id));
+      const data = read.item && (await load(read.item));
+      return data && track(data, read);
+    },
+    async set(id: string, data: SessionData) {
+      const ms = lifetimeMs(track(data));
+      if (ms <= 0) return destroy(id);
+      await latestReads.write(id, () => items.set(id, serializer.stringify(data), disableTTL ? {} : ttlOptions(ms)));
+    },
+    async compareAndSet(id: string, generation: string, data: SessionData) {
+      const ms = lifetimeMs(data);
+      const value = ms <= 0 ? null : serializer.stringify(data);
+      const hasGeneration = async (item: Item) => (generationOf(await parse(item)) ?? id) === generation;
+      const replace = async (item: Item) => {
+        if (!(await hasGeneration(item))) throw sessionGoneError();
+        return value;
+      };
+      const save = async () => {
+        const read = lastRead(id);
+        const item = read !== null && (await hasGeneration(read)) ? read : undefined;
+        if (touchAfter > 0 && item && value !== null && (await isRedundant(item, value, ms))) return true;
+        return latestReads.write(id, () => items.update(id, replace, disableTTL ? {} : ttlOptions(ms), item));
+      };
+      if (!(await inOrder(id, save))) throw sessionGoneError();
+    },
+    async touch(id: string, data: SessionData) {
+      if (disableTouch || disableTTL) return;
+      const read = origins.get(data)?.read;
+      const known = read?.id === id ? itemAsOfNow(read) : null;
+      if (known !== null && (await renew(id, data, known, false))) return;
+      const item = await items.get(id);
+      // No retry is needed: a write that gets in first sets a fresh TTL itself.
+      if (item !== null) await renew(id, data, item, true);
+    },
+    async all() {
+      const found: (readonly [string, SessionData])[] = [];
+      for await (const entry of entries()) found.push(entry);
+      return Object.fromEntries(found);
+    },
+    async count() {
+      let count = 0;
+      for await (const _ of entries()) count++;
+      return count;
+    },
+  };
+}
+
+/**
+ * Runs the conditional saves of each session one at a time. Fastify saves on every request, so the requests of one page
+ * would otherwise conflict, and a retry could overwrite a later save.
+ */
+function createSaveQueue() {
+  const lastSaves = new Map<string, Promise<boolean>>();
+  return (id: string, save: () => Promise<boolean>): Promise<boolean> => {
+    const afterFailure = (error: unknown) => {
+      // During an outage, the queued saves would otherwise time out one after another.
+      if (error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'OUTCOME_UNKNOWN'))
+        throw notDoneError('an earlier save of the same session could not be completed');
+      return save();
+    };
+    const result = lastSaves.get(id)?.then(save, afterFailure) ?? save();
+    lastSaves.set(id, result);
+    return result.finally(() => {
+      if (lastSaves.get(id) === result) lastSaves.delete(id);
+    });
+  };
+}
+
+/** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */
+function generationOf(data: SessionData): unknown {
+  return Reflect.get(data, '__fastifySessionMetadata')?.generation;
+}
+
+/** Not a RaftkvError, because `@fastify/session` prescribes the code. */
+function sessionGoneError(): Error {
+  const error = new Error('the session was not saved, because it has expired, or was destroyed or regenerated');
+  return Object.assign(error, { code: 'ENOENT' });
+}
