@@ -3,6 +3,8 @@ import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
 import { type Cas, Op, type ResultCode } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
+import { type Command, commandSpecOf } from '../../requests/commands.ts';
+import type { MetaFlags } from '../../requests/meta-flags.ts';
 import type { Request } from '../../requests/request.ts';
 
 /**
@@ -20,28 +22,30 @@ const CAS_OFFSET = 20;
 
 const command = new CommandReader();
 
-/** Returns the result of a single write if its condition is false in `view`, and otherwise null. */
-export function failedConditionOf(op: Op, request: Request, key: Buffer, view: Replica['view']): ResultCode | null {
+/** Whether the condition of a single write is false in `view`. */
+export function hasFalseCondition(op: Op, request: Request, key: Buffer, view: Replica['view']): boolean {
   const item = liveItem(view, key, request.keyStart, request.keyEnd);
-  if (op !== Op.metaSet) return failureOf(op, casFromHalves(request.argHigh, request.argLow), item);
+  if (op !== Op.metaSet) return isFalse(op, casFromHalves(request.argHigh, request.argLow), item);
   const { meta } = request;
-  if (meta.mode === 'E') return failureOf(Op.add, NO_CAS, item);
-  const isCas = meta.has('C') && !meta.has('I') && meta.mode !== 'A' && meta.mode !== 'P';
-  return isCas ? failureOf(Op.cas, casFromHalves(meta.cas.high, meta.cas.low), item) : null;
+  if (meta.mode === 'A' || meta.mode === 'P' || meta.has('I')) return false;
+  if (meta.mode !== 'E' && meta.has('C')) return isFalse(Op.cas, casFromHalves(meta.cas.high, meta.cas.low), item);
+  return meta.mode === 'E' ? isFalse(Op.add, NO_CAS, item) : meta.mode === 'R' && item === undefined;
 }
 
-/** Returns a proposer for a single write that stores nothing, and reports `failure`. */
-export function failingProposer(proposer: Proposer, failure: ResultCode): Proposer {
+/** Returns a proposer that replaces a single write by a `cas` that matches no item. */
+export function failingProposer(proposer: Proposer): Proposer {
   return {
-    propose(write, completion) {
-      proposer.propose(write.begin(Op.cas, write.source, write.keyStart, write.keyEnd), {
-        author: completion.author ?? null,
-        onWriteResult: (code) =>
-          completion.onWriteResult(code === 'exists' || code === 'notFound' ? failure : code, null, '', null),
-        onWriteFailed: (reason) => completion.onWriteFailed(reason),
-      });
-    },
+    propose: (write, completion) =>
+      proposer.propose(write.begin(Op.cas, write.source, write.keyStart, write.keyEnd), completion),
   };
+}
+
+/** Turns the result of such a `cas` into that of the command that it replaced, also when a session resends it. */
+export function resultOfReplaced(code: ResultCode, command: Command | undefined, meta?: MetaFlags): ResultCode {
+  if ((code !== 'exists' && code !== 'notFound') || command === undefined) return code;
+  const { op } = commandSpecOf(command);
+  const isMetaWithoutCas = op === Op.metaSet && (meta?.mode === 'E' || !meta?.has('C'));
+  return op === Op.add || op === Op.replace || isMetaWithoutCas ? 'notStored' : code;
 }
 
 /** Rewrites the first command whose condition is false in `view`, so that it stays false. Returns whether there is one. */
@@ -49,7 +53,7 @@ export function pinFailedCondition(transaction: Buffer, view: Replica['view']): 
   for (let start = 0; start < transaction.length; ) {
     const end = command.read(transaction, start);
     const item = liveItem(view, transaction, command.keyStart, command.valueStart);
-    if (failureOf(command.op, command.cas(), item) !== null) {
+    if (isFalse(command.op, command.cas(), item)) {
       transaction[start] = Op.cas;
       transaction.fill(NO_CAS, start + CAS_OFFSET, command.keyStart);
       return true;
@@ -64,12 +68,11 @@ function liveItem({ store, timeMs }: Replica['view'], bytes: Buffer, start: numb
   return item !== undefined && item.expiresAtMs > timeMs ? item : undefined;
 }
 
-function failureOf(op: Op, cas: Cas, item: StoredItem | undefined): ResultCode | null {
+function isFalse(op: Op, cas: Cas, item: StoredItem | undefined): boolean {
   // A client can give an item any CAS value, with the meta flag `E`.
-  if (item?.cas === NO_CAS) return null;
-  if (op === Op.add) return item === undefined ? null : 'notStored';
-  if (op === Op.replace) return item === undefined ? 'notStored' : null;
-  if (op !== Op.cas && op !== Op.casKeepTtl && op !== Op.check) return null;
-  if (item !== undefined) return item.cas === cas ? null : 'exists';
-  return op === Op.check && cas === NO_CAS ? null : 'notFound';
+  if (item?.cas === NO_CAS) return false;
+  if (op === Op.add) return item !== undefined;
+  if (op === Op.replace) return item === undefined;
+  if (op === Op.check) return (item?.cas ?? NO_CAS) !== cas;
+  return (op === Op.cas || op === Op.casKeepTtl) && item?.cas !== cas;
 }

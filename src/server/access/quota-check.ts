@@ -1,12 +1,12 @@
 import { META_BLOCK_BYTES } from '../../kv/operations/meta.ts';
-import { Op, type ResultCode, WriteCommand } from '../../kv/operations/operations.ts';
+import { Op, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import { PROBE_KEY } from '../../requests/probe-key.ts';
 import type { Request } from '../../requests/request.ts';
-import { failedConditionOf, pinFailedCondition } from './failed-condition.ts';
+import { hasFalseCondition, pinFailedCondition } from './failed-condition.ts';
 import { type Growth, mayGrow, requestGrowthBytes, transactionGrowth } from './growth.ts';
 import { Quota, type QuotaRejection, type Quotas, type Writer } from './quotas.ts';
 
@@ -57,8 +57,8 @@ const NO_OP = new WriteCommand()
 export class QuotaCheck {
   /** Whether the last request has reserved anything. */
   hasReserved = false;
-  /** The result of the last request, if that is a single write that does not fit, and whose condition is false. */
-  failedCondition: ResultCode | null = null;
+  /** Whether the last request is a single write that does not fit, and whose condition is false. */
+  mustFail = false;
   readonly #client: QuotaClient;
   readonly #quotas: Quotas;
   readonly #onSynced: () => void;
@@ -87,7 +87,7 @@ export class QuotaCheck {
 
   admit(command: Command, request: Request, input: Buffer): QuotaVerdict {
     this.hasReserved = false;
-    this.failedCondition = null;
+    this.mustFail = false;
     const verdict = this.#check(command, request, input);
     if (verdict !== 'mustWait') this.#syncCount = 0;
     if (verdict === 'conflict') return null;
@@ -124,8 +124,8 @@ export class QuotaCheck {
     const bytes = requestGrowthBytes(op, request, input, item);
     const verdict = bytes <= 0 ? null : this.#decide(growthsOf(quotas, bytes));
     if (!(verdict instanceof Quota)) return verdict;
-    this.failedCondition = failedConditionOf(op, request, key, replica.view);
-    return this.failedCondition === null ? this.#quotas.recordExceeded(verdict, this.#client) : 'conflict';
+    this.mustFail = hasFalseCondition(op, request, key, replica.view);
+    return this.mustFail ? 'conflict' : this.#quotas.recordExceeded(verdict, this.#client);
   }
 
   #decide(growths: readonly Growth[]): Decision {

@@ -1,7 +1,7 @@
 import { argumentOf, type TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf, type HandlerName } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
-import { failingProposer } from '../access/failed-condition.ts';
+import { failingProposer, resultOfReplaced } from '../access/failed-condition.ts';
 import { metaGetMustWrite, proposeMetaRead } from '../requests/meta-proposals.ts';
 import { copyArguments, propose, proposeTransaction } from '../requests/proposals.ts';
 import { type ConnectionReplyStatus, clusterTagOf, type ReplyContext } from '../requests/protocol.ts';
@@ -37,7 +37,7 @@ interface CommandHandler {
 
 const NO_OP: CommandHandler = { isBarrier: false, start: () => null, finish: () => null, fail: () => 'reads' };
 const READ: CommandHandler = { ...NO_OP, start: startRead };
-const WRITE: CommandHandler = { ...NO_OP, start: startWrite, fail: () => 'writes' };
+const WRITE: CommandHandler = { ...NO_OP, start: startWrite, finish: finishWrite, fail: () => 'writes' };
 
 const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
   none: NO_OP,
@@ -165,10 +165,17 @@ function failAsWriteIfProposed(slot: Slot): 'reads' | 'writes' {
 function startWrite(slot: Slot, { session, quotaCheck }: ClientState, request: Request, input: Buffer): EarlyReply {
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
-  const { failedCondition } = quotaCheck;
-  propose(slot, request, input, failedCondition === null ? proposer : failingProposer(proposer, failedCondition));
+  propose(slot, request, input, quotaCheck.mustFail ? failingProposer(proposer) : proposer);
   // The retry of a numbered write gets the remembered result, which has no item, and its reply must be the same.
   if (request.number > 0) slot.found = null;
+  return null;
+}
+
+function finishWrite(slot: Slot): EarlyReply {
+  const { argument, detail } = slot;
+  slot.code = resultOfReplaced(slot.code, slot.command, argument?.kind === 'meta' ? argument : undefined);
+  if (detail?.kind === 'refusal' && argument?.kind === 'proposedTransaction')
+    slot.detail = { ...detail, reason: resultOfReplaced(detail.reason, argument.commands[detail.position - 1]) };
   return null;
 }
 

@@ -130,9 +130,6 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
   const STALE = 999;
   const ADD = 'add b:1 0 0 3\r\n100\r\n';
   const transaction = (command: string) => `begin\r\n${set('b:3')}${command}commit\r\n`;
-  /** In a transaction, and for a resent write, the reason is that of the `cas` that the node logs instead. */
-  const ANY_FAILURE = /\b(NOT_STORED|EXISTS|NOT_FOUND|NS|EX|NF)\b/;
-  const withoutReason = (reply: string) => reply.replace(ANY_FAILURE, 'failure');
   const FALSE_CONDITIONS = [
     [ADD, 'NOT_STORED'],
     ['replace b:2 0 0 3\r\n100\r\n', 'NOT_STORED'],
@@ -143,6 +140,7 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
     [`ms ${btoa('b:1')} 3 b ME k Oa\r\n100\r\n`, 'NS'],
     [`ms b:1 3 C${STALE} q\r\n100\r\n`, 'EX'],
     [`ms b:1 3 C${STALE} c k\r\n100\r\n`, 'EX'],
+    ['ms b:2 3 MR\r\n100\r\n', 'NS'],
     ['ms b:2 3 C1\r\n100\r\n', 'NF'],
     [transaction(`cas b:1 0 0 1 ${STALE}\r\n1\r\n`), 'NOT_COMMITTED 2 EXISTS'],
     [transaction(`check b:1 ${STALE}\r\n`), 'NOT_COMMITTED 2 EXISTS'],
@@ -161,7 +159,7 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
 
   it.each([ADD, 'replace b:2 0 0 1\r\n1\r\n'])('fails a transaction at its position: %j', async (command) => {
     const { send, replica } = await serveOverQuota();
-    expect(withoutReason(await send(transaction(command)))).toBe('OK\r\nNOT_COMMITTED 2 failure\r\n');
+    expect(await send(transaction(command))).toBe('OK\r\nNOT_COMMITTED 2 NOT_STORED\r\n');
     expect([replica.machine.items, replica.get('b:1')?.value]).toEqual([1, '99']);
   });
 
@@ -213,7 +211,7 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
       const [, id] = /^OK (\S+) 0\r\n/.exec(first) ?? [];
       expect(first).toBe(`OK ${id} 0\r\n${reply}\r\nDELETED\r\n`);
       const resent = await send(`session ${id} 1\r\n${request}`);
-      expect(withoutReason(resent)).toBe(withoutReason(`OK ${id} 2\r\n${reply}\r\n`));
+      expect(resent).toBe(`OK ${id} 2\r\n${reply}\r\n`);
       expect(replica.machine.items).toBe(0);
     },
   );
@@ -221,8 +219,8 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
   it.each([
     [ADD, 'NOT_STORED\r\n'],
     ['ms b:1 3 ME\r\n100\r\n', 'NS\r\n'],
-    [transaction(ADD), 'OK\r\nNOT_COMMITTED 2 failure\r\n'],
-    [transaction('check b:1 0\r\n'), 'OK\r\nNOT_COMMITTED 2 failure\r\n'],
+    [transaction(ADD), 'OK\r\nNOT_COMMITTED 2 NOT_STORED\r\n'],
+    [transaction('check b:1 0\r\n'), 'OK\r\nNOT_COMMITTED 2 NOT_FOUND\r\n'],
   ])('stores nothing even if another connection deletes the item first: %j', async (request, reply) => {
     const { send, replica } = await serveOverQuota();
     const propose = replica.propose.bind(replica);
@@ -234,7 +232,7 @@ describe('a write that exceeds a quota, and whose condition is false', () => {
     });
     const actual = await send(request);
     expect(replica.machine.items).toBe(0);
-    expect(request.startsWith('begin') ? withoutReason(actual) : actual).toBe(reply);
+    expect(actual).toBe(reply);
   });
 });
 
