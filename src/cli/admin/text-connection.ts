@@ -191,7 +191,7 @@ function openConnection(access: ServerAccess): TextConnection {
   return {
     send(request, onLine) {
       return new Promise((resolve, reject) => {
-        if (socket.closed) {
+        if (failure !== null) {
           reject(failure);
           return;
         }
