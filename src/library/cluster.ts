@@ -34,6 +34,8 @@ const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
+  if (['authFile', 'tls'].some((name) => Reflect.get(settings, name) !== undefined))
+    throw new RaftkvError('CONFIG_INVALID', 'a test cluster has neither passwords nor TLS', 'Use startNode for those.');
   const folder = makeTemporaryDirectory('raftkv-');
   const removeFolder = () => removeTree(folder);
   const block = await reservePorts(count * PORTS_PER_NODE).catch((error: unknown) => {

@@ -33,6 +33,11 @@ it('survives a killed leader, restarts it, and cleans up on close', async () => 
   await expect(store.get('k0')).rejects.toMatchObject({ code: 'NOT_DONE' });
 });
 
+it('rejects passwords, with which it could not tell that its nodes are ready', async () => {
+  const settings = { authFile: 'users.txt' } as never;
+  await expect(startCluster({ settings })).rejects.toMatchObject({ message: expect.stringContaining('passwords') });
+});
+
 it('rejects invalid settings and leaves no files behind', async () => {
   const temporary = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   vi.stubEnv(TMPDIR_VARIABLE, temporary);
