@@ -34,6 +34,8 @@ export class TransactionAttempt {
   /** The operations that have not succeeded yet. */
   #unfinishedCount = 0;
   #hasEnded = false;
+  /** False if later commits are not waiting for this one. A counter that is missing is then a conflict. */
+  #mayResend = true;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
   readonly transaction: TransactionContext = {
@@ -82,11 +84,12 @@ export class TransactionAttempt {
     for (const key of this.#readResults.keys()) uses.set(key, 'read');
     for (const [key, { delta }] of this.#sums) uses.set(key, delta < 0n ? 'decrease' : 'increase');
     for (const key of [...this.#bufferedWrites.keys(), ...this.#lastOperationByKey.keys()]) uses.set(key, 'write');
-    return this.#commands.reserve(uses);
+    return this.#commands.reserve(uses, this.#unfinishedCount > 0 ? undefined : [...this.#sums.keys()].join(' '));
   }
 
   /** Waits until the commit may be sent. Rejects if an `add` or `incr` failed. */
-  async awaitReservation({ ready }: Reservation): Promise<void> {
+  async awaitReservation({ ready, isFollower }: Reservation): Promise<void> {
+    this.#mayResend = !isFollower;
     await Promise.all(this.#lastOperationByKey.values());
     await ready.catch((error: unknown) => {
       this.readError = error;
@@ -98,7 +101,8 @@ export class TransactionAttempt {
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
   commit(): Promise<boolean> {
     if (this.#sums.size === 0) return this.#commit(this.#bufferedWrites);
-    return commitWithSums(this.#commands, this.#encodeCommands(this.#bufferedWrites), this.#sums, this.#clock);
+    const others = this.#encodeCommands(this.#bufferedWrites);
+    return commitWithSums(this.#commands, others, this.#sums, this.#clock, this.#mayResend);
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import type { ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
-import { checkKey, toJson } from './arguments.ts';
+import { toJson } from './arguments.ts';
 import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
@@ -59,17 +59,8 @@ export function assembleClient(
     ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
-  const reserved = commands.forReservedKeys();
-  const reservedMethods = {
-    ...itemMethods(run, reserved),
-    ...transactionMethods(run, new Transactions(reserved, settings, lifecycle.closed)),
-  };
   markOriginal(client, {
-    async countInOrder(key, add) {
-      checkKey(key, keyPrefix);
-      const { ready, release } = commands.reserve([[key, 'count']]);
-      return ready.then(() => add(reservedMethods)).finally(release);
-    },
+    incrIfValid: (key, by, validate) => run('incr', key, () => commands.incrIfValid(key, by, validate)),
     createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,

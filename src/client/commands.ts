@@ -67,6 +67,7 @@ export class Commands {
   readonly #keyPrefix: string;
   readonly #closedSignal: AbortSignal;
   readonly #clock: Clock;
+  #gateCount = 0;
 
   constructor(sender: Sender, keyPrefix: string, closed: AbortSignal, clock: Clock) {
     this.#sender = sender;
@@ -76,16 +77,35 @@ export class Commands {
   }
 
   /** Keeps a call's place on its keys until it is released. Meanwhile, the call uses `forReservedKeys()`. */
-  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>): Reservation {
-    return this.#sender.reserve(new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use])));
+  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>, kind?: string): Reservation {
+    return this.#sender.reserve(new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use])), kind);
   }
 
   /** Returns commands that wait for no earlier call, and so not for the caller's own reservation either. */
   forReservedKeys(): Commands {
-    const sender: Sender = {
-      send: (_keys, ...request) => this.#sender.send([], ...request),
-      reserve: () => this.#sender.reserve(new Map()),
-    };
+    return this.#sendingWith((_keys, ...request) => this.#sender.send([], ...request));
+  }
+
+  /** Returns commands that `signal` cancels while they wait for earlier calls, also for those on `extraKeys`. */
+  cancelledBy(signal: AbortSignal, ...extraKeys: string[]): Commands {
+    return this.#sendingWith((keys, bytes, effect, shape) =>
+      this.#sender.send([...keys, ...extraKeys], bytes, effect, shape, signal),
+    );
+  }
+
+  /** See `ClientInternals.incrIfValid`. The increment waits for a key that is reserved until the value is validated. */
+  incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint> {
+    // A lone surrogate, so that no item has this key.
+    const gate = `\ud800${++this.#gateCount}`;
+    const { release } = this.#sender.reserve(new Map([[gate, 'write']]));
+    const invalid = new AbortController();
+    const validation = this.forReservedKeys().get(key).then(validate);
+    void validation.catch((error: unknown) => invalid.abort(error)).then(release);
+    return this.cancelledBy(invalid.signal, gate).incr(key, by);
+  }
+
+  #sendingWith(send: Sender['send']): Commands {
+    const sender = { send, reserve: this.#sender.reserve.bind(this.#sender) };
     return new Commands(sender, this.#keyPrefix, this.#closedSignal, this.#clock);
   }
 

@@ -34,6 +34,7 @@ export async function commitWithSums(
   others: readonly Command[],
   sums: ReadonlyMap<string, Sum>,
   clock: Clock,
+  mayResend: boolean,
 ): Promise<boolean> {
   let missingKeys = new Set<string>();
   for (let resends = 0; resends <= RESENDS_PER_COUNTER_MAX * sums.size; resends++) {
@@ -45,7 +46,7 @@ export async function commitWithSums(
     const outcome = await commands.tryCommit([...others, ...additions]);
     if (outcome.isCommitted) return true;
     const failed = additions[outcome.failedIndex - others.length];
-    if (failed === undefined) return false;
+    if (failed === undefined || !mayResend) return false;
     // The response names only the first failure, so each further missing counter would cost another commit.
     if (sums.size > 1) missingKeys = await findMissing(commands, [...sums.keys()]);
     else missingKeys = new Set(missingKeys.has(failed.key) ? [] : [failed.key]);

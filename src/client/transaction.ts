@@ -101,13 +101,14 @@ export class Transactions {
     const { clock, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
+    const commands = signal === undefined ? this.#commands : this.#commands.cancelledBy(signal);
     try {
       for (;;) {
         signal?.throwIfAborted();
         this.#closedSignal.throwIfAborted();
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
-        const attempt = new TransactionAttempt(this.#commands, clock);
+        const attempt = new TransactionAttempt(commands, clock);
         const outcome = await this.#runAttempt(attempt, work, signal, turn !== undefined);
         if (outcome !== 'conflict') {
           turn?.endAfter(turn.backoff.recordCommit());
@@ -157,8 +158,10 @@ export class Transactions {
     }
     try {
       // Without this, a steady stream of new transactions could starve those that wait.
-      if (!hasTurn && this.#turns.wouldOvertake(attempt.readSet)) return 'conflict';
-      return (await attempt.commit()) ? { result } : 'conflict';
+      const mustYield = !hasTurn && this.#turns.wouldOvertake(attempt.readSet);
+      if (!mustYield && (await attempt.commit())) return { result };
+      reservation?.refuseFollowers();
+      return 'conflict';
     } finally {
       reservation?.release();
     }

@@ -25,16 +25,14 @@ export interface NewItem {
   readonly unlessExists?: string | undefined;
 }
 
-export type CountingClient = Pick<Client, 'get' | 'incr' | 'update'>;
-
 /** What locks, holds and counters need beyond the public methods. */
 interface ClientInternals {
   /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
   createItem(key: string, item: NewItem): Promise<string | null>;
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
-  /** Runs an addition that needs several requests in its place among the calls for `key`, beside other additions. */
-  countInOrder(key: string, add: (client: CountingClient) => Promise<bigint>): Promise<bigint>;
+  /** Reads a counter, and increments it unless `validate` throws. It takes its place among the key's calls at once. */
+  incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint>;
   emitError(error: RaftkvError): void;
 }
 
@@ -114,6 +112,18 @@ export async function createItem(client: Client, key: string, item: NewItem): Pr
     deleteIfValue(client, key, value).catch(() => {});
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
+}
+
+/** See `ClientInternals.incrIfValid`. Through a wrapper, later calls can overtake the increment. */
+export async function incrIfValid(
+  client: Client,
+  ...args: Parameters<ClientInternals['incrIfValid']>
+): Promise<bigint> {
+  const internals = internalsOf(client);
+  if (internals !== undefined) return internals.incrIfValid(...args);
+  const [key, by, validate] = args;
+  validate(await client.get(key));
+  return client.incr(key, by);
 }
 
 /** Returns the item's cas unique, or null unless it has this value. */

@@ -7,7 +7,7 @@
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
-import { type CountingClient, internalsOf } from '../client/wrappers.ts';
+import { incrIfValid } from '../client/wrappers.ts';
 
 /** A counter that can go below 0. It has 64 bits, and wraps around from 2^63 - 1 to -2^63. */
 export interface Counter {
@@ -27,25 +27,24 @@ export function createCounter(client: Client, key: string): Counter {
   /** Whether `incr` would keep the item's format. It also accepts a number with a suffix, but discards the suffix. */
   let isNumber = false;
 
-  const addTo = async (target: CountingClient, by: bigint) => {
-    isNumber ||= parseCounterText(key, await target.get(key)).suffix === '';
-    if (isNumber && fitsIn64Bits(by)) {
-      try {
-        return BigInt.asIntN(64, await target.incr(key, BigInt.asUintN(64, by)));
-      } catch (error) {
-        if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
-      }
-    }
-    isNumber = false;
-    return parseCounterText(key, await target.update(key, (text) => addToText(key, text, by))).total;
+  const requireNumber = (text: string | null) => {
+    isNumber = parseCounterText(key, text).suffix === '';
+    if (!isNumber) throw new RaftkvError('REQUEST_REFUSED', `the counter ${previewValue(key)} has a suffix`);
   };
+  const incr = (by: bigint) => (isNumber ? client.incr(key, by) : incrIfValid(client, key, by, requireNumber));
 
   return {
     async add(by = 1) {
       if (typeof by === 'number' && !Number.isSafeInteger(by))
         throw new RaftkvError('REQUEST_INVALID', `a counter cannot change by ${by}`);
-      const add = (target: CountingClient) => addTo(target, BigInt(by));
-      return (isNumber ? undefined : internalsOf(client)?.countInOrder(key, add)) ?? add(client);
+      const step = BigInt(by);
+      try {
+        if (fitsIn64Bits(step)) return BigInt.asIntN(64, await incr(BigInt.asUintN(64, step)));
+      } catch (error) {
+        if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
+      }
+      isNumber = false;
+      return parseCounterText(key, await client.update(key, (text) => addToText(key, text, step))).total;
     },
     async total() {
       return parseCounterText(key, await client.get(key)).total;

@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, expectTypeOf, it, vi } from 'vitest';
 import type { RaftkvTransaction, Transaction, TransactionContext } from '../../src/client/api.ts';
 import { clientOf, fakeNode } from './fake-node.ts';
@@ -20,6 +21,28 @@ describe('sum in a transaction', () => {
       expect(work).toHaveBeenCalledTimes(12);
     },
   );
+
+  it('is pipelined with others that also set one key, in order, even if the counter is deleted meanwhile', async () => {
+    const { store, replica } = await newStore();
+    const order = (i: number) =>
+      store.transact(async ({ set, sum }) => {
+        set('last', `${i}`);
+        sum('n', 1);
+      });
+    const propose = replica.propose.bind(replica);
+    let inFlightMax = 0;
+    vi.spyOn(replica, 'propose').mockImplementation((...args) => {
+      propose(...args);
+      inFlightMax = Math.max(inFlightMax, replica.pendingWrites);
+    });
+    await Promise.all(Array.from({ length: 50 }, (_, i) => order(i)));
+    expect([await store.get('n'), await store.get('last'), inFlightMax > 10]).toEqual(['50', '49', true]);
+
+    const first = order(0);
+    await nextIteration();
+    await Promise.all([first, store.delete('n'), ...[1, 2, 3].map(order)]);
+    expect(await store.get('n')).toBe('3');
+  });
 
   it('takes one commit if the counters exist, and two however many are missing', async () => {
     const { store, writes } = await newStore();

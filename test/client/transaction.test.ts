@@ -149,6 +149,17 @@ describe('a transaction', () => {
     );
   });
 
+  it('is aborted while its commit waits for an earlier call', async () => {
+    const node = await fakeNode(() => {});
+    const client = clientOf([node]);
+    client.get('a').catch(() => {});
+    const controller = new AbortController();
+    const blocked = client.transact(async ({ set }) => set('a', '1'), { signal: controller.signal });
+    await node.received('get a');
+    controller.abort('late');
+    await expect(blocked).rejects.toBe('late');
+  });
+
   it('shares a signal with any number of other transactions, and leaves no listener on it', async () => {
     const store = await newLibraryClient();
     const { signal } = new AbortController();

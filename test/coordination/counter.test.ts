@@ -1,6 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { Client } from '../../src/client/api.ts';
 import { counter } from '../../src/coordination/main.ts';
+import { newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 describe('a counter', () => {
@@ -42,6 +43,20 @@ describe('a counter', () => {
     await n.add(2n ** 62n);
     expect(await n.add(2n ** 62n)).toBe(-(2n ** 63n));
     expect(await n.add(-1)).toBe(2n ** 63n - 1n);
+  });
+
+  it('keeps the order of a new handle, pipelines its additions, and lets them drain', async () => {
+    const { store, newClient, replica } = await newStore();
+    const propose = replica.propose.bind(replica);
+    let inFlightMax = 0;
+    vi.spyOn(replica, 'propose').mockImplementation((...args) => {
+      propose(...args);
+      inFlightMax = Math.max(inFlightMax, replica.pendingWrites);
+    });
+    const pairs = Array.from({ length: 50 }, () => Promise.all([counter(store, 'n').add(), store.get('n')]));
+    await store.close({ drain: true });
+    expect(await Promise.all(pairs)).toEqual(pairs.map((_, i) => [BigInt(i + 1), `${i + 1}`]));
+    expect([await newClient().get('n'), inFlightMax > 10]).toEqual(['50', true]);
   });
 
   it('may outgrow 64 bits', async () => {

@@ -19,6 +19,7 @@
  * - `dispatcher.ts`: sends calls.
  * - `shutdown.ts`: ends the session.
  */
+import { onAbort } from '../../base/abort.ts';
 import type { ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { Call, type RequestEffect, type ResponseShape } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
@@ -26,7 +27,7 @@ import { Channels } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
-import type { KeyUse } from './key-order.ts';
+import { endRuns, type KeyUse } from './key-order.ts';
 import {
   accessRefusedError,
   classifyReply,
@@ -56,9 +57,16 @@ export interface Sender {
   /**
    * Sends a request that touches `keys`. It takes effect after all earlier requests for the same keys. Without a
    * session, that order can be lost if a node dies while one of them is in flight.
+   * @param signal cancels the request while it waits for those
    * @throws RaftkvError NOT_DONE, OUTCOME_UNKNOWN, REQUEST_REFUSED, QUOTA_EXCEEDED, ACCESS_REFUSED
    */
-  send(keys: readonly string[], bytes: Buffer, effect: RequestEffect, shape?: ResponseShape): Promise<Reply>;
+  send(
+    keys: readonly string[],
+    bytes: Buffer,
+    effect: RequestEffect,
+    shape?: ResponseShape,
+    signal?: AbortSignal,
+  ): Promise<Reply>;
   close(): void;
 }
 
@@ -66,6 +74,10 @@ export interface Sender {
 export interface Reservation {
   /** Resolves when the earlier calls for its keys have settled. @throws RaftkvError NOT_DONE */
   readonly ready: Promise<unknown>;
+  /** See `KeyOrder.reserve`. */
+  readonly isFollower: boolean;
+  /** Keeps later reservations from following this one, because its work is not done. */
+  refuseFollowers(): void;
   /** Whether it still has its place, and no later call has been made for its first key. */
   isLast(): boolean;
   /** Lets the later calls proceed. May be called at any time, and repeatedly. */
@@ -74,7 +86,7 @@ export interface Reservation {
 
 /** A sender that supports reservations and graceful shutdown. */
 export interface GracefulSender extends Sender {
-  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation;
+  reserve(uses: ReadonlyMap<string, KeyUse>, kind?: string): Reservation;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -121,7 +133,13 @@ class FailoverSender implements GracefulSender {
     this.#dispatcher = new Dispatcher(this.#calls, this.#window, this.#channels, this.#handshake);
   }
 
-  send(keys: readonly string[], bytes: Buffer, effect: RequestEffect, shape = SINGLE_LINE_RESPONSE): Promise<Reply> {
+  send(
+    keys: readonly string[],
+    bytes: Buffer,
+    effect: RequestEffect,
+    shape = SINGLE_LINE_RESPONSE,
+    signal?: AbortSignal,
+  ): Promise<Reply> {
     if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed'));
     const call = new Call(bytes, effect, shape);
     this.#calls.add(call, keys);
@@ -131,19 +149,26 @@ class FailoverSender implements GracefulSender {
       // Opening a socket throws if the TLS options are invalid.
       this.#calls.reject(call, error);
     }
-    return call.result;
+    if (signal === undefined || !call.isBlocked) return call.result;
+    const stopListening = onAbort(signal, () => {
+      if (!call.isBlocked) return;
+      this.#calls.reject(call, signal.reason);
+      this.#dispatcher.dispatch();
+    });
+    return call.result.finally(stopListening);
   }
 
-  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
+  reserve(uses: ReadonlyMap<string, KeyUse>, kind?: string): Reservation {
     const call = new Call(NO_BYTES, 'reservation', SINGLE_LINE_RESPONSE);
-    this.#calls.reserve(call, uses);
+    const isFollower = this.#calls.reserve(call, uses, kind);
     // It may time out before its owner gets to await it.
     call.result.catch(() => {});
     const release = () => {
       this.#calls.resolve(call);
       this.#dispatcher.dispatch();
     };
-    return { ready: call.result, isLast: () => call.groups[0]?.next === null, release };
+    const refuseFollowers = () => endRuns(call);
+    return { ready: call.result, isFollower, refuseFollowers, isLast: () => call.groups[0]?.next === null, release };
   }
 
   async drain(): Promise<void> {

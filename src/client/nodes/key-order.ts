@@ -12,7 +12,7 @@ export interface OrderedCall<Call> {
 /** Consecutive calls for one key in the same epoch, which may be in flight together. */
 interface KeyCallGroup<Call> {
   readonly key: string;
-  readonly epoch: number;
+  epoch: number | string;
   /** Calls that have not left, and how many of them are writes. */
   pendingCallCount: number;
   pendingWriteCount: number;
@@ -32,7 +32,7 @@ export const READ_CONNECTION_EPOCH = 0;
  * How a reservation uses a key, as its epoch there. Uses that commute share an epoch, so that a hot counter is not
  * changed by one call at a time. NaN equals no epoch, not even itself, so a `write` waits for every earlier call.
  */
-const RESERVATION_EPOCHS = { read: READ_CONNECTION_EPOCH, increase: -1, decrease: -2, count: -3, write: Number.NaN };
+const RESERVATION_EPOCHS = { read: READ_CONNECTION_EPOCH, increase: -1, decrease: -2, write: Number.NaN };
 
 export type KeyUse = keyof typeof RESERVATION_EPOCHS;
 
@@ -63,9 +63,21 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     queueIfBlocked(call);
   }
 
-  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
-    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, RESERVATION_EPOCHS[use]));
+  /**
+   * Only the first of consecutive reservations of one `kind` needs several requests, for example to create a counter.
+   * Returns whether this one follows such a reservation. It then shares its keys, and must send a single request.
+   */
+  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>, kind?: string): boolean {
+    const [first, next] = [`first ${kind}`, `next ${kind}`];
+    const isFollower = [...uses.keys()].some((key) => {
+      const epoch = this.#lastGroupByKey.get(key)?.epoch;
+      return epoch === first || epoch === next;
+    });
+    const epochs =
+      kind === undefined ? RESERVATION_EPOCHS : { ...RESERVATION_EPOCHS, write: isFollower ? next : first };
+    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, epochs[use]));
     queueIfBlocked(call);
+    return isFollower;
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
@@ -84,7 +96,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     return moved === EMPTY_ARRAY ? EMPTY_ARRAY : this.#collectUnblockedCalls(moved);
   }
 
-  #joinGroup(call: Call, key: string, epoch: number): KeyCallGroup<Call> {
+  #joinGroup(call: Call, key: string, epoch: number | string): KeyCallGroup<Call> {
     const last = this.#lastGroupByKey.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
@@ -136,6 +148,11 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     }
     return ready;
   }
+}
+
+/** Makes the next reservation of the same kind the first again. */
+export function endRuns<Call>({ groups }: OrderedCall<Call>): void {
+  for (const group of groups) if (typeof group.epoch === 'string') group.epoch = RESERVATION_EPOCHS.write;
 }
 
 function queueIfBlocked<Call extends OrderedCall<Call>>(call: Call): void {

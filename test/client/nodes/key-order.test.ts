@@ -126,7 +126,7 @@ describe('a reservation', () => {
   });
 
   it('runs together with another only if both use the key in the same way, and neither overwrites it', () => {
-    const uses = ['read', 'increase', 'decrease', 'count', 'write'] as const;
+    const uses = ['read', 'increase', 'decrease', 'write'] as const;
     for (const first of uses)
       for (const second of uses) {
         const order = new KeyOrder<Call>();

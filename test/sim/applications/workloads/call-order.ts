@@ -101,9 +101,9 @@ const METHODS: Readonly<Record<string, Method>> = {
   transactSum: { transact: (tx, { key, n }) => tx.sum(key, n), model: (s, n) => [plus(s, n), undefined] },
   transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [plus(s, -n), undefined] },
   transactSetBesideSum: {
-    transact(tx, { key, n }) {
+    transact(tx, { key, n, unique }) {
       tx.set(key, `${n}`);
-      tx.sum(`${key}-sum${n}`, 1);
+      tx.sum(`${key}-sum${n % 2}-${unique}`, 1);
     },
     model: (_, n) => [written(n, false), undefined],
   },
