@@ -30,7 +30,8 @@ app.get('/', (_request, response) => {
 
 app.use(
   session({
-    store: sessionStore(store),
+    // A page view renews its session at most once a minute, and otherwise costs one read.
+    store: sessionStore(store, { touchAfter: 60 }),
     secret: (await store.get('shop:secret')) ?? '',
     cookie: { maxAge: 7 * 24 * 3600 * 1000, sameSite: 'lax' },
     resave: false,
