@@ -1,8 +1,10 @@
 import { type EventEmitter, once } from 'node:events';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type ConnectOptions, connect } from '../../src/client/main.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
 import { serveStore } from '../support/client-port.ts';
+import { createManualClock } from '../support/manual-clock.ts';
 import { answers, clientOf, fakeNode } from './fake-node.ts';
 
 function open(port: number, options: Omit<ConnectOptions, 'nodes'> = {}) {
@@ -36,6 +38,21 @@ describe('the client, as Node.js code expects', () => {
     const reading = client.getItem('a');
     for (const spy of spies) spy.mockRestore();
     expect(await reading).toBeNull();
+  });
+
+  it('sends a lone call at once, and later ones together, even if the event loop iteration never ends', async () => {
+    const node = await fakeNode(() => {});
+    const client = clientOf([node], { ...createManualClock().clock, endOfIteration() {} });
+    const first = client.getItem('a');
+    await node.received('mg a');
+    const later = [client.getItem('b')];
+    await nextIteration();
+    later.push(client.getItem('c'));
+    node.answer('mg a', 'EN');
+    await Promise.all([first, node.received('mg b')]);
+    expect(node.requests).toEqual(['mg a v f t c\r\n', 'mg b v f t c\r\nmg c v f t c\r\n']);
+    node.answer('mg b', 'EN\r\nEN');
+    expect(await Promise.all(later)).toEqual([null, null]);
   });
 
   it('warns about a password without a user, without quoting it', async () => {

@@ -150,6 +150,11 @@ export class Connection<Request> {
   #isStreamIdle = false;
   #closeInfo: CloseInfo | null = null;
   #cancelDrainTimeout = () => {};
+  #isCorked = false;
+  readonly #flush = () => {
+    if (this.#isCorked) this.#socket.uncork();
+    this.#isCorked = false;
+  };
 
   /** `responseTimeoutMs` applies after the greeting. */
   constructor(
@@ -201,10 +206,13 @@ export class Connection<Request> {
     if (wasIdle || this.#isStreamIdle) this.#mayBeDropped = this.#hasBeenIdle();
     if (bytes.length > SMALL_REQUEST_BYTES_MAX) this.#mayBeDropped = false;
     this.#requests.push(request);
-    // One system call for all requests of a tick doubles the throughput of small requests.
+    // A system call costs more than a request. While the node is busy with earlier requests anyway, collect those of the
+    // whole event loop iteration: in a server, each comes from another callback.
     if (socket.writableCorked === 0) {
       socket.cork();
-      defer(() => socket.uncork());
+      this.#isCorked = true;
+      if (wasIdle || this.#isStreamIdle) defer(this.#flush);
+      else this.#settings.clock.endOfIteration(this.#flush);
     }
     socket.write(bytes);
     if (this.#isStreamIdle) this.#slowResponseTimer.restart();
@@ -322,6 +330,8 @@ export class Connection<Request> {
   }
 
   #handleData(chunk: Buffer): void {
+    // Under Jest's fake timers, the iteration never ends.
+    this.#flush();
     this.#receivedAtMs = this.#settings.clock.monotonicMs();
     this.#mayBeDropped = false;
     this.#setSlow(false);
