@@ -28,9 +28,8 @@ export function stringifyPadded(data: SessionData): string {
 export function parsePadded(text: string): SessionData {
   const data: SessionData & { readonly cookie?: { exactExpires?: string } } = JSON.parse(text);
   if (data.cookie?.exactExpires === undefined) return data;
-  Object.assign(data.cookie, { expires: data.cookie.exactExpires });
-  delete data.cookie.exactExpires;
-  return data;
+  const { exactExpires, ...cookie } = data.cookie;
+  return Object.assign(data, { cookie: Object.assign(cookie, { expires: exactExpires }) });
 }
 
 /** Whether the 0.2.0 adapter would expire the session in `item` before the cookie of `renewed` expires. */

@@ -61,7 +61,7 @@ const DAY_SECONDS = 24 * 3600;
 /** A request's session object as it was loaded or last saved. */
 interface Origin {
   readonly cookie: CookieSettings;
-  readonly read?: SessionRead | undefined;
+  readonly loaded?: { readonly read: SessionRead; readonly endMs: number } | undefined;
 }
 
 export function openSessions(client: Client, options: SessionStoreOptions) {
@@ -76,8 +76,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const latestReads = new LatestReads();
   const inOrder = createSaveQueue();
 
-  const track = <Data extends SessionData>(data: Data, read?: SessionRead): Data => {
-    origins.set(data, { cookie: cookieSettingsOf(data), read });
+  const track = <Data extends SessionData>(data: Data, loaded?: Origin['loaded']): Data => {
+    origins.set(data, { cookie: cookieSettingsOf(data), loaded });
     return data;
   };
   const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
@@ -92,12 +92,16 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     );
   };
   const destroy = async (id: string) => void (await latestReads.write(id, () => items.delete(id)));
-  /** Whether `touchAfter` skips a renewal that would let the session in `item` last for `ms` from now. */
-  const isRecent = (item: Item, stored: SessionData, ms: number): boolean => {
+  /** When the session in `item` ends, unless it is renewed. */
+  const endMsOf = (stored: SessionData, item: Item): number => {
+    const msLeft = expiresWithCookie ? renewedCookieMsLeft(stored, item) : null;
+    return Date.now() + (msLeft ?? (item.ttlSeconds ?? Number.POSITIVE_INFINITY) * 1000);
+  };
+  /** Whether `touchAfter` skips a renewal that would let a session last for `ms` from now, instead of until `endMs`. */
+  const isRecent = (endMs: number, ms: number): boolean => {
     if (touchAfter === 0) return false;
-    if (disableTTL || item.ttlSeconds === null)
-      return item.ttlSeconds === null && (disableTTL || ms === Number.POSITIVE_INFINITY);
-    const ageMs = ms - ((expiresWithCookie ? renewedCookieMsLeft(stored, item) : null) ?? item.ttlSeconds * 1000);
+    if (disableTTL || ms === Number.POSITIVE_INFINITY) return endMs === Number.POSITIVE_INFINITY;
+    const ageMs = Date.now() + ms - endMs;
     // Leaving half of the lifetime keeps an active session alive, whatever the option says.
     return -TTL_ROUNDING_MS < ageMs && ageMs < touchAfter * 1000 && ageMs + TTL_ROUNDING_MS <= ms / 2;
   };
@@ -107,7 +111,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     // Without a `maxAge`, a new date is not a renewal but a change.
     const contentOf = ({ cookie, ...data }: SessionData) => [data, cookie?.originalMaxAge ? null : cookie?.expires];
     return (
-      isRecent(item, stored, ms) &&
+      isRecent(endMsOf(stored, item), ms) &&
       isSameCookie(cookieSettingsOf(stored), cookieSettingsOf(saved)) &&
       isDeepStrictEqual(contentOf(stored), contentOf(saved))
     );
@@ -133,7 +137,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     // request changed it. For a session object of unknown origin, accept the cookie only if it extends the session.
     const [given, current, known] = [cookieSettingsOf(data), cookieSettingsOf(stored), origins.get(data)?.cookie];
     const isChanged = !isSameCookie(given, current) && (known ? !isSameCookie(given, known) : isExtension);
-    if (!isChanged && isRecent(item, stored, ms)) return true;
+    if (!isChanged && isRecent(endMsOf(stored, item), ms)) return true;
     if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
     if (isChanged) {
       const replaceCookie = async (latest: Item) => serializer.stringify({ ...(await parse(latest)), cookie });
@@ -156,11 +160,11 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   }
 
   return {
-    /** express-session has wrapped `loaded` in `data`. Its request keeps the read from now on. */
-    track<Data extends SessionData>(data: Data, loaded: SessionData): Data {
-      const read = origins.get(loaded)?.read;
-      if (read !== undefined) latestReads.forget(read.id);
-      return track(data, read);
+    /** express-session has wrapped `plain` in `data`. Its request keeps the read from now on. */
+    track<Data extends SessionData>(data: Data, plain: SessionData): Data {
+      const loaded = origins.get(plain)?.loaded;
+      if (loaded !== undefined) latestReads.forget(loaded.read.id);
+      return track(data, loaded);
     },
     destroy,
     ids: () => items.names(''),
@@ -168,7 +172,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     async get(id: string) {
       const read = await latestReads.read(id, () => items.get(id));
       const data = read.item && (await load(read.item));
-      return data && track(data, read);
+      return data && read.item && track(data, { read, endMs: endMsOf(data, read.item) });
     },
     async set(id: string, data: SessionData) {
       const ms = lifetimeMs(track(data));
@@ -193,9 +197,15 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     },
     async touch(id: string, data: SessionData) {
       if (disableTouch || disableTTL) return;
-      const read = origins.get(data)?.read;
-      const known = read?.id === id ? itemAsOfNow(read) : null;
-      if (known !== null && (await renew(id, data, known, false))) return;
+      const origin = origins.get(data);
+      if (origin?.loaded?.read.id === id) {
+        // Most page views end here, without parsing the item again.
+        const { cookie, loaded } = origin;
+        if (touchAfter > 0 && isRecent(loaded.endMs, lifetimeMs(data)) && isSameCookie(cookieSettingsOf(data), cookie))
+          return;
+        const known = itemAsOfNow(loaded.read);
+        if (known !== null && (await renew(id, data, known, false))) return;
+      }
       const item = await items.get(id);
       // No retry is needed: a write that gets in first sets a fresh TTL itself.
       if (item !== null) await renew(id, data, item, true);

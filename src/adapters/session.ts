@@ -95,10 +95,19 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
 
 /** Attaches a callback even if none is given, so that ignoring the result never causes an unhandled rejection. */
 function withCallback<Result>(result: Promise<Result>, callback: Callback<Result> = () => {}): Promise<Result> {
-  // Outside the promise, an exception in the callback is an uncaught exception, as with any other store.
-  result.then(
-    (value) => process.nextTick(callback, null, value),
-    (error: unknown) => process.nextTick(callback, error || new Error(`the session store failed with ${error}`)),
-  );
+  // Not in the next tick: Node.js would send the response in two packets, because express-session holds back its last
+  // byte until `touch` has called back.
+  result
+    .then(
+      (value) => callback(null, value),
+      (error: unknown) => callback(error || new Error(`the session store failed with ${error}`)),
+    )
+    .catch(throwUncaught);
   return result;
+}
+
+function throwUncaught(error: unknown): void {
+  process.nextTick(() => {
+    throw error;
+  });
 }
