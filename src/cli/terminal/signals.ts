@@ -1,4 +1,4 @@
-import { closeSync, openSync } from 'node:fs';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { isatty } from 'node:tty';
 import { systemClock } from '../../base/clock.ts';
@@ -179,16 +179,19 @@ function hasTerminal(): boolean {
  * Whether the script that npm or npx is running waits for this `raftkv <command>`. Every descendant inherits npm's
  * variables, so the script itself must name the command. For npx, it is only the program's name.
  */
-export function isForegroundOfScript(script: string, command: string): boolean {
+export function isForegroundOfScript(text: string, command: string): boolean {
+  // Quoted text is only an argument, unless it is a nested script that runs raftkv.
+  const script = text.replace(/\\&|'[^']*'|"[^"]*"/g, (quoted) => (/raftkv(\.js)?(\s|.$)/.test(quoted) ? quoted : '_'));
   const invocations = script.matchAll(/(?:^|[\s/\\"';&|(])raftkv(?:\.js)?["']?(?:\s+([\w-]+)|$)/g);
   const own = [...invocations].find(([, name = command]) => name === command);
   // `&` starts a background job, unless it is part of `&&` or of a redirection such as `2>&1`.
   return own !== undefined && !/(?<![&<>])&(?!&)/.test(script.slice(own.index + own[0].length));
 }
 
-/** Killing npm or npx terminates its shell, but not the shell's child, which would keep running unnoticed. */
+/** SIGTERM to npm or npx terminates its shell, and SIGKILL orphans it. Neither reaches the shell's child. */
 function watchNpm(): NodeJS.Timeout {
   const parentPid = process.ppid;
+  const npmPid = parentOfShell(parentPid);
   let wasOrphan = false;
   return setInterval(() => {
     // Acting one check late lets a signal that also killed the parent arrive first.
@@ -197,6 +200,17 @@ function watchNpm(): NodeJS.Timeout {
       requestStop('npm exited');
     }
     // Unix gives an orphan a new parent, whereas Windows keeps reporting the old pid.
-    wasOrphan = process.ppid !== parentPid || !processExists(parentPid);
+    wasOrphan =
+      process.ppid !== parentPid || !processExists(parentPid) || (parentOfShell(parentPid) ?? npmPid) !== npmPid;
   }, PARENT_CHECK_INTERVAL_MS).unref();
+}
+
+/** Returns the parent of a process that runs `sh -c`. Undefined for any other process, and without Linux's /proc. */
+function parentOfShell(pid: number): string | undefined {
+  try {
+    if (readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')[1] !== '-c') return undefined;
+    return /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
+  } catch {
+    return undefined;
+  }
 }

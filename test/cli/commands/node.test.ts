@@ -107,6 +107,14 @@ describe.concurrent('raftkv node', () => {
     await node.until('stopped');
   });
 
+  it.runIf(existsSync('/proc/self'))('stops when SIGKILL to npx has orphaned its shell', { tags: 'long' }, async () => {
+    const node = run('behaves', { launcher: [...SHELL, ...SHELL], environment: { npm_lifecycle_script: 'raftkv' } });
+    await node.until('serving');
+    node.child.kill('SIGKILL');
+    expect(await node.until('stopping')).toMatchObject({ reason: 'npm exited' });
+    await node.until('stopped');
+  });
+
   it.skipIf(!HAS_TERMINAL).each([
     ['stops when its terminal closes', '', '< /dev/tty', 'terminal closed'],
     ['keeps running under nohup, and reloads its files', 'nohup', '', 'no leader'],

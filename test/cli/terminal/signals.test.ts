@@ -9,6 +9,9 @@ it.each([
   'node bin/raftkv.js spawn',
   'npm run build && raftkv spawn > db.log 2>&1 && echo done',
   'vite & raftkv spawn',
+  "raftkv spawn > 'a&b.log' 2>&1",
+  'raftkv spawn > "raftkv&b.log"',
+  'raftkv spawn > a\\&b.log',
   'concurrently "raftkv spawn" vite',
 ])('stops with npm when the script is: %s', (script) => {
   expect(isForegroundOfScript(script, 'spawn')).toBe(true);
@@ -20,6 +23,8 @@ it.each([
   'raftkv spawn&',
   'raftkv spawn > db.log 2>&1 & raftkv status --wait',
   '(raftkv spawn &) && vitest',
+  "sh -c 'raftkv spawn' & echo 'started'",
+  "sh -c 'raftkv spawn &'",
   'sh scripts/start-raftkv.sh',
   'raftkv init && ./start.sh',
   'node start.js',
