@@ -12,6 +12,11 @@ export function promptStreams(): PromptStreams {
   return { input: process.stdin, output: process.stdout.isTTY ? process.stdout : process.stderr };
 }
 
+/** Whether the user would see a prompt, and could answer it. */
+export function canPrompt(): boolean {
+  return process.stdin.isTTY && (process.stdout.isTTY || process.stderr.isTTY);
+}
+
 export function openLineEditor(options: ReadLineOptions): Interface {
   const editor = createInterface({ ...options, terminal: true });
   // After Ctrl-Z and `fg`, node:readline pauses the input, and the process would exit with nothing left to wait for.

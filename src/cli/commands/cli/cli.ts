@@ -21,7 +21,7 @@ import {
   rethrowWithRemedy,
   UsageError,
 } from '../../terminal/output.ts';
-import { confirm, promptForLine } from '../../terminal/prompt.ts';
+import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
 import { listKeys } from './keys.ts';
 import { type Ask, runLines, runShell } from './shell.ts';
@@ -90,7 +90,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
       printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
   };
   const run = async () => {
-    const ask = isatty(STANDARD_INPUT) ? promptForLine : undefined;
+    const ask = isatty(STANDARD_INPUT) && canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);

@@ -24,7 +24,7 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
-import { confirm } from '../../terminal/prompt.ts';
+import { canPrompt, confirm } from '../../terminal/prompt.ts';
 import { describePlan, writesOutsidePrefix } from './overview.ts';
 import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
@@ -127,7 +127,7 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
 /** A script cannot be asked, and gets only the warning in the overview unless it passes `--strict`. */
 async function mayWriteOutsidePrefix({ strict, apply }: UndoOptions, count: number): Promise<boolean> {
   if (strict) return false;
-  if (!apply || !process.stdin.isTTY) return true;
+  if (!apply || !canPrompt()) return true;
   return confirm(`Also change ${formatCountWithNoun(count, 'item')} outside --prefix?`);
 }
 

@@ -17,6 +17,16 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
+function useTerminal({ showsOutput }: { showsOutput: boolean }): void {
+  for (const stream of [process.stdin, process.stdout, process.stderr]) {
+    const { isTTY } = stream;
+    stream.isTTY = stream === process.stdin || (stream === process.stderr && showsOutput);
+    onTestFinished(() => {
+      stream.isTTY = isTTY;
+    });
+  }
+}
+
 let shops = 0;
 
 /** Takes an order in a new shop, and then sets its stock to 0 by mistake. */
@@ -65,17 +75,21 @@ describe('an undo that reaches outside --prefix', { tags: 'long' }, () => {
     [null, 1, ['0', 'paid']],
   ])('in a terminal, obeys the answer %j', async (answer, code, expected) => {
     const { undo, state } = await mistakeAfterCheckout();
-    const [{ isTTY }, { confirm }] = [process.stdin, prompt];
+    const { confirm } = prompt;
     const asked = vi.spyOn(prompt, 'confirm').mockImplementation((question) => confirm(question, async () => answer));
-    process.stdin.isTTY = true;
-    onTestFinished(() => {
-      process.stdin.isTTY = isTTY;
-      asked.mockRestore();
-    });
+    useTerminal({ showsOutput: true });
     await undo();
     expect(await undo('--apply')).toMatchObject({ code });
     expect(asked.mock.calls).toEqual([['Also change 1 item outside --prefix?']]);
     expect(await state()).toEqual(expected);
+  });
+
+  it('does not ask if the question would go into a file', async () => {
+    const { undo, state } = await mistakeAfterCheckout();
+    vi.spyOn(prompt, 'confirm').mockResolvedValue(false);
+    useTerminal({ showsOutput: false });
+    expect(await undo('--apply')).toMatchObject({ code: 0 });
+    expect(await state()).toEqual(['5', null]);
   });
 });
 
