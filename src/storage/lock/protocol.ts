@@ -261,7 +261,7 @@ export function lockedError(
 
 function remedyFor({ pid, role }: ProcessIdentity, status: HolderStatus, ownPid: number): string {
   if (status === 'suspended')
-    return `Resume it with \`fg\` in its terminal, or with \`kill -CONT ${pid}\`. Then use it or stop it.`;
+    return `Resume it with \`fg\` in its terminal, or its whole job with \`pkill -CONT -g $(ps -o pgid= -p ${pid})\`. Then use it or stop it.`;
   const isLocal = status !== 'unknown';
   if (isLocal && pid === ownPid) return 'That is this process. Close the node that it started earlier.';
   const holder = isLocal ? `process ${pid}` : `process ${pid} in its container or on its host`;

@@ -115,7 +115,7 @@ describe('the data directory lock', () => {
     const refusal = {
       code: 'DATA_DIR_LOCKED',
       message: expect.stringContaining(`a suspended process: process ${child.pid} `),
-      remedy: expect.stringContaining('`fg`'),
+      remedy: expect.stringMatching(`\`fg\`.*pgid= -p ${child.pid}`),
     };
     await vi.waitFor(() => expect(lock()).rejects.toMatchObject(refusal), { timeout: 60_000 });
   });

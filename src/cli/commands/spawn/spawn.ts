@@ -59,6 +59,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   if (config.archive?.dir !== undefined) ignoreInGit(config.archive.dir);
 
   if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
+  let stopping = false;
   const spawner = startSpawner({
     config,
     script: packageFile('bin/raftkv.js'),
@@ -72,13 +73,17 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       if (onTerminal) write(describeCluster(config, view, options.config));
       else logger.info(servingFields(config, view), 'the cluster is serving');
     },
+    onAllDown() {
+      if (stopping || existsSync(file)) return;
+      logger.error({}, `${file} was moved or deleted, so no node can restart; exiting`);
+      process.exit(EXIT_FAILURE);
+    },
     onAllFailedToStart() {
       logger.error({}, 'no node can start; exiting');
       process.exit(EXIT_FAILURE);
     },
   });
 
-  let stopping = false;
   const stop = async (reason: string) => {
     if (stopping) {
       logger.warn({}, `${reason} again: killing all nodes`);
@@ -131,6 +136,8 @@ export async function requireClusterStopped(
     const holders = findHolders().filter((holder) => holder !== null);
     const [first] = holders;
     if (first === undefined || holders.length < config.nodes.length) return;
+    const suspended = holders.find(({ status }) => status === 'suspended');
+    if (suspended !== undefined) throw suspended.error;
     const active = holders.filter(({ record }, i) => record.beat !== initial[i]?.record.beat);
     const isUnproven = holders.some((holder) => holder.status === 'likely' && !active.includes(holder));
     if (isUnproven && waitedMs >= HEARTBEAT_WAIT_MS) return;
@@ -141,7 +148,7 @@ export async function requireClusterStopped(
       if (waitedMs >= STOPPING_MS_MAX) throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
       if (!hasWarned) logger.warn({}, `${what}; waiting up to ${STOPPING_MS_MAX / 1000} s in case it is stopping`);
       hasWarned = true;
-    } else if (waitedMs >= STOPPING_MS_MAX || holders.every(({ status }) => status === 'suspended')) throw first.error;
+    } else if (waitedMs >= STOPPING_MS_MAX) throw first.error;
     await new Promise<void>((resolve) => void clock.after(STOPPING_CHECK_INTERVAL_MS, resolve));
   }
 }

@@ -25,6 +25,8 @@ interface SpawnerOptions {
   onLine(line: string, source: LineSource): void;
   /** Called once, when the cluster starts serving. */
   onServing(view: SpawnedCluster): void;
+  /** Called whenever no node is running. */
+  onAllDown?(): void;
   /** Called when every node has failed repeatedly without ever opening its ports. */
   onAllFailedToStart(): void;
 }
@@ -42,6 +44,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
   const { config, clock, logger } = options;
   const onChange = () => {
     view.checkServing();
+    if (supervisors.every(({ pid }) => pid === undefined)) options.onAllDown?.();
     if (supervisors.every(({ cannotStart }) => cannotStart)) options.onAllFailedToStart();
   };
   const nodes = new Map(

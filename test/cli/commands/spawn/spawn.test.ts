@@ -108,6 +108,15 @@ describe('a second spawner for the same cluster', () => {
     },
   );
 
+  it('reports a suspended node at once, even if the others are running', async () => {
+    await useNode(1);
+    await useNode(2, { ...WITH_START_TIMES, pid: process.pid + 1 });
+    const stateOf = (pid: number) =>
+      ({ kind: 'alive', started: '1', hasLockOpen: true, isSuspended: pid !== process.pid }) as const;
+    const start = requireClusterStopped(config(), systemClock, silentLogger, { ...WITH_START_TIMES, stateOf });
+    await expect(start).rejects.toThrow(`a suspended process: process ${process.pid + 1}`);
+  });
+
   it('continues once one of the running nodes has stopped', async () => {
     await useNode(1);
     await useNode(2);
