@@ -7,8 +7,11 @@ import { exitWhenOutputCloses, printBytes } from '../terminal/output.ts';
  * is a valid export, so an export that fails must leave its reader with invalid input.
  */
 
-/** Not JSON, so that every reader rejects it. It has no line break, so that `wc -l` does not count it as an item. */
-export const FAILED_EXPORT_MARKER = '!raftkv export failed';
+/**
+ * Not JSON, so that every reader rejects it. It has no line break, so that `wc -l` does not count it as an item. The
+ * error message follows it if stderr is the same pipe.
+ */
+export const FAILED_EXPORT_MARKER = '!raftkv export failed. ';
 
 const STANDARD_OUTPUT_FD = 1;
 /** PIPE_BUF on Linux: a write of up to this size reaches a pipe entirely or not at all. */
