@@ -15,8 +15,8 @@ export interface Survey {
   readonly failures: readonly string[];
   /** Whether nodes are running, but all of them rejected the login or its grants. */
   readonly isDenied: boolean;
-  /** Whether a node of another cluster responded at a configured address. */
-  readonly isForeign?: boolean;
+  /** Set if a configured address has a node of another cluster, or refused the TLS handshake. */
+  readonly mistake?: 'WRONG_CLUSTER' | 'TLS_REFUSED' | undefined;
   /** The leader's wall clock, rounded down to seconds; 0 if no leader responded. */
   readonly leaderTimeMs: number;
 }

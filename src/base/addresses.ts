@@ -1,4 +1,5 @@
 import { type AddressInfo, createServer, isIP, type LookupFunction, type Server } from 'node:net';
+import { hostname, networkInterfaces } from 'node:os';
 import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 import type { Logger } from './logger.ts';
@@ -62,6 +63,17 @@ export function mayBeSameHost(first: string, second: string): boolean {
 
 export function isLoopback(host: string): boolean {
   return /^(127(\.\d+){3}|::1)$/.test(comparableHost(host));
+}
+
+/** Whether `host` is an address or the name of this machine. Other names would need a DNS lookup, and do not count. */
+export function isThisMachine(host: string): boolean {
+  if (isLoopback(host) || isSameHost(host, hostname())) return true;
+  try {
+    return Object.values(networkInterfaces()).some((list) => list?.some(({ address }) => isSameHost(address, host)));
+  } catch {
+    // A sandbox may forbid listing the interfaces.
+    return false;
+  }
 }
 
 /**

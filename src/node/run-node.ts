@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { hostAndPort, isLoopback } from '../base/addresses.ts';
+import { hostAndPort, isLoopback, isThisMachine } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -165,7 +165,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     clock: systemClock,
     logger: context.logger,
     feed,
-    identity: nodeIdentityOf(config, node, version),
+    identity: { ...nodeIdentityOf(config, node, version), files: filesOf(assembly) },
     listedNodes: config.nodes,
     read,
     denials: assembly.denials,
@@ -294,7 +294,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     storeBytesMax: config.limits.storeBytesMax,
     flushEnabled: config.flushEnabled,
     cluster: config.cluster,
-    files: filesOf(config, node),
+    files: filesOf(assembly),
     members: () => advertiseMembers(replica.core.configurations.committed, config.nodes),
     credentials: secrets.credentials,
     denials: assembly.denials,
@@ -348,8 +348,10 @@ function createPeerTransport(assembly: NodeAssembly, incarnation: number, cluste
   });
 }
 
-function filesOf(config: Config, { id, host }: NodeConfig) {
-  return isLoopback(host) ? { directory: nodeDirectory(config, id), config: config.file } : undefined;
+function filesOf({ config, node, directory, context }: NodeAssembly) {
+  if (!config.nodes.every(({ host }) => isThisMachine(host))) return undefined;
+  const isDeployed = context.isStandalone === true && (config.tls !== undefined || !isLoopback(node.host));
+  return { directory, config: config.file, isDeployed };
 }
 
 function nodeIdentityOf(config: Config, node: NodeConfig, version: string) {
@@ -359,7 +361,6 @@ function nodeIdentityOf(config: Config, node: NodeConfig, version: string) {
     cluster: config.cluster,
     nodeId: node.id,
     pid: process.pid,
-    files: filesOf(config, node),
     addresses: {
       client: hostAndPort(node.host, node.clientPort),
       peer: hostAndPort(node.host, node.peerPort),

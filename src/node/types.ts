@@ -25,6 +25,8 @@ export type NodeEvent =
 export interface NodeContext {
   /** Whether the node waits to be added to an existing cluster instead of bootstrapping a new one. */
   readonly join: boolean;
+  /** Whether `raftkv node` was run directly, rather than by `spawn` or an application. */
+  readonly isStandalone?: boolean;
   /** Whether no existing cluster can know this node, which lets it bootstrap without waiting; see `InitialCluster`. */
   readonly hasFreshAddresses?: boolean;
   readonly logger: Logger;

@@ -6,6 +6,7 @@ import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
+import { findTlsMistake } from '../../client/nodes/socket.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
@@ -29,6 +30,11 @@ const KEEPALIVE_DELAY_MS = 10_000;
 const RESPONSE_BYTES_MAX = 256 * 1024;
 
 export const NOT_A_NODE = 'the server is not a raftkv node';
+
+/** Why a running server is unusable with this configuration. If no node is reached, this becomes the error's code. */
+export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED';
+/** The `cause` of a connection error if the handshake failed. Another node may still accept it. */
+export const TLS_REFUSED = 'TLS_REFUSED';
 
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
@@ -142,7 +148,10 @@ function sendRequest<O extends RequestOptions>(
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const tried = sendRequest(options, resolve);
-    tried.on('error', reject);
+    tried.on('error', (error) => {
+      const isRefused = tried.socket !== null && findTlsMistake(tried.socket, error) !== null;
+      reject(isRefused ? new Error(error.message, { cause: TLS_REFUSED }) : error);
+    });
     tried.end(post);
   });
 }
@@ -199,6 +208,10 @@ export async function fetchClusterMismatch(
 
 export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
 
+export function mistakeOf(error: unknown): Mistake | undefined {
+  return error instanceof Error && error.cause === TLS_REFUSED ? TLS_REFUSED : undefined;
+}
+
 /** Turns the error from a failed admin request into a short, readable reason. */
 export function explainFailure(error: unknown, msMax: number): string {
   if (error instanceof SyntaxError) return NOT_A_NODE;
@@ -236,12 +249,17 @@ export type MembersClient = ReturnType<typeof createMembersClient>;
 
 /**
  * The result of one request. `down`: no node of this cluster listens at the address. `unavailable`: the node is
- * temporarily unavailable, so a retry may succeed. `notLeader`: the node did nothing and redirected to the leader.
+ * temporarily unavailable, and `silent`: it did not respond, so a retry may succeed. `notLeader`: the node did nothing
+ * and redirected to the leader.
  */
 type RequestAttemptResult =
   | { readonly kind: 'answered'; readonly body: unknown }
   | { readonly kind: 'refused'; readonly error: RaftkvError }
-  | { readonly kind: 'down' | 'unavailable'; readonly reason: string; readonly isForeign?: boolean }
+  | {
+      readonly kind: 'down' | 'silent' | 'unavailable';
+      readonly reason: string;
+      readonly mistake?: Mistake | undefined;
+    }
   | { readonly kind: 'notLeader'; readonly reason: string; readonly leader: KnownLeader };
 
 interface JsonRequest extends Omit<AdminRequest, 'signal'> {
@@ -275,8 +293,8 @@ export function createMembersClient(
   const tryAllNodes = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
     const failures: string[] = [];
     const tried = new Set<string>();
-    let isRetryable = false;
-    let isForeign = false;
+    const kinds = new Set<RequestAttemptResult['kind']>();
+    let mistake: Mistake | undefined;
     const queue = [...order];
     for (let node = queue.shift(); node !== undefined && tried.size < NODES_TRIED_MAX; node = queue.shift()) {
       const nodeKey = `${node.id} ${node.host} ${node.adminPort}`;
@@ -289,12 +307,13 @@ export function createMembersClient(
         return attempt;
       }
       failures.push(formatNodeFailure(node, attempt.reason));
-      if (attempt.kind === 'unavailable') isOutcomeUnknown = true;
-      if (attempt.kind === 'down') isForeign ||= attempt.isForeign === true;
-      else isRetryable = true;
+      kinds.add(attempt.kind);
+      if (attempt.kind === 'unavailable' || attempt.kind === 'silent') isOutcomeUnknown = true;
+      if (attempt.kind === 'down') mistake ??= attempt.mistake;
       if (attempt.kind === 'notLeader') queue.unshift(...addressesOf(attempt.leader));
     }
-    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n'), isForeign };
+    const isRetryable = kinds.has('unavailable') || kinds.has('notLeader') || (kinds.has('silent') && !mistake);
+    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n'), mistake };
   };
 
   const tryWithRetries = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
@@ -345,13 +364,16 @@ export function createMembersClient(
 export const WRONG_CLUSTER_REMEDY =
   'Stop the other cluster and start this one, or give them different ports. To use the other one, pass its --config.';
 
-/**
- * @param reason one line per node, from `formatNodeFailure`
- * @param isForeign whether another cluster has answered instead
- */
-export function unreachableError(reason: string, isForeign = false): RaftkvError {
-  if (isForeign)
-    return new RaftkvError('WRONG_CLUSTER', `another cluster is using the ports:\n${reason}`, WRONG_CLUSTER_REMEDY);
+/** @param reason one line per node, from `formatNodeFailure` */
+export function unreachableError(reason: string, mistake?: Mistake): RaftkvError {
+  if (mistake === 'TLS_REFUSED')
+    return new RaftkvError(
+      mistake,
+      `no node completed the TLS handshake:\n${reason}`,
+      'Use the tls settings and certificates of the running cluster. Check whether the CA differs or a certificate has expired.',
+    );
+  if (mistake === 'WRONG_CLUSTER')
+    return new RaftkvError(mistake, `another cluster is using the ports:\n${reason}`, WRONG_CLUSTER_REMEDY);
   const remedy = 'Start the nodes, or use --config to select the configuration of the running cluster.';
   return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
 }
@@ -383,17 +405,22 @@ async function tryNode(
   let response: Awaited<ReturnType<typeof requestAdminJson>>;
   try {
     const mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(msMax));
-    if (mismatch !== null) return { kind: 'down', reason: mismatch, isForeign: true };
+    if (mismatch !== null) return { kind: 'down', reason: mismatch, mistake: 'WRONG_CLUSTER' };
     msMax = adminRequest.msMax;
     response = await requestAdminJson(access, node, adminRequest);
   } catch (error) {
     const isDown = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
-    return { kind: isDown ? 'down' : 'unavailable', reason: explainFailure(error, msMax) };
+    const mistake = mistakeOf(error);
+    return { kind: isDown || mistake ? 'down' : 'silent', reason: explainFailure(error, msMax), mistake };
   }
   const { status, body } = response;
   // The server may have been replaced since it was checked.
   if (isBody<MembersBody>(body, 'cluster', 'nodeId') && body.cluster !== access.cluster)
-    return { kind: 'down', reason: `the server is node ${body.nodeId} of cluster ${body.cluster}`, isForeign: true };
+    return {
+      kind: 'down',
+      reason: `the server is node ${body.nodeId} of cluster ${body.cluster}`,
+      mistake: 'WRONG_CLUSTER',
+    };
   if (status === 200) return { kind: 'answered', body };
   if (isBody<NotLeaderBody>(body, 'error', 'leader') && body.leader !== null)
     return { kind: 'notLeader', reason: body.error, leader: body.leader };
@@ -428,6 +455,7 @@ function bodyOrThrow(attempt: RequestAttemptResult): unknown {
       return attempt.body;
     case 'refused':
       throw attempt.error;
+    case 'silent':
     case 'unavailable':
     case 'notLeader':
       throw new RaftkvError(
@@ -436,6 +464,6 @@ function bodyOrThrow(attempt: RequestAttemptResult): unknown {
         'A majority of the voters must be up. Run `raftkv status` to see which nodes are.',
       );
     case 'down':
-      throw unreachableError(attempt.reason, attempt.isForeign);
+      throw unreachableError(attempt.reason, attempt.mistake);
   }
 }

@@ -2,6 +2,7 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { failureError, isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
+import { type Mistake, mistakeOf, unreachableError } from './admin-client.ts';
 import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */
@@ -11,7 +12,7 @@ const CONNECT_TIMEOUT_MS = 5_000;
 
 /**
  * Calls `use` with a connection to one node after another, until a call does not fail with PEER_UNREACHABLE.
- * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, WRONG_CLUSTER; any other error of `use`
+ * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, WRONG_CLUSTER, TLS_REFUSED; any other error of `use`
  */
 export async function withAnyNode<T>(
   nodes: readonly ServerAccess[],
@@ -19,6 +20,8 @@ export async function withAnyNode<T>(
 ): Promise<T> {
   const failures: string[] = [];
   let reason: ErrorReason | undefined;
+  let mistake: Mistake | undefined;
+  let wasReached = false;
   for (const node of nodes) {
     let server: TextConnection | undefined;
     try {
@@ -28,11 +31,14 @@ export async function withAnyNode<T>(
       if (!(error instanceof RaftkvError) || error.code !== 'PEER_UNREACHABLE') throw error;
       const endpoint = hostAndPort(node.address.host, node.address.port);
       reason ??= error.reason;
+      mistake ??= mistakeOf(error);
+      wasReached ||= server !== undefined || reason !== undefined;
       failures.push(`  ${error.message.startsWith(endpoint) ? '' : `${endpoint}: `}${error.message}`);
     } finally {
       server?.close();
     }
   }
+  if (mistake && !wasReached) throw unreachableError(failures.join('\n'), mistake);
   const message = `no node could complete the request:\n${failures.join('\n')}`;
   throw failureError('PEER_UNREACHABLE', { message, reason }, NODE_REMEDIES.connection);
 }

@@ -66,7 +66,7 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
 
 function describeNode(server: TextConnection, stats: ReadonlyMap<string, string>): ReachedNode {
   const [directory, config] = ['data_directory', 'config_file'].map((name) => decodeURI(stats.get(name) ?? ''));
-  const files = directory ? { directory, config: config || undefined } : undefined;
+  const files = directory ? { directory, config: config || undefined, isDeployed: stats.has('deployed') } : undefined;
   return { nodeId: Number(stats.get('node_id')), files, readClusterId: () => readClusterId(server) };
 }
 

@@ -11,6 +11,8 @@ import {
   formatNodeFailure,
   isDenial,
   isFailureBody,
+  type Mistake,
+  mistakeOf,
   type OperatorAccess,
   readJson,
   requestAdmin,
@@ -37,7 +39,13 @@ async function requestDownload(
   node: AdminAddress,
   path: string,
 ): Promise<
-  AsyncIterable<Buffer> | { readonly reason: string; readonly isDenied: boolean; readonly isForeign: boolean }
+  | AsyncIterable<Buffer>
+  | {
+      readonly reason: string;
+      readonly wasReached: boolean;
+      readonly isDenied: boolean;
+      readonly mistake?: Mistake | undefined;
+    }
 > {
   const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
   let mismatch: string | null = null;
@@ -53,10 +61,15 @@ async function requestDownload(
     if (response.statusCode === 200) return readChunks(response, idleTimeout);
     const reason = await readRejection(response);
     idleTimeout.end();
-    return { reason, isDenied: isDenial(response.statusCode), isForeign: false };
+    return { reason, wasReached: true, isDenied: isDenial(response.statusCode) };
   } catch (error) {
     idleTimeout.end();
-    return { reason: explainFailure(error, IDLE_TIMEOUT_MS), isDenied: false, isForeign: mismatch !== null };
+    return {
+      reason: explainFailure(error, IDLE_TIMEOUT_MS),
+      wasReached: false,
+      isDenied: false,
+      mistake: mismatch === null ? mistakeOf(error) : 'WRONG_CLUSTER',
+    };
   } finally {
     clearInterval(liveChecks);
   }
@@ -137,13 +150,15 @@ export async function downloadWithFailover<T>(
   const failures: string[] = [];
   let wasInterrupted = false;
   let wasDenied = false;
-  let wasForeign = false;
+  let mistake: Mistake | undefined;
+  let wasReached = false;
   for (const node of nodes) {
     const download = await requestDownload(access, node, path);
     if ('reason' in download) {
       failures.push(formatNodeFailure(node, download.reason));
       wasDenied ||= download.isDenied;
-      wasForeign ||= download.isForeign;
+      mistake ??= download.mistake;
+      wasReached ||= download.wasReached;
       continue;
     }
     try {
@@ -155,7 +170,7 @@ export async function downloadWithFailover<T>(
     }
   }
   if (wasInterrupted) throw incompleteBackupError(failures);
-  if (wasForeign) throw unreachableError(failures.join('\n'), true);
+  if (mistake && !wasReached) throw unreachableError(failures.join('\n'), mistake);
   if (wasDenied) throw accessDeniedError(failures);
   throw new RaftkvError(
     'PEER_UNREACHABLE',

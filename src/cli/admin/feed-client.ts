@@ -11,6 +11,8 @@ import {
   isBody,
   isDenial,
   isFailureBody,
+  type Mistake,
+  mistakeOf,
   type OperatorAccess,
   readJson,
   requestAdmin,
@@ -28,7 +30,7 @@ export type FeedEvent =
       readonly kind: 'lost';
       readonly node: number;
       readonly reason: string;
-      readonly isForeign: boolean;
+      readonly mistake?: Mistake | undefined;
       readonly hasUntriedNodes: boolean;
     };
 
@@ -56,11 +58,14 @@ export async function* subscribeToFeed(
     if (node === undefined) return;
     const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS, clock);
     let reason = 'it closed the connection';
-    let mismatch: string | null = null;
+    let mistake: Mistake | undefined;
     try {
       const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
-      mismatch = await fetchClusterMismatch(access, node, combinedSignal);
-      if (mismatch !== null) throw new Error(mismatch);
+      const mismatch = await fetchClusterMismatch(access, node, combinedSignal);
+      if (mismatch !== null) {
+        mistake = 'WRONG_CLUSTER';
+        throw new Error(mismatch);
+      }
       const response = await requestAdmin(access, node, { path: '/events', signal: combinedSignal });
       await requireEventStream(response, node);
       for await (const view of readViews(response)) {
@@ -70,6 +75,7 @@ export async function* subscribeToFeed(
       }
     } catch (error) {
       if (error instanceof RaftkvError) throw error;
+      mistake ??= mistakeOf(error);
       // The error from an aborted request does not include the abort reason.
       reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_TIMEOUT_MS);
     } finally {
@@ -81,7 +87,7 @@ export async function* subscribeToFeed(
       kind: 'lost',
       node: node.id,
       reason,
-      isForeign: mismatch !== null,
+      mistake,
       hasUntriedNodes: failures < nodes.length,
     };
     if (failures % nodes.length === 0) await pause(RETRY_DELAY_MS);

@@ -3,11 +3,12 @@
  * A configuration means the cluster whose data is in its `dataDir`.
  */
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
-import { isLoopback } from '../../base/addresses.ts';
+import { relative, resolve } from 'node:path';
+import { isThisMachine } from '../../base/addresses.ts';
 import { nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { NodeFiles } from '../../server/requests/protocol.ts';
-import { CLUSTER_NAME } from '../terminal/options.ts';
+import { CLUSTER_NAME, UNIT_DATA_DIR } from '../terminal/options.ts';
 
 /** What a node with the configured cluster name has reported about itself. */
 export interface ReachedNode {
@@ -21,7 +22,7 @@ export interface ReachedNode {
 /** Describes the node if it belongs to another project; otherwise returns null. */
 export async function findProjectMismatch(config: Config, node: ReachedNode): Promise<string | null> {
   // The local data of a cluster on several machines may be left over from before a restore.
-  if (!config.nodes.every(({ host }) => isLoopback(host))) return null;
+  if (!config.nodes.every(({ host }) => isThisMachine(host))) return null;
   const { nodeId, files } = node;
   const directory = nodeDirectory(config, nodeId);
   const other = `the server is node ${nodeId} of another cluster named ${config.cluster}`;
@@ -30,7 +31,7 @@ export async function findProjectMismatch(config: Config, node: ReachedNode): Pr
     // The nodes were started from this configuration, with --data-dir.
     if (isSameFile(files.config, config.file)) return null;
     // A copy of a project has the cluster id of the original, and a project that has never run has none.
-    const isOther = localIds.size === 0 ? isClone(config, files) : localIds.has(nodeId);
+    const isOther = localIds.size === 0 ? isClone(config, directory, files) : localIds.has(nodeId);
     if (isOther) return `${other}, which was started from ${files.config ?? files.directory}`;
   }
   if (localIds.size === 0) return null;
@@ -55,11 +56,14 @@ async function readLocalIds(config: Config): Promise<Map<number, string>> {
 }
 
 /**
- * Whether a configuration without data is another project's. It may also be an operator's version of the nodes' file,
- * but that has a deliberate name and settings of its own. With TLS, the certificates have identified the cluster.
+ * Whether a configuration without data is another project's. It may also be an operator's, but that is for a deployed
+ * cluster, or has a deliberate name and settings of its own. Certificates prove nothing: they are copied with a project.
  */
-function isClone({ cluster, file, tls }: Config, { config: original }: NodeFiles): boolean {
-  if (tls !== undefined || file === undefined || original === undefined) return false;
+function isClone({ cluster, file, dataDir }: Config, directory: string, files: NodeFiles): boolean {
+  if (files.isDeployed || dataDir === UNIT_DATA_DIR || file === undefined) return false;
+  // `startNode` may have been given an object. Its project then has the file in the same place relative to the data.
+  const original = files.config ?? resolve(files.directory, relative(directory, file));
+  if (isSameFile(original, file)) return false;
   try {
     return readFileSync(file).equals(readFileSync(original)) || cluster === CLUSTER_NAME;
   } catch {

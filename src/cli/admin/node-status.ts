@@ -8,6 +8,8 @@ import {
   isBody,
   isDenial,
   isFailureBody,
+  type Mistake,
+  mistakeOf,
   NOT_A_NODE,
   type OperatorAccess,
   requestAdminJson,
@@ -30,8 +32,7 @@ export interface NodeReport {
   readonly failure: string;
   /** Set if the node responded, but denied access. */
   readonly isDenied?: boolean;
-  /** Set if a node of another cluster responded. */
-  readonly isForeign?: boolean;
+  readonly mistake?: Mistake | undefined;
   /** The node's wall clock, from the `Date` header of its response. */
   readonly serverTimeMs?: number;
 }
@@ -50,11 +51,11 @@ export async function fetchStatus(access: OperatorAccess, node: StatusTarget): P
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
       return failed(NOT_A_NODE);
     const mismatch = await clusterMismatch(body, access);
-    if (mismatch !== null) return { ...failed(mismatch), isForeign: true };
+    if (mismatch !== null) return { ...failed(mismatch), mistake: 'WRONG_CLUSTER' };
     if (body.nodeId !== node.id) return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
     return { node, response: body, failure: '', serverTimeMs };
   } catch (error) {
-    return failed(explainFailure(error, RESPONSE_TIMEOUT_MS));
+    return { ...failed(explainFailure(error, RESPONSE_TIMEOUT_MS)), mistake: mistakeOf(error) };
   }
 }
 
@@ -63,12 +64,18 @@ export function isStatusDenied(reports: readonly NodeReport[]): boolean {
   return reports.every(({ response }) => response === null) && reports.some(({ isDenied }) => isDenied);
 }
 
-/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied`; WRONG_CLUSTER if only another cluster has responded */
+/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied`; WRONG_CLUSTER, TLS_REFUSED */
 export function requireStatusAccess(reports: readonly NodeReport[]): void {
   if (reports.some(({ response }) => response !== null)) return;
   const failures = reports.map(({ node, failure }) => formatNodeFailure(node, failure));
-  if (reports.some(({ isForeign }) => isForeign)) throw unreachableError(failures.join('\n'), true);
+  const mistake = findMistake(reports);
+  if (mistake) throw unreachableError(failures.join('\n'), mistake);
   if (isStatusDenied(reports)) throw accessDeniedError(failures);
+}
+
+/** A node that denies access was reached, so its denial explains more than another node's mistake. */
+export function findMistake(failures: readonly Pick<NodeReport, 'mistake' | 'isDenied'>[]): Mistake | undefined {
+  return failures.some(({ isDenied }) => isDenied) ? undefined : failures.find(({ mistake }) => mistake)?.mistake;
 }
 
 export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {

@@ -6,6 +6,7 @@ import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
 import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
 import { keyText } from '../terminal/output.ts';
+import { TLS_REFUSED } from './admin-client.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
 
@@ -154,6 +155,7 @@ function openConnection(access: ServerAccess): TextConnection {
   let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
+  let tlsMistake: string | null = null;
   const socket = openSocket({ address }, tls);
   const fail = (error: unknown) => {
     failure ??= error;
@@ -181,10 +183,12 @@ function openConnection(access: ServerAccess): TextConnection {
     }
   });
   socket.on('error', (error) => {
-    closeReason = (socket.bytesRead === 0 && findTlsMistake(socket, error)) || error.message.trim();
+    if (socket.bytesRead === 0) tlsMistake = findTlsMistake(socket, error);
+    closeReason = tlsMistake ?? error.message.trim();
   });
   socket.on('close', () => {
-    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy);
+    const cause = tlsMistake === null ? undefined : TLS_REFUSED;
+    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy, cause);
     pending?.reject(failure);
     pending = null;
   });

@@ -108,7 +108,13 @@ async function runNodeUntilExit(
     if (event.kind === 'removed' && stopReason === '') void stop('removed from the cluster');
   };
   try {
-    running = await runNode(config, id, { join, logger, interrupted: start.signal, onEvent });
+    running = await runNode(config, id, {
+      join,
+      isStandalone: !isSpawned(),
+      logger,
+      interrupted: start.signal,
+      onEvent,
+    });
   } catch (error) {
     if (error === start.signal.reason) {
       logger.info({}, 'stopped');

@@ -13,7 +13,7 @@ import {
 } from '../admin/admin-client.ts';
 import { createIdleTimeout } from '../admin/idle-timeout.ts';
 import { discoverMembers } from '../admin/members.ts';
-import { isStatusDenied, mainClusterId, type NodeReport } from '../admin/node-status.ts';
+import { findMistake, isStatusDenied, mainClusterId, type NodeReport } from '../admin/node-status.ts';
 
 /** Reads a cluster's log and snapshots through the nodes' admin ports. */
 
@@ -71,8 +71,7 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
           : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
     });
   }
-  const isForeign = reports.some((report) => report.isForeign);
-  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), isForeign, leaderTimeMs };
+  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), mistake: findMistake(reports), leaderTimeMs };
 }
 
 interface Download {

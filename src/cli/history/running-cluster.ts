@@ -39,8 +39,8 @@ export function hasLeader({ nodes }: Survey): boolean {
 }
 
 /** Explains a survey that found no node. */
-export function noNodeError({ isDenied, isForeign, failures }: Survey): RaftkvError {
-  if (isForeign) return unreachableError(failures.join('\n'), true);
+export function noNodeError({ isDenied, mistake, failures }: Survey): RaftkvError {
+  if (mistake) return unreachableError(failures.join('\n'), mistake);
   return isDenied ? accessDeniedError(failures) : unreachableSourceError(failures);
 }
 

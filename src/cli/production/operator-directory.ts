@@ -14,6 +14,7 @@ import { readTextFile } from '../../config/text-files.ts';
 import type { Permissions } from '../../server/access/grants.ts';
 import type { Login } from '../admin/admin-client.ts';
 import { type Ports, tlsSettingsFor } from '../files/new-config.ts';
+import { UNIT_DATA_DIR } from '../terminal/options.ts';
 import { UsageError } from '../terminal/output.ts';
 
 /**
@@ -30,7 +31,6 @@ export const PRIVATE_FILE_MODE = 0o600;
 export const PRIVATE_DIRECTORY_MODE = 0o700;
 
 /** The values that the units in deploy/systemd use. */
-export const UNIT_DATA_DIR = '/var/lib/raftkv';
 export const UNIT_ARCHIVE = { dir: '/var/lib/raftkv-archive', metricsPort: 16_211 };
 
 const manifestSchema = z.object({

@@ -93,7 +93,7 @@ interface NodeIdentity {
   readonly cluster: string;
   readonly nodeId: number;
   readonly pid: number;
-  /** Only on a loopback address, where commands use them to tell the clusters of two projects apart. */
+  /** Only if all nodes are on one machine, where commands use them to tell the clusters of two projects apart. */
   readonly files?: NodeFiles | undefined;
   /** `host:port` of each port. */
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };

@@ -203,7 +203,8 @@ function generalStats({
 
 /** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
 function raftStats({ version, cluster, files, replica }: StatsSources): Stat[] {
-  const identity = Object.entries({ cluster, data_directory: files?.directory, config_file: files?.config }).flatMap(
+  const paths = { data_directory: files?.directory, config_file: files?.config };
+  const identity = Object.entries({ cluster, ...paths, deployed: files?.isDeployed ? 'yes' : undefined }).flatMap(
     ([name, value]): Stat[] => (value === undefined ? [] : [[name, encodeURI(value)]]),
   );
   return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...identity];

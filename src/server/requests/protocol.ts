@@ -127,6 +127,8 @@ export function clusterTagOf(replica: Pick<Replica, 'status'>): string {
 export interface NodeFiles {
   readonly directory: string;
   readonly config?: string | undefined;
+  /** Whether `raftkv node` runs it with TLS or on a network address, so that operators may have copies of the file. */
+  readonly isDeployed: boolean;
 }
 
 export type ConnectionActivity = 'reading' | 'skipping' | 'waiting' | 'writing' | 'streaming' | 'closing';

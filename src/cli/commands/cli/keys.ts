@@ -1,9 +1,8 @@
 import { isUtf8 } from 'node:buffer';
-import { RaftkvError } from '../../../base/errors.ts';
 import { encodePrefixArgument } from '../../../client/listing.ts';
-import { replyError } from '../../admin/any-node.ts';
+import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { decodeKey } from '../../admin/listing.ts';
-import { connectServer, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
+import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import { quoteWordIfNeeded } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */
@@ -13,34 +12,18 @@ const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect as anot
 /**
  * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.
  * The listing may stop early once it has more than `countMax` keys.
- * @throws RaftkvError see `TextConnection.send` and `replyError`
+ * @throws RaftkvError see `withAnyNode` and `replyError`
  */
 export async function listKeys(
   nodes: readonly ServerAccess[],
   prefix: string,
   countMax = Number.POSITIVE_INFINITY,
 ): Promise<string[]> {
-  let failure: unknown;
-  for (const node of nodes) {
-    try {
-      const keys = await listOnNode(node, prefix, countMax);
-      return keys.sort().map(formatKey);
-    } catch (error) {
-      if (!(error instanceof RaftkvError) || error.code === 'ACCESS_REFUSED') throw error;
-      failure = error;
-    }
-  }
-  throw failure;
-}
-
-/** Lists the keys on one node, as latin1 strings (one character per byte). */
-async function listOnNode(node: ServerAccess, prefix: string, countMax: number): Promise<string[]> {
-  const server = await connectServer(node);
-  try {
-    return (await listPages(server, prefix, countMax)) ?? (await dumpKeys(server, prefix));
-  } finally {
-    server.close();
-  }
+  const keys = await withAnyNode(
+    nodes,
+    async (server) => (await listPages(server, prefix, countMax)) ?? dumpKeys(server, prefix),
+  );
+  return keys.sort().map(formatKey);
 }
 
 /** Pages through `list`. Returns null if the node runs an older version that lacks the command. */

@@ -25,12 +25,11 @@ import {
   requireFileModes,
   resolveMachine,
   UNIT_ARCHIVE,
-  UNIT_DATA_DIR,
   USERS_FILE,
 } from '../../production/operator-directory.ts';
 import { formatLogins, generateLogin } from '../../production/passwords.ts';
 import { writeBundles } from '../../production/write.ts';
-import { CERTIFICATE_DAYS_DEFAULT, CONFIG_FILE } from '../../terminal/options.ts';
+import { CERTIFICATE_DAYS_DEFAULT, CONFIG_FILE, UNIT_DATA_DIR } from '../../terminal/options.ts';
 import { formatTable, jsonText, print, UsageError } from '../../terminal/output.ts';
 
 /** `raftkv init --production`: creates the operator's directory, with a bundle for each machine and client. */

@@ -7,11 +7,14 @@ import {
   isBody,
   isDenial,
   isFailureBody,
+  type Mistake,
+  mistakeOf,
   type OperatorAccess,
   requestAdminJson,
   unreachableError,
 } from '../../admin/admin-client.ts';
 import { discoverMembers, isSameAddress } from '../../admin/members.ts';
+import { findMistake } from '../../admin/node-status.ts';
 import { selectNodes } from '../../terminal/options.ts';
 
 /** Sends one admin request to every node, and tolerates nodes that are down or too old to know it. */
@@ -39,7 +42,7 @@ export interface Responses<Body> {
 
 type Outcome<Body> =
   | { readonly body: Body }
-  | (MissingNode & { readonly isDenied: boolean; readonly isForeign?: boolean });
+  | (MissingNode & { readonly isDenied: boolean; readonly mistake?: Mistake | undefined });
 
 /**
  * @param field a field that every valid response has
@@ -57,7 +60,8 @@ export async function queryNodes<Body extends { readonly nodeId: number }>(
     return { cluster: scope.config.cluster, bodies, missing: failures.map(({ node, reason }) => ({ node, reason })) };
   }
   const reasons = failures.map(({ node, reason }) => `\n  node ${node}: ${reason}`).join('');
-  if (failures.some(({ isForeign }) => isForeign)) throw unreachableError(reasons.slice(1), true);
+  const mistake = findMistake(failures);
+  if (mistake) throw unreachableError(reasons.slice(1), mistake);
   if (failures.some(({ isDenied }) => isDenied)) {
     throw new RaftkvError(
       'ACCESS_REFUSED',
@@ -95,13 +99,13 @@ async function queryNode<Body extends { readonly nodeId: number }>(
   const failed = (reason: string, isDenied = false) => ({ node: node.id, reason, isDenied });
   try {
     const mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(RESPONSE_MS_MAX));
-    if (mismatch !== null) return { ...failed(mismatch), isForeign: true };
+    if (mismatch !== null) return { ...failed(mismatch), mistake: 'WRONG_CLUSTER' };
     const { status, body } = await requestAdminJson(access, node, { path, msMax: RESPONSE_MS_MAX });
     if (status === 404 && isFailureBody(body)) return failed('this command needs raftkv 0.3.0 or later on the node');
     if (isFailureBody(body)) return failed(body.error, isDenial(status));
     if (!isBody<Body>(body, 'nodeId', field)) return failed('the server is not a raftkv node');
     return body.nodeId === node.id ? { body } : failed(`the server is node ${body.nodeId}`);
   } catch (error) {
-    return failed(explainFailure(error, RESPONSE_MS_MAX));
+    return { ...failed(explainFailure(error, RESPONSE_MS_MAX)), mistake: mistakeOf(error) };
   }
 }

@@ -1,5 +1,5 @@
 import type { ClusterView } from '../../../server/feed/types.ts';
-import { loadOperatorAccess, unreachableError } from '../../admin/admin-client.ts';
+import { loadOperatorAccess, type Mistake, unreachableError } from '../../admin/admin-client.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../../admin/feed-client.ts';
 import { canRedraw, widthOf } from '../../terminal/capabilities.ts';
@@ -36,14 +36,16 @@ const RATE_INTERVAL_MS = 900;
 async function printTable(subscribe: Subscribe): Promise<void> {
   const stop = new AbortController();
   const failures: string[] = [];
+  let mistake: Mistake | undefined;
   let samples = NO_SAMPLES;
   let firstAtMs: number | null = null;
   try {
     for await (const event of subscribe(stop.signal)) {
       if (event.kind === 'lost') {
         failures.push(`  node ${event.node}: ${event.reason}`);
+        mistake ??= event.mistake;
         firstAtMs = null;
-        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'), event.isForeign);
+        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'), mistake);
         continue;
       }
       failures.length = 0;

@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../../base/addresses.ts';
 import { RaftkvError } from '../../../base/errors.ts';
+import { type Mistake, mistakeOf, unreachableError } from '../../admin/admin-client.ts';
 import { connectNode, replyError } from '../../admin/any-node.ts';
 import { readStats, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
 import { Activity, type ActivityCounts } from './activity.ts';
@@ -37,9 +38,11 @@ export async function sampleActivity(
   const activity = new Activity(scope);
   const warnings: string[] = [];
   const servers: TextConnection[] = [];
+  let mistake: Mistake | undefined;
   const stop = new AbortController();
   const warnIfUnreachable = (missing: string) => (error: unknown) => {
     if (!(error instanceof RaftkvError) || error.code !== 'PEER_UNREACHABLE') throw error;
+    mistake ??= mistakeOf(error);
     if (!stop.signal.aborted) warnings.push(`${missing}: ${error.message}`);
   };
   const open = async (node: ServerAccess): Promise<WatchedNode> => {
@@ -53,7 +56,7 @@ export async function sampleActivity(
     // Wait for every connection before failing, so that all of them get closed.
     await Promise.allSettled(opening);
     const watched = (await Promise.all(opening)).flatMap((node) => node ?? []);
-    if (watched.length === 0) throw noNodeError(warnings);
+    if (watched.length === 0) throw mistake ? unreachableError(warnings.join('\n'), mistake) : noNodeError(warnings);
     const streams = watched
       .sort((a, b) => b.appliedIndex - a.appliedIndex)
       .map((node, i) =>
