@@ -48,6 +48,8 @@ export class Application {
   /** What the application passes to locks and adapters: the client, or a wrapper that delays some of its calls. */
   readonly client: Client;
   readonly pendingCalls = new Set<PendingCall>();
+  /** Each is called once, when the application next makes a call during its work. */
+  readonly onNextCall: (() => void)[] = [];
   /** How many of the application's loops are still running. */
   taskCount = 0;
   /** When the application closed its client or was killed; null until then. */
@@ -143,6 +145,7 @@ export class Application {
     const pending = { name, startMs: this.nowMs };
     this.pendingCalls.add(pending);
     this.trace(`calls ${name}`);
+    if (this.isWorking) for (const callback of this.onNextCall.splice(0)) callback();
     try {
       const result = await start();
       this.trace(`${name} returns ${typeof result === 'object' && result !== null ? '' : result}`);

@@ -64,19 +64,34 @@ export class Faults {
   schedule(durationMs: number): void {
     const { random, world } = this.#stage;
     if (random.chance(0.2)) return;
-    const kinds = this.#stage.someOf(FAULT_KINDS, random.pick([0.05, 0.15, 0.4]));
+    // Lost responses get runs of their own, because little else leaves the outcome of an applied write unknown.
+    const kinds: readonly FaultKind[] = random.chance(0.15)
+      ? ['forgetConnections']
+      : this.#stage.someOf(FAULT_KINDS, random.pick([0.05, 0.15, 0.4]));
     for (let left = random.pick([1, 2, 4, 8]); left > 0; left--)
-      world.after(random.between(0, durationMs), () => this.#inject(random.pick(kinds)));
+      world.after(random.between(0, durationMs), () => this.#injectAnywhere(random.pick(kinds)));
   }
 
-  #inject(kind: FaultKind): void {
-    const { random, applications } = this.#stage;
-    const onInjected = this.#counts.plan(kind);
+  /** For a workload that knows when a fault matters, and how long it must last, which chance would rarely find. */
+  aimAt(application: Application, kind: FaultKind, delayMs: number, durationMs: number): void {
+    this.#stage.world.after(delayMs, () => this.#inject(kind, application, durationMs));
+  }
+
+  /** Applications are idle most of the time, so half of the faults wait until a call is in flight. */
+  #injectAnywhere(kind: FaultKind): void {
+    const { random, applications, world, cluster } = this.#stage;
     const application = random.pick(applications.slice(1).filter(({ endedAtMs }) => endedAtMs === null));
-    const target = kind in NODE_FAULTS || kind === 'killAllNodes' ? 'nodes' : application.name;
-    if (this.#faulty.has(target)) return;
-    onInjected();
     const durationMs = random.between(0, random.pick([300, 1_500, 1_500, 5_000, 9_000]));
+    const inject = () => this.#inject(kind, application, durationMs);
+    if (random.chance(0.5)) inject();
+    else application.onNextCall.push(() => world.after(random.between(0, cluster.roundTripMs / 3), inject));
+  }
+
+  #inject(kind: FaultKind, application: Application, durationMs: number): void {
+    const onInjected = this.#counts.plan(kind);
+    const target = kind in NODE_FAULTS || kind === 'killAllNodes' ? 'nodes' : application.name;
+    if (this.#faulty.has(target) || application.endedAtMs !== null) return;
+    onInjected();
     this.#stage.world.trace(() => `FAULT ${kind} of ${target} for ${Math.round(durationMs)} ms`);
     const end = this.#begin(kind, application, durationMs);
     if (end === null) return;

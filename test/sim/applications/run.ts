@@ -75,12 +75,13 @@ function run(stage: Stage, faultCounts: FaultCounts): void {
     for (const workload of workloads) await workload.setUp?.(operator);
   });
 
-  const addApplication = () =>
+  const addApplication = (): void =>
     startApplication(stage, `app${applications.length}`, (application) => {
-      for (const workload of workloads) workload.start(application);
+      for (const workload of workloads) workload.start(application, faults);
     });
+  const faults = new Faults(stage, faultCounts, addApplication);
   for (let left = random.pick([1, 2, 2, 3]); left > 0; left--) addApplication();
-  new Faults(stage, faultCounts, addApplication).schedule(faultsMs);
+  faults.schedule(faultsMs);
   world.run(stage.workUntilMs, () => false);
   settle(stage);
 

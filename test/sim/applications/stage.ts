@@ -3,13 +3,14 @@ import type { World } from '../world.ts';
 import type { Application } from './application.ts';
 import { Cluster } from './cluster.ts';
 import { Disturbances } from './disturbances.ts';
+import type { Faults } from './faults.ts';
 
 /** One use of the library by all applications of a run, with the checks of what the manual promises for it. */
 export interface Workload {
   /** Runs in the operator's application, before the others start. */
   setUp?(operator: Application): Promise<unknown>;
   /** Starts the tasks of one application. */
-  start(application: Application): void;
+  start(application: Application, faults: Pick<Faults, 'aimAt'>): void;
   /** Runs in the operator's application, once all tasks have ended and the cluster is available. */
   finish?(operator: Application): Promise<unknown> | undefined;
 }

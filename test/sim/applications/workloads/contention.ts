@@ -14,11 +14,7 @@ interface Shape {
   readonly workMs: number;
 }
 
-interface Attempted {
-  readonly shape: Shape;
-  /** How many transactions that write one of its keys were pending when it started. */
-  readonly rivalCount: number;
-}
+const areRivals = (one: Shape, other: Shape) => one.writes.some((key) => other.writes.includes(key));
 
 export function contention(stage: Stage): Workload {
   const { roundTripMs } = stage.cluster;
@@ -30,19 +26,19 @@ export function contention(stage: Stage): Workload {
     rushCount++;
     const workMs = app.timeoutMs / 150;
     const newShape = (slowness: number): Shape => {
-      const reads = [...new Set([random.pick(keys), random.pick(keys)])].slice(random.below(2) - 2);
-      return { reads, writes: stage.someOf(reads, 0.6), workMs: workMs * slowness };
+      const written = random.pick(keys);
+      const second = random.pick(keys.filter((key) => key !== written));
+      const reads = random.chance(0.7) ? [written, second] : [written];
+      return { reads, writes: random.chance(0.3) ? reads : [written], workMs: workMs * slowness };
     };
     const crowd = newShape(1);
     const others = Array.from({ length: 1 + random.below(3) }, () => newShape(random.pick([0, 1, 1, 2])));
-    const pending = new Set<Attempted>();
+    const crowdSize = random.pick([4, 30, 40]);
     const startMs = app.nowMs;
     const commits = new Map<string, number>();
     let hasFailure = false;
 
     const transact = async (shape: Shape) => {
-      const isRival = (other: Attempted) => other.shape.writes.some((key) => shape.writes.includes(key));
-      const attempted = { shape, rivalCount: [...pending].filter(isRival).length };
       const calledMs = app.nowMs;
       const name = `transact reading ${shape.reads} and writing ${shape.writes}`;
       let runCount = 0;
@@ -52,20 +48,16 @@ export function contention(stage: Stage): Workload {
         await app.sleep(shape.workMs);
         for (const key of shape.writes) transaction.set(key, `${Number(texts[shape.reads.indexOf(key)]) + 1}`);
       };
-      pending.add(attempted);
       const { status } = await app.call(name, () => store.transact(work));
-      pending.delete(attempted);
       hasFailure ||= status !== 'done';
       for (const key of shape.writes) commits.set(key, (commits.get(key) ?? 0) + 1);
       if (!app.isCalmSince(startMs)) return;
-      // Its own two runs; its rivals, including those that started during its first run; two runs of each other shape.
-      const rivalCount = Math.max(attempted.rivalCount, [...pending].filter(isRival).length, ...rivalPeaks(shape));
-      const limitMs = (2 + rivalCount + 3 * (1 + others.length)) * (2 * workMs + 2 * roundTripMs);
+      // Its own two runs, the crowd if that writes one of its keys, and three runs of each shape.
+      const runCountMax = 2 + (areRivals(shape, crowd) ? crowdSize : 0) + 3 * (1 + others.length);
+      const limitMs = runCountMax * (2 * workMs + 2 * roundTripMs);
       app.checkWithin('independence', name, calledMs, limitMs);
       app.check('no starvation', runCount <= 3, () => `${name} ran ${runCount} times`);
     };
-    const crowdSize = random.pick([4, 30, 40]);
-    const rivalPeaks = (shape: Shape) => [crowd.writes.some((key) => shape.writes.includes(key)) ? crowdSize : 0];
 
     const repeatsUntilMs = startMs + random.pick([0, 20]) * workMs;
     const member = async () => {

@@ -14,8 +14,8 @@ export function counters(stage: Stage): Workload {
   const initial = stage.random.pick(['10', '-5', '7 writer:1']);
   let lowest = BigInt(Number.parseInt(initial, 10));
   let highest = lowest;
-  const seenHits = new Set<number>();
-  let hitsStarted = 0;
+  /** Several, because a visitor's first hit takes a path of its own. */
+  const visitors = ['a', 'b', 'c', 'd'].map((name) => ({ name, seenHits: new Set<number>(), hitsStarted: 0 }));
 
   return {
     setUp: ({ store }) => store.set(KEY, initial, { ttlSeconds: 600 }),
@@ -40,12 +40,15 @@ export function counters(stage: Stage): Workload {
       const limits = rateLimitStore(client);
       limits.init?.({ windowMs: WINDOW_MS } as Options);
       app.loop(400, async () => {
+        const visitor = random.pick(visitors);
+        const { name, seenHits } = visitor;
         const hitsBefore = seenHits.size;
-        hitsStarted++;
-        const outcome = await app.call('increment', async () => limits.increment('visitor'));
-        if (outcome.status === 'failed') hitsStarted--;
+        visitor.hitsStarted++;
+        const outcome = await app.call('increment', async () => limits.increment(name));
+        if (outcome.status === 'failed') visitor.hitsStarted--;
         if (outcome.status !== 'done') return;
         const { totalHits, resetTime } = outcome.result;
+        const { hitsStarted } = visitor;
         const isExact = !seenHits.has(totalHits) && totalHits > hitsBefore && totalHits <= hitsStarted;
         app.check('once', isExact, () => `got hit ${totalHits} of ${hitsStarted}, after ${hitsBefore} others`);
         seenHits.add(totalHits);
@@ -61,7 +64,7 @@ export function counters(stage: Stage): Workload {
         () => `the total is ${total}, not ${lowest} to ${highest}`,
       );
       const item = await store.getItem(KEY);
-      stage.check('keeping', item?.ttlSeconds !== null, () => 'the counter has lost its TTL');
+      stage.check('keeping', typeof item?.ttlSeconds === 'number', () => 'the counter has lost its TTL');
     },
   };
 }

@@ -1,5 +1,6 @@
 import { currentLeader, type Lock, lead, lock, tryLock } from '../../../../src/coordination/main.ts';
 import { type Application, OwnError, WRAPPER_DELAY_MS_MAX } from '../application.ts';
+import type { Faults } from '../faults.ts';
 import type { Stage, Workload } from '../stage.ts';
 
 /** Applications compete for locks with `lock`, `tryLock` and `lead`, while the operator sometimes removes one. */
@@ -15,6 +16,11 @@ const RETRY_MS = 500;
 const HANDOFF_MS = 250 + 100;
 /** "After an abort, it … spends up to half a second releasing the lock." */
 const ABORT_MS = 500;
+
+/** A client has sent a request after this time, and has no response yet. */
+const SENT_MS = 0.15;
+/** Lets the call that is to meet a fault get its lock first. */
+const HEAD_START_MS = 100;
 
 /** One call that may create the lock's item, from the call until its release has finished. */
 interface Claim {
@@ -37,9 +43,13 @@ class ContendedLock {
   readonly ttlSeconds: number;
   /** Whether a waiter may have left a ticket behind, which the manual allows if it gave up or died. */
   hasAbandonedTickets = false;
+  /** Holders may keep the lock until this time, even if the work is over. */
+  keepUntilMs = 0;
   readonly #stage: Stage;
   readonly #slackMs: number;
   readonly #claims: Claim[] = [];
+  /** The pending calls of `lock` that have no signal, oldest first. */
+  readonly #waiters = new Set<Claim>();
   readonly #holders = new Set<Holder>();
   /** When the operator's removals may have taken effect. */
   readonly #removals: { readonly fromMs: number; untilMs: number }[] = [];
@@ -53,7 +63,7 @@ class ContendedLock {
   constructor(stage: Stage, key: string) {
     this.#stage = stage;
     this.key = key;
-    this.ttlSeconds = stage.random.pick([2, 5, 10]);
+    this.ttlSeconds = stage.random.pick([2, 5, 10, 10]);
     this.#slackMs = 6 * (stage.cluster.roundTripMs + WRAPPER_DELAY_MS_MAX);
   }
 
@@ -66,7 +76,11 @@ class ContendedLock {
     const take = () => (method === 'lock' ? lock : tryLock)(app.client, key, options);
     let abortedMs = Number.POSITIVE_INFINITY;
     signal?.addEventListener('abort', () => (abortedMs = app.nowMs));
+    if (method === 'lock' && signal === undefined) this.#waiters.add(claim);
     const outcome = await app.call(`${method} ${key}`, take, { key });
+    const oldest = [...this.#waiters].find((other) => other.app === app);
+    if (this.#waiters.delete(claim) && outcome.status === 'done')
+      app.check('no starvation', oldest === claim, () => `got ${key} before an earlier call of the same client`);
     const isPrompt = app.nowMs <= abortedMs + ABORT_MS + 1 || app.disturbedMs(claim.startMs, ['frozen']) > 0;
     app.check('completion', isPrompt, () => `${method} went on for ${app.nowMs - abortedMs} ms after its abort`);
     app.check('true errors', !wasAborted || outcome.status === 'failed', () => `${method} ignored its signal`);
@@ -153,7 +167,8 @@ class ContendedLock {
     this.#holders.add(holder);
     const lost = new Promise((resolve) => signal.addEventListener('abort', resolve));
     // Once the work is over, the remaining waiters pass the lock on quickly.
-    await Promise.race([lost, app.sleep(Math.min(holdMs, Math.max(0, this.#stage.workUntilMs - app.nowMs)))]);
+    const leftMs = Math.max(0, this.#stage.workUntilMs - app.nowMs, this.keepUntilMs - app.nowMs);
+    await Promise.race([lost, app.sleep(Math.min(holdMs, leftMs))]);
     this.#holders.delete(holder);
     if (app.endedAtMs === null && !stop?.aborted) this.#checkKept(holder);
   }
@@ -211,15 +226,49 @@ export function locks(stage: Stage): Workload {
   const methods = stage.someOf(['lock', 'lock', 'tryLock', 'lead'] as const);
   const holdMsMax = stage.random.pick([30, 600, 4_000, 12_000]);
   const abortShare = stage.random.pick([0, 0, 0.3]);
+  /** The locks whose first call has yet to meet a fault. */
+  const targets = stage.random.chance(0.4) ? [...all] : [];
+  const hasTargets = targets.length > 0;
+
+  /** The call or its renewals are blocked for about a TTL, or the lock is removed soon after a short denial. */
+  async function takeDuringFault(
+    app: Application,
+    contended: ContendedLock,
+    faults: Pick<Faults, 'aimAt'>,
+  ): Promise<void> {
+    const { random } = app;
+    const [operator] = stage.applications;
+    // Connects first, so that a slow call is sent before the freeze.
+    await app.call('delete', () => app.store.delete('missing'));
+    const ttlMs = contended.ttlSeconds * 1000;
+    const scenario = random.pick(['slow call', 'late renewal', 'expiry', 'removal'] as const);
+    const fromMs = scenario === 'slow call' ? SENT_MS : random.between(0, ttlMs / 4);
+    const longMs = ttlMs * (scenario === 'expiry' ? random.between(1, 1.3) : random.between(0.65, 0.9));
+    const untilMs = scenario === 'removal' ? fromMs + random.between(0, 800) : longMs;
+    faults.aimAt(app, scenario === 'slow call' ? 'freezeApplication' : 'revokeGrants', fromMs, untilMs - fromMs);
+    if (scenario === 'removal')
+      operator?.process.post(untilMs + random.between(0, 1_000), () =>
+        operator.spawn(() => contended.remove(operator)),
+      );
+    const holdMs = Math.max(ttlMs, untilMs + 2_000);
+    contended.keepUntilMs = app.nowMs + holdMs;
+    return contended.take(app, random.pick(['lock', 'tryLock']), holdMs);
+  }
+
   return {
     async setUp(operator) {
-      if (stage.random.chance(0.5)) operator.loop(3_000, () => operator.random.pick(all).remove(operator));
+      if (!hasTargets && stage.random.chance(0.7))
+        operator.loop(3_000, () => operator.random.pick(all).remove(operator));
     },
-    start(app) {
+    start(app, faults) {
       const { random } = app;
-      for (let left = random.pick([1, 1, 2]); left > 0; left--) {
+      const target = targets.pop();
+      if (target !== undefined) app.spawn(() => takeDuringFault(app, target, faults));
+      for (let left = random.pick([1, 1, 2, 4]); left > 0; left--) {
         let stepsLeft = 12;
+        const startMs = app.nowMs + (hasTargets ? HEAD_START_MS : 0);
         app.loop(random.pick([20, 1_000]), async () => {
+          if (app.nowMs < startMs) return;
           if (stepsLeft-- <= 0) return app.sleep(1_000);
           const [contended, method] = [random.pick(all), random.pick(methods)];
           const holdMs = random.between(0.3, 1) * holdMsMax;

@@ -24,7 +24,7 @@ type Action = (app: Application) => Promise<unknown>;
 
 export function quotas(stage: Stage): Workload {
   const { cluster, keyPrefix } = stage;
-  const shorten = (text: string | null) => text?.slice(1) ?? null;
+  const shorten = (text: string | null) => text?.slice(1 + stage.random.below(3)) ?? null;
   const expectFalse = async (app: Application, name: string, call: () => Promise<boolean>) => {
     const outcome = await app.call(name, call);
     app.check('true errors', outcome.status !== 'done' || !outcome.result, () => `${name} succeeded`);
@@ -35,6 +35,7 @@ export function quotas(stage: Stage): Workload {
       app.call('transact that shortens', () =>
         app.store.transact(async (transaction) => {
           const [text] = await Promise.all([transaction.get(LIST), transaction.get(FIXED)]);
+          await app.sleep(app.random.between(0, cluster.roundTripMs));
           transaction.set(LIST, shorten(text) ?? '');
         }),
       ),
@@ -58,7 +59,11 @@ export function quotas(stage: Stage): Workload {
       const grow = app.random.pick([
         () => app.store.set(`${PREFIX}new`, LARGE_VALUE),
         () => app.store.update(FIXED, () => LARGE_VALUE),
-        () => app.store.transact(async (transaction) => transaction.set(`${PREFIX}new`, LARGE_VALUE)),
+        () =>
+          app.store.transact(async (transaction) => {
+            await transaction.get(FIXED);
+            transaction.set(`${PREFIX}new`, LARGE_VALUE);
+          }),
         // The delete makes the condition of the `add` true.
         () => Promise.all([app.store.delete(`${PREFIX}spare`), app.store.add(`${PREFIX}spare`, LARGE_VALUE)]),
       ]);

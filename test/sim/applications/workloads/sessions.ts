@@ -22,6 +22,9 @@ interface Visit {
   isChanging: boolean;
 }
 
+/** The nodes' clocks decide when a session expires. */
+const CLOCK_SKEW_MS = 100;
+
 export function sessions(stage: Stage): Workload {
   const maxAgeMs = stage.random.pick([3_000, 60_000]);
   const isFastify = stage.random.chance(0.4);
@@ -61,6 +64,8 @@ export function sessions(stage: Stage): Workload {
 
     const renewedMs = app.nowMs;
     Object.assign(data, { cookie: cookie() });
+    // Another request of the same visitor arrives during the renewal.
+    if (app.random.chance(0.2)) app.spawn(() => app.sleep(0).then(() => app.random.pick(actions)(app, store, visit)));
     const { status } = isFastify
       ? await app.call(`compareAndSet ${id}`, () => store.compareAndSet(id, id, data), { mayFailWith: ['ENOENT'] })
       : await app.call(`touch ${id}`, () => store.touch(id, data));
@@ -89,18 +94,17 @@ export function sessions(stage: Stage): Workload {
     await logIn(app, store);
   }
 
+  // Without changes and logouts, a session lives long enough to depend on its renewals.
+  const actions = [view, view, view, view, ...stage.someOf([view, change, logOut])];
   return {
     start(app) {
       const { random } = app;
       const store = sessionStore(app.client);
       const request = () => {
         if (visits.length < 2) return logIn(app, store);
-        const action = random.pick([view, view, view, view, view, view, view, view, change, logOut]);
-        return action(app, store, random.pick(visits.slice(-3)));
+        return random.pick(actions)(app, store, random.pick(visits.slice(-3)));
       };
       app.loop(400, () => Promise.all(Array.from({ length: random.pick([1, 1, 4]) }, request)));
     },
   };
 }
-
-const CLOCK_SKEW_MS = 100;

@@ -49,8 +49,9 @@ export function sharedLists(stage: Stage): Workload {
 
   function transact(app: Application): Promise<void> {
     const { store, random } = app;
-    const used = stage.someOf(keys);
-    const writes = used.filter(() => random.chance(0.7));
+    const isSnapshot = random.chance(0.2);
+    const used = isSnapshot ? keys : stage.someOf(keys);
+    const writes = used.filter(() => !isSnapshot && random.chance(0.7));
     const signal = app.maybeSignal(0.2, 30);
     return perform(app, 'transact', writes, (operation) => {
       if (writes.length > 0) transactions.add(operation);
