@@ -1,8 +1,11 @@
 import { nextRelease } from '../../releases/next.ts';
 import { accessMutants } from './access-mutants.ts';
+import { adapterMutants } from './adapter-mutants.ts';
 import { archiveMutants } from './archive-mutants.ts';
 import { authorMutants } from './author-mutants.ts';
+import { callMutants } from './call-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
+import { coordinationMutants } from './coordination-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
 import { memberMutants } from './member-mutants.ts';
@@ -11,6 +14,7 @@ import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
 import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
+import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
 import { sessionMutants } from './session-mutants.ts';
@@ -36,6 +40,10 @@ export const allMutants: readonly Mutant[] = [
   ...accessMutants,
   ...archiveMutants,
   ...clientMutants,
+  ...callMutants,
+  ...coordinationMutants,
+  ...adapterMutants,
+  ...quotaMutants,
   ...undoMutants,
 ];
 

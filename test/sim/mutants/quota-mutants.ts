@@ -1,0 +1,67 @@
+import type { Mutant } from './mutant.ts';
+
+/** Bugs in the quota check. */
+export const quotaMutants: readonly Mutant[] = [
+  {
+    name: 'stale-write-exceeds-quota',
+    fault: 'reports a write whose condition is false as QUOTA_EXCEEDED, as 0.4.0 did',
+    file: 'server/access/quota-check.ts',
+    within: '#check',
+    find: 'failedConditionOf(op, request, key, replica.view)',
+    replace: 'null',
+    applications: true,
+  },
+  {
+    name: 'stale-commit-exceeds-quota',
+    fault: 'reports a transaction with a stale read as QUOTA_EXCEEDED, as 0.4.0 did',
+    file: 'server/access/quota-check.ts',
+    within: '#check',
+    find: 'pinFailedCondition(encoded, replica.view)',
+    replace: 'false',
+    applications: true,
+  },
+  {
+    name: 'longer-counter-exceeds-quota',
+    fault: 'rejects a transaction.incr from 9 to 10 at a full quota, as 0.4.0 did',
+    file: 'server/access/growth.ts',
+    within: 'isCounterChange',
+    body: 'return false;',
+    applications: true,
+  },
+  {
+    name: 'undo-delete-frees-nothing',
+    fault: 'does not count the space that an undo frees by deleting an item, as in 0.4.0',
+    file: 'server/access/growth.ts',
+    within: 'commandGrowthBytes',
+    find: '|| (op === Op.cas && exptimeSeconds < 0)',
+    replace: '',
+    applications: true,
+  },
+  {
+    name: 'text-counts-as-counter',
+    fault: 'lets any rewrite that keeps the TTL grow, as if it changed a counter',
+    file: 'server/access/growth.ts',
+    within: 'isCounterChange',
+    find: 'if (op !== Op.casKeepTtl ||',
+    replace: 'if (op === Op.casKeepTtl) return true; if (op !== Op.cas ||',
+    applications: true,
+  },
+  {
+    name: 'commit-ignores-quota',
+    fault: 'admits a transaction that does not fit',
+    file: 'server/access/quota-check.ts',
+    within: '#check',
+    find: 'transactionGrowth(encoded, index, replica.view.store)',
+    replace: '[]',
+    applications: true,
+  },
+  {
+    name: 'replacement-counts-in-full',
+    fault: 'does not subtract the size of the item that a write replaces',
+    file: 'server/access/growth.ts',
+    within: 'requestGrowthBytes',
+    find: ': storeGrowthBytes(keyLength, item, valueLength);',
+    replace: ': storeGrowthBytes(keyLength, undefined, valueLength);',
+    applications: true,
+  },
+];
