@@ -20,6 +20,6 @@ it('a hundred seeds check every property, and replay exactly', { tags: 'long' },
     if (seed % 4 === 0) expect((await runChecked(seed, runSeed)).traceHash, `seed ${seed}`).toBe(traceHash);
   }
   const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota'];
-  const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup'];
+  const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost'];
   expect([...safety, ...progress].filter((property) => !counted.has(`checked: ${property}`))).toEqual([]);
 });

@@ -104,8 +104,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'reports success when a transaction with sums has a stale read',
     file: 'client/sums.ts',
     within: 'commitWithSums',
-    find: 'if (failed === undefined) return false;',
-    replace: 'if (failed === undefined) return true;',
+    find: '|| !mayResend) return false;',
+    replace: '|| !mayResend) return failed === undefined;',
     applications: true,
   },
   {

@@ -5,9 +5,9 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'first-addition-overtaken',
     fault: "lets later calls overtake a counter's first addition, as 0.4.0 did",
-    file: 'coordination/counter.ts',
-    within: 'createCounter',
-    find: '(isNumber ? undefined : internalsOf(client)?.countInOrder(key, add)) ??',
+    file: 'client/wrappers.ts',
+    within: 'incrIfValid',
+    find: 'if (internals !== undefined) return internals.incrIfValid(...args);',
     replace: '',
     applications: true,
   },
@@ -15,18 +15,23 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'padded-counter-loses-ttl',
     fault: 'rewrites a number that the server has padded, and drops its TTL, as 0.4.0 did',
     file: 'coordination/counter.ts',
-    within: 'addTo',
-    find: "isNumber ||= parseCounterText(key, await target.get(key)).suffix === '';",
-    replace: `if (!isNumber && (await target.get(key))?.endsWith(' '))
-        return BigInt.asIntN(64, BigInt(await target.update(key, (text) => addToText(key, text, by), { ttlSeconds: 0 })));
-      isNumber ||= parseCounterText(key, await target.get(key)).suffix === '';`,
+    find: "isNumber = parseCounterText(key, text).suffix === '';",
+    replace: "isNumber = parseCounterText(key, text).suffix === '' && !text?.endsWith(' ');",
+    also: {
+      file: 'coordination/counter.ts',
+      find: 'await client.update(key, (text) => addToText(key, text, step))',
+      replace: `await client.transact(async (transaction) => {
+        const text = await transaction.get(key);
+        transaction.set(key, addToText(key, text, step), { keepTtl: !text?.endsWith(' ') });
+        return addToText(key, text, step);
+      })`,
+    },
     applications: true,
   },
   {
     name: 'addition-repeated-after-timeout',
     fault: 'adds again with an update when the outcome of incr is unknown',
     file: 'coordination/counter.ts',
-    within: 'addTo',
     find: "error.code === 'REQUEST_REFUSED'",
     replace: "error.code !== 'ACCESS_REFUSED'",
     applications: true,
@@ -75,10 +80,9 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: "reads a renewed item's cas unique without waiting for a wrapper's write, as 0.4.0 did",
     file: 'client/wrappers.ts',
     within: 'renewItem',
-    find: 'return (await client.cas(key, item.value, item.unique, options)) ? readUniqueOf(client, key, item.value) : null;',
-    replace: `const writing = client.cas(key, item.value, item.unique, options);
-      const [isStored, unique] = await Promise.all([writing, readUniqueOf(client, key, item.value)]);
-      return isStored ? unique : null;`,
+    find: "const outcome = await extendItem(...args); if (outcome === 'rewritten') return readUniqueOf(client, key, value);",
+    replace: `const [outcome, read] = await Promise.all([extendItem(...args), readUniqueOf(client, key, value)]);
+      if (outcome === 'rewritten') return read;`,
     applications: true,
   },
   {

@@ -7,8 +7,8 @@ export const quotaMutants: readonly Mutant[] = [
     fault: 'reports a write whose condition is false as QUOTA_EXCEEDED, as 0.4.0 did',
     file: 'server/access/quota-check.ts',
     within: '#check',
-    find: 'failedConditionOf(op, request, key, replica.view)',
-    replace: 'null',
+    find: 'hasFalseCondition(op, request, key, replica.view)',
+    replace: 'false',
     applications: true,
   },
   {

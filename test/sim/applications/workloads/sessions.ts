@@ -6,10 +6,12 @@ import type { Stage, Workload } from '../stage.ts';
 /**
  * Page views of a few visitors reach all applications, which use the session store as express-session and
  * `@fastify/session` do. A session that was destroyed never returns, an active one never expires, and a renewal never
- * undoes a change.
+ * undoes a change. With `touchAfter`, a view soon after a renewal writes nothing.
  */
 
 type Data = SessionData & { cart?: number };
+
+type Request = (app: Application, store: SessionStore, visit: Visit) => Promise<void>;
 
 interface Visit {
   readonly id: string;
@@ -20,6 +22,9 @@ interface Visit {
   /** The last change that was saved, and whether another is in flight. There is only one at a time. */
   cart: number;
   isChanging: boolean;
+  /** How many views have started, and how many of those can have no further effect. */
+  viewsStarted: number;
+  viewsEnded: number;
 }
 
 /** The nodes' clocks decide when a session expires. */
@@ -28,61 +33,121 @@ const CLOCK_SKEW_MS = 100;
 export function sessions(stage: Stage): Workload {
   const maxAgeMs = stage.random.pick([3_000, 60_000]);
   const isFastify = stage.random.chance(0.4);
+  const touchAfter = stage.random.chance(0.5) ? stage.random.pick([1, 2, 3600]) : 0;
+  /** "An idle session may end that much earlier." */
+  const earlyMs = Math.min(touchAfter * 1000, maxAgeMs / 2);
   const visits: Visit[] = [];
   let visitCount = 0;
   const cookie = () => ({ originalMaxAge: maxAgeMs, expires: new Date(Date.now() + maxAgeMs), path: '/' });
 
-  async function logIn(app: Application, store: SessionStore): Promise<void> {
+  async function create(app: Application, store: SessionStore): Promise<Visit | null> {
     const visit = {
       id: `s${visitCount++}`,
       loggedOutMs: null,
       aliveUntilMs: app.nowMs + maxAgeMs,
       cart: 0,
       isChanging: false,
+      viewsStarted: 0,
+      viewsEnded: 0,
     };
     const { status } = await app.call(`set ${visit.id}`, () =>
       store.set(visit.id, { cookie: cookie(), cart: 0 } as Data),
     );
-    if (status === 'done') visits.push(visit);
+    return status === 'done' ? visit : null;
   }
 
-  async function view(app: Application, store: SessionStore, visit: Visit): Promise<void> {
-    const { id, cart } = visit;
+  async function logIn(app: Application, store: SessionStore): Promise<void> {
+    const visit = await create(app, store);
+    if (visit !== null) visits.push(visit);
+  }
+
+  /** Returns null if the session is missing or the read fails. */
+  async function load(app: Application, store: SessionStore, visit: Visit): Promise<Data | null> {
+    const { id, cart, aliveUntilMs } = visit;
     const startMs = app.nowMs;
-    const { aliveUntilMs } = visit;
     const loaded = await app.call(`get ${id}`, () => store.get(id));
-    if (loaded.status !== 'done') return;
+    if (loaded.status !== 'done') return null;
     const data: Data | null = loaded.result;
     if (visit.loggedOutMs !== null && visit.loggedOutMs < startMs)
       app.check('order', data === null, () => `the session ${id} has returned after its logout`);
     if (visit.loggedOutMs === null && app.nowMs < aliveUntilMs - CLOCK_SKEW_MS)
       app.check('keeping', data !== null, () => `the active session ${id} has expired`);
-    if (data === null) return;
     // Fastify saves the whole session on every request, so there a slow request does undo a change.
-    if (!isFastify) app.check('isolation', (data.cart ?? 0) >= cart, () => `${id} has cart ${data.cart}, not ${cart}`);
+    if (data !== null && !isFastify)
+      app.check('isolation', (data.cart ?? 0) >= cart, () => `${id} has cart ${data.cart}, not ${cart}`);
+    return data;
+  }
+
+  /** Fastify saves a copy of the data that it has loaded. */
+  function saveAsFastify(app: Application, store: SessionStore, { id }: Visit, data: Data) {
+    return app.call(`compareAndSet ${id}`, () => store.compareAndSet(id, id, { ...data }), { mayFailWith: ['ENOENT'] });
+  }
+
+  async function view(app: Application, store: SessionStore, visit: Visit, onRenewal = () => {}): Promise<void> {
+    visit.viewsStarted++;
+    const data = await load(app, store, visit);
+    if (data === null) return void visit.viewsEnded++;
     await app.sleep(app.random.skewed(0, 100));
 
     const renewedMs = app.nowMs;
     Object.assign(data, { cookie: cookie() });
-    // Another request of the same visitor arrives during the renewal.
-    if (app.random.chance(0.2)) app.spawn(() => app.sleep(0).then(() => app.random.pick(actions)(app, store, visit)));
+    onRenewal();
     const { status } = isFastify
-      ? await app.call(`compareAndSet ${id}`, () => store.compareAndSet(id, id, data), { mayFailWith: ['ENOENT'] })
-      : await app.call(`touch ${id}`, () => store.touch(id, data));
+      ? await saveAsFastify(app, store, visit, data)
+      : await app.call(`touch ${visit.id}`, () => store.touch(visit.id, data));
+    if (status !== 'unknown') visit.viewsEnded++;
     // A renewal that another one overtakes is dropped, so the session lasts from the start of the earlier request.
     if (status === 'done' && app.nowMs < visit.aliveUntilMs - CLOCK_SKEW_MS && stage.isCalmSince(renewedMs - 200))
-      visit.aliveUntilMs = Math.max(visit.aliveUntilMs, renewedMs + maxAgeMs - 200);
+      visit.aliveUntilMs = Math.max(visit.aliveUntilMs, renewedMs + maxAgeMs - earlyMs - 200);
+  }
+
+  /** Another request of the same visitor arrives during the renewal. */
+  function viewBesideOther(app: Application, store: SessionStore, visit: Visit): Promise<void> {
+    const other = () => app.random.pick(actions)(app, store, visit);
+    return view(app, store, visit, () => app.spawn(() => app.sleep(0).then(other)));
+  }
+
+  /** Uses a session of its own, so that every write to it is from these views. */
+  async function viewAfterRenewal(app: Application, store: SessionStore): Promise<void> {
+    const startMs = app.nowMs;
+    const visit = await create(app, store);
+    if (visit === null) return;
+    const stored = () => {
+      const item = stage.cluster.items().get(`${stage.keyPrefix}session:${visit.id}`);
+      return item && `${item.cas} ${item.expiresAtMs}`;
+    };
+    const isWrittenByView = async () => {
+      const before = stored();
+      await view(app, store, visit);
+      const after = stored();
+      return after !== undefined && after !== before;
+    };
+    if (app.random.chance(0.5)) {
+      await app.sleep(app.random.between(1_000, 2_500));
+      if (!(await isWrittenByView())) return;
+    }
+    const isWritten = await isWrittenByView();
+    if (app.isCalmSince(startMs)) app.check('cost', !isWritten, () => `${visit.id} was renewed twice in a row`);
   }
 
   /** express-session's `set` is unconditional, so a change never overlaps a logout here. */
   async function change(app: Application, store: SessionStore, visit: Visit): Promise<void> {
     if (visit.isChanging || visit.loggedOutMs !== null) return;
     visit.isChanging = true;
-    const data: Data = { cookie: cookie(), cart: visit.cart + 1 };
+    const { viewsEnded } = visit;
+    const loaded = await load(app, store, visit);
+    const data: Data = { ...loaded, cookie: cookie(), cart: visit.cart + 1 };
     const startMs = app.nowMs;
-    const { status } = await app.call(`set ${visit.id}`, () => store.set(visit.id, data));
-    if (status === 'done') visit.cart++;
+    const { status } = isFastify
+      ? await saveAsFastify(app, store, visit, data)
+      : await app.call(`set ${visit.id}`, () => store.set(visit.id, data));
     if (status !== 'failed') visit.aliveUntilMs = Math.min(visit.aliveUntilMs, startMs + maxAgeMs);
+    if (status === 'done') {
+      visit.cart++;
+      const saved = await load(app, store, visit);
+      if (saved !== null && visit.viewsStarted === viewsEnded)
+        app.check('once', saved.cart === data.cart, () => `the change of ${visit.id} was not saved`);
+    }
     visit.isChanging = status === 'unknown';
   }
 
@@ -95,11 +160,12 @@ export function sessions(stage: Stage): Workload {
   }
 
   // Without changes and logouts, a session lives long enough to depend on its renewals.
-  const actions = [view, view, view, view, ...stage.someOf([view, change, logOut])];
+  const actions: Request[] = [view, view, view, viewBesideOther, ...stage.someOf([view, change, logOut])];
   return {
     start(app) {
       const { random } = app;
-      const store = sessionStore(app.client);
+      const store = sessionStore(app.client, { touchAfter });
+      if (touchAfter > 0) app.loop(1_000, () => viewAfterRenewal(app, store));
       const request = () => {
         if (visits.length < 2) return logIn(app, store);
         return random.pick(actions)(app, store, random.pick(visits.slice(-3)));
