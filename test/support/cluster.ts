@@ -1,4 +1,5 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach } from 'vitest';
@@ -11,7 +12,7 @@ import { runCommandInProcess } from './command-in-process.ts';
 import { connect, type MemcachedClient } from './memcached-client.ts';
 import { startNodeInProcess } from './node-in-process.ts';
 import { type CommandResult, type NodeProcess, startNodeProcess } from './node-process.ts';
-import { LISTEN_HOST, openPartitionableNetwork } from './partitionable-network.ts';
+import { findDialer, LISTEN_HOST, openPartitionableNetwork } from './partitionable-network.ts';
 import { secureCluster } from './secure-cluster.ts';
 
 /**
@@ -30,7 +31,7 @@ export interface ClusterOptions {
   readonly spares?: number;
   /** Merged into cluster.json, overriding the timing below. */
   readonly settings?: Settings | ((id: number) => Settings);
-  /** Routes peer connections through this process, so that they can be partitioned. */
+  /** Routes peer connections through this process, so that they can be partitioned. With `secure`, needs /proc. */
   readonly partitionable?: boolean;
   /** Enables TLS on every port, and a password. */
   readonly secure?: boolean;
@@ -206,8 +207,10 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     return partitionable ? { ...address, peerListenHost: LISTEN_HOST } : address;
   });
   const nodes = allNodes.slice(0, count);
-  const security = secure ? await secureCluster(folder, CLUSTER_NAME, nodes) : null;
-  const network = partitionable ? await openPartitionableNetwork(allNodes) : null;
+  const security = secure ? await secureCluster(folder, CLUSTER_NAME, allNodes) : null;
+  const processes = new Map<number, NodeProcess>();
+  const dialerOf = (socket: Socket) => findDialer(socket, [...processes.values()])?.id;
+  const network = partitionable ? await openPartitionableNetwork(allNodes, secure ? dialerOf : null) : null;
   /** Each node has a file of its own, because settings may differ. */
   const fileOf = (id: number) => join(folder, `cluster-${id}.json`);
   const writeConfig = (file: string, id: number, listed: readonly NodeAddress[]) => {
@@ -227,7 +230,6 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   for (const { id } of nodes) writeConfig(fileOf(id), id, nodes);
   const operatorFile = join(folder, 'cluster.json');
   writeConfig(operatorFile, 0, allNodes);
-  const processes = new Map<number, NodeProcess>();
   const paused = new Map<number, NodeJS.Timeout>();
   const clients = new Set<MemcachedClient>();
   const log = new ClusterLog();

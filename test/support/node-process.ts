@@ -122,11 +122,12 @@ export function runCommand(
   args: readonly string[],
   launcher: readonly string[] = [],
   bin = BIN,
+  timeoutMs = COMMAND_MS_MAX,
 ): Promise<CommandResult> {
   const [program = '', ...programArgs] = [...launcher, process.execPath, bin, ...args];
   return new Promise((resolve, reject) => {
     // The size of some output, such as a log dump, depends on how many writes this machine has managed.
-    const options = { timeout: COMMAND_MS_MAX, maxBuffer: Number.POSITIVE_INFINITY };
+    const options = { timeout: timeoutMs, maxBuffer: Number.POSITIVE_INFINITY };
     const child = execFile(program, programArgs, options, (error, stdout, stderr) => {
       running.delete(child);
       const code = error === null ? 0 : error.code;

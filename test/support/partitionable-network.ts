@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { FrameDecoder } from '../../src/transport/frame.ts';
 import { decodeHello, HANDSHAKE_PAYLOAD_BYTES_MAX } from '../../src/transport/handshake.ts';
@@ -31,8 +32,10 @@ const HOST = '127.0.0.1';
 /** Where the nodes themselves listen for their peers. macOS has no 127.0.0.2, and a Linux container may have no ::1. */
 export const LISTEN_HOST = process.platform === 'darwin' ? '::1' : '127.0.0.2';
 
+/** @param dialerOf identifies the dialing node if TLS hides its first frame. */
 export async function openPartitionableNetwork(
   nodes: readonly { readonly id: number; readonly peerPort: number }[],
+  dialerOf: ((socket: Socket) => number | undefined) | null = null,
 ): Promise<PartitionableNetwork> {
   const wires = new Set<Wire>();
   const isolated = new Set<number>();
@@ -60,14 +63,17 @@ export async function openPartitionableNetwork(
     });
   };
   const accept = (to: number, port: number, near: Socket) => {
+    const from = dialerOf === null ? 0 : dialerOf(near);
+    // An unidentified connection could cross a partition. Its node dials again.
+    if (from === undefined) return void near.destroy();
     const far = connect({ host: LISTEN_HOST, port, noDelay: true });
-    const wire: Wire = { from: 0, to, sockets: [near, far] };
+    const wire: Wire = { from, to, sockets: [near, far] };
     wires.add(wire);
     const decoder = new FrameDecoder(HANDSHAKE_PAYLOAD_BYTES_MAX, (_, payload) => {
       wire.from = decodeHello(payload).fromId;
       decoder.close();
     });
-    carry(wire, near, far, (bytes) => decoder.push(bytes));
+    carry(wire, near, far, dialerOf === null ? (bytes) => decoder.push(bytes) : () => {});
     carry(wire, far, near, () => {});
   };
   const servers = await Promise.all(
@@ -87,6 +93,32 @@ export async function openPartitionableNetwork(
       for (const { sockets } of wires) for (const socket of sockets) socket.destroy();
     },
   };
+}
+
+/** Returns the process that holds the other end of an accepted loopback connection, if it is still open. */
+export function findDialer<Process extends { readonly pid: number }>(
+  { remotePort = 0, localPort = 0 }: Socket,
+  processes: readonly Process[],
+): Process | undefined {
+  const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0');
+  const row = new RegExp(`:${hex(remotePort)} \\w+:${hex(localPort)} 01(?: +\\S+){5} +(\\d+)`);
+  const inode = row.exec(readFileSync('/proc/net/tcp', 'latin1'))?.[1];
+  return processes.find(({ pid }) => descriptorsOf(pid).includes(`socket:[${inode}]`));
+}
+
+/** Returns what each open descriptor of the process refers to, or nothing if the process is gone. */
+export function descriptorsOf(pid: number): string[] {
+  const unlessClosed = (read: () => string[]) => {
+    try {
+      return read();
+    } catch {
+      return [];
+    }
+  };
+  const directory = `/proc/${pid}/fd`;
+  return unlessClosed(() => readdirSync(directory)).flatMap((fd) =>
+    unlessClosed(() => [readlinkSync(`${directory}/${fd}`)]),
+  );
 }
 
 function listen(port: number, onSocket: (socket: Socket) => void): Promise<Server> {

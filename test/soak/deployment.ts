@@ -1,0 +1,174 @@
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
+import { bundleProgram } from '../support/bundle.ts';
+import { type Cluster, createCluster, untilAllVote, untilHighestLevel } from '../support/cluster.ts';
+import { runCommand } from '../support/node-process.ts';
+import type { ApplicationHandlers } from './application.ts';
+import type { ClientSettings, CommonHandlers, ItemHandlers } from './calls.ts';
+import { handOutCertificates, passwordFile, readPassword, readTls, replaceSecret } from './credentials.ts';
+import type { Journal } from './journal.ts';
+import { PATIENCE_SECONDS } from './patience.ts';
+import { leakFlags, openFaultyRelay, type Plant } from './plants.ts';
+import { Program } from './processes.ts';
+
+/**
+ * The system under test: the packed and installed package, with TLS, passwords, permissions, quotas and the archiver.
+ *
+ * ```
+ *  app-1, app-2, app-3 ──┐    ┌─ node-1 ─┐
+ *  memcached, http ──────┼──▶ ├─ node-2 ─┼─ relay for partitions
+ *  archiver, commands ───┘    └─ node-3 ─┘  (node-3 and node-4 replace each other)
+ * ```
+ */
+
+type Library = typeof import('../../src/library/main.ts');
+type User = 'ops' | 'deploy' | 'app' | 'plain';
+export type Deployment = Awaited<ReturnType<typeof deploy>>;
+export type ItemClient = Program<CommonHandlers & ItemHandlers>;
+
+export const NEVER_RESTARTED = ['node-1', 'archiver', 'app-1'];
+export const SMALL_QUOTA = { prefix: 'app:small:', bytesMax: 1024 };
+
+const ROOT = resolve(import.meta.dirname, '../..');
+const MIB = 1024 * 1024;
+/** Commands that replay the archive take longer as the run goes on. */
+const COMMAND_MS_MAX = 1800_000;
+const COMMAND_ATTEMPTS = 3;
+const COMMAND_RETRY_MS = 5000;
+
+const SETTINGS = {
+  permissionsFile: 'permissions.json',
+  archive: { dir: 'archive' },
+  requestTimeoutMs: 10_000,
+  // Lower than the default, so that this light load causes snapshots and compaction every few minutes.
+  snapshotLogBytes: 4 * MIB,
+};
+
+const PERMISSIONS = {
+  users: {
+    ops: { write: [''], admin: 'full' },
+    deploy: { write: ['catalog:'] },
+    app: { write: ['app:', 'shared:', 'jobs:', 'job-locks:', 'job-workers:'], read: ['catalog:'] },
+    plain: { write: ['shared:'] },
+  },
+  quotas: {
+    'app:': { bytesMax: 64 * MIB },
+    'shared:': { bytesMax: 64 * MIB },
+    'jobs:': { bytesMax: 8 * MIB },
+    [SMALL_QUOTA.prefix]: { bytesMax: SMALL_QUOTA.bytesMax },
+  },
+};
+
+/** Packs the checkout, installs it in a new project, and returns the package's directory. Needs no registry. */
+async function install(project: string): Promise<string> {
+  mkdirSync(project);
+  writeFileSync(join(project, 'package.json'), '{ "type": "module" }');
+  const npm = (cwd: string, ...args: string[]) =>
+    promisify(execFile)('npm', [...args, '--ignore-scripts', '--cache', join(project, '.npm')], { cwd });
+  const { stdout } = await npm(ROOT, 'pack', '--silent', '--pack-destination', project);
+  await npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${stdout.trim().split('\n').at(-1)}`);
+  symlinkSync(join(ROOT, 'node_modules/express-session'), join(project, 'node_modules/express-session'));
+  for (const name of ['application', 'plain-clients'])
+    await bundleProgram(join(import.meta.dirname, `${name}.ts`), join(project, `${name}.js`));
+  return join(project, 'node_modules/raftkv');
+}
+
+/** Manages `authFile`, and the file from which each user's clients read their password. */
+function createPasswords(folder: string) {
+  const generate = () => randomBytes(16).toString('hex');
+  const accepted = new Map<User, string[]>();
+  const passwords = {
+    generate,
+    accept(user: User, ...list: string[]) {
+      accepted.set(user, list);
+      const lines = [...accepted].flatMap(([name, own]) => own.map((password) => `${name}:${password}\n`));
+      replaceSecret(join(folder, 'passwords'), lines.join(''));
+    },
+    handOut: (user: User, password: string) => replaceSecret(passwordFile(folder, user), password),
+  };
+  for (const user of ['ops', 'deploy', 'app', 'plain'] as const) {
+    const password = generate();
+    passwords.accept(user, password);
+    passwords.handOut(user, password);
+  }
+  return passwords;
+}
+
+async function createClients(project: string, cluster: Cluster, journal: Journal, plant: Plant | null) {
+  const { folder } = cluster;
+  const nodes = [1, 2, 3, 4].map(cluster.node).map(({ clientPort, httpPort = 0 }) => ({ clientPort, httpPort }));
+  const argv = (file: string, settings: Partial<ClientSettings>) => [
+    join(project, file),
+    JSON.stringify({ folder, nodes, touchAfter: 0, ...settings } satisfies ClientSettings),
+  ];
+  // Applications are not told about node 4, so they have to discover it.
+  const applications = [1, 0, 60].map((touchAfter, i) => {
+    const args = argv('application.js', { nodes: nodes.slice(0, 3), touchAfter });
+    return new Program<ApplicationHandlers>(`app-${i + 1}`, args, journal);
+  });
+  const relayed = await Promise.all(
+    nodes.map(async (node) => ({ ...node, clientPort: await openFaultyRelay(plant, folder, node.clientPort) })),
+  );
+  const plainClients = ['memcached', 'http'].map(
+    (name): ItemClient => new Program(name, [...argv('plain-clients.js', { nodes: relayed }), name], journal),
+  );
+  return { applications, plainClients };
+}
+
+/** Installs and starts everything under `work`. */
+export async function deploy(work: string, journal: Journal, plant: Plant | null) {
+  const project = join(work, 'project');
+  const installed = await install(project);
+  const bin = join(installed, 'bin/raftkv.js');
+  const cluster = await createCluster({
+    ...{ spares: 1, secure: true, partitionable: true, httpOrigins: [], quickElections: true, settings: SETTINGS },
+    program: () => bin,
+    nodeFlags: (id) => (plant === 'leak' && id === 1 ? leakFlags(work) : []),
+  });
+  const { folder, operatorFile } = cluster;
+  writeFileSync(join(folder, 'permissions.json'), JSON.stringify(PERMISSIONS));
+  const passwords = createPasswords(folder);
+  handOutCertificates(folder);
+  await Promise.all(cluster.nodes.map(({ id }) => cluster.start(id)));
+  await untilAllVote(cluster);
+  await untilHighestLevel(cluster);
+
+  const library = (await import(pathToFileURL(join(installed, 'dist/library.js')).href)) as Library;
+  const connectAs = (user: User) =>
+    library.connect({
+      nodes: cluster.addresses,
+      user,
+      timeoutMs: PATIENCE_SECONDS * 1000,
+      password: () => readPassword(folder, user),
+      tls: () => readTls(folder),
+    });
+
+  /** Runs the installed `raftkv`, and returns its output. Like an operator, it tries again after a failure. */
+  async function raftkv(args: readonly string[], config = operatorFile): Promise<string> {
+    for (let attempt = 1; ; attempt++) {
+      const { code, stdout, stderr } = await runCommand([...args, '--config', config], [], bin, COMMAND_MS_MAX);
+      const summary = `raftkv ${args.join(' ')} exited with ${code}`;
+      journal.append('logs/commands.log', [`${new Date().toISOString()} ${summary}`, stdout + stderr]);
+      if (code === 0) return stdout;
+      if (attempt === COMMAND_ATTEMPTS) throw new Error(`${summary}: ${stderr}${stdout}`);
+      journal.note(`${summary}, and is run again: ${stderr}${stdout}`);
+      await sleep(COMMAND_RETRY_MS);
+    }
+  }
+
+  const archiver = new Program('archiver', [bin, 'archive', 'run', '--config', operatorFile], journal);
+  const { applications, plainClients } = await createClients(project, cluster, journal, plant);
+  const itemClients = [...applications, ...plainClients] as ItemClient[];
+  for (const program of [archiver, ...itemClients]) program.start();
+  return {
+    ...{ bin, cluster, passwords, connectAs, raftkv, archiver, applications, plainClients, itemClients },
+    archive: join(folder, 'archive'),
+    /** The checks read and clean up through this client. */
+    operator: connectAs('ops'),
+  };
+}

@@ -1,0 +1,3 @@
+import type { Summary } from './summary.ts';
+
+export function writeReport(_file: string, _summary: Summary): void {}
