@@ -7,9 +7,10 @@ import { join, resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { Random } from '../support/random.ts';
 import { fillCatalog } from './catalog.ts';
+import { checkLinearizable, type HistoryLine } from './checks.ts';
 import { type Deployment, deploy, NEVER_RESTARTED } from './deployment.ts';
 import { runFaults } from './faults.ts';
-import { Journal, readEvents } from './journal.ts';
+import { type Event, Journal, readJsonLines } from './journal.ts';
 import { PLANTS, type Plant } from './plants.ts';
 import { writeReport } from './report.ts';
 import { checkRestore } from './restore.ts';
@@ -26,6 +27,7 @@ interface Options {
   readonly plant?: Plant;
   readonly out?: string;
   readonly report?: string;
+  readonly check?: string;
 }
 
 /** The first operator certificate, with which the faults find the leader, lasts a day. */
@@ -55,14 +57,33 @@ const program = new Command('npm run soak --')
   .addOption(new Option('--plant <bug>', 'plant a bug, which must make the run fail').choices(PLANTS))
   .option('--out <directory>', 'an empty or new directory for the results (default: under build/soak)')
   .option('--report <directory>', 'only rebuild the report of an earlier or running soak')
+  .option('--check <file>', 'only check an exported history for linearizability')
   .parse();
 
 /** Prints the verdict and writes the report. Returns whether the run has not failed. */
 function conclude(directory: string): boolean {
-  const summary = summarize(readEvents(directory));
+  const summary = summarize(readJsonLines<Event>(existing(join(directory, 'events.jsonl'))));
   writeReport(join(directory, 'report.html'), summary);
   console.log(`\n${describeSummary(summary)}\nReport: ${join(directory, 'report.html')}`);
   return summary.verdict !== 'failed';
+}
+
+/** Prints what the checker finds in a history, which has to fit in memory. Returns whether it is linearizable. */
+function checkHistory(file: string): boolean {
+  const byKey = new Map<string, HistoryLine[]>();
+  for (const line of readJsonLines<HistoryLine>(file)) byKey.set(line.key, [...(byKey.get(line.key) ?? []), line]);
+  let linearizable = 0;
+  for (const [key, lines] of byKey) {
+    const verdict = checkLinearizable(lines);
+    if (verdict === null) linearizable++;
+    else console.log(verdict === 'undecided' ? `the checker gave up on ${key}` : `${verdict.kind}: ${verdict.detail}`);
+  }
+  console.log(`${linearizable} of ${byKey.size} keys are linearizable.`);
+  return linearizable === byKey.size;
+}
+
+function existing(file: string): string {
+  return existsSync(file) ? file : program.error(`${file} does not exist.`);
 }
 
 /** Returns a function that appends the nodes' new log lines to a file. */
@@ -138,6 +159,6 @@ async function run({ minutes, faultPause, warmUp, seed, plant, out }: Options): 
 }
 
 const options = program.opts<Options>();
-if (options.report === undefined) await run(options);
-else if (!existsSync(join(options.report, 'events.jsonl'))) program.error(`${options.report} has no events.jsonl.`);
-else process.exitCode = conclude(resolve(options.report)) ? 0 : 1;
+if (options.report !== undefined) process.exitCode = conclude(resolve(options.report)) ? 0 : 1;
+else if (options.check !== undefined) process.exitCode = checkHistory(existing(options.check)) ? 0 : 1;
+else await run(options);

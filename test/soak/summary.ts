@@ -58,7 +58,14 @@ export function summarize(events: readonly Event[]) {
   };
 }
 
-export function describeSummary({ verdict, checked, anomalies, growth, peakMib, faults }: Summary): string {
+export function describeArchive({ archiveMib, seconds }: Summary): string {
+  const sizeAt = (share: number) => archiveMib.findLast(([at]) => at <= seconds * share)?.[1] ?? 0;
+  const thirds = [1, 2, 3].map((third) => (sizeAt(third / 3) - sizeAt((third - 1) / 3)).toFixed(1));
+  return `The archive keeps every write for keepDays, so it is not judged. It grew by ${thirds.join(', ')} MiB in the three thirds`;
+}
+
+export function describeSummary(summary: Summary): string {
+  const { verdict, checked, anomalies, growth, peakMib, faults } = summary;
   const kinds = [...new Set(anomalies.map(({ kind }) => kind))];
   const growing = growth.filter((each) => each.verdict === 'grows');
   const isJudged = growth.length > 0 && growth.every((each) => each.verdict !== 'too short to judge');
@@ -71,6 +78,7 @@ export function describeSummary({ verdict, checked, anomalies, growth, peakMib, 
     `Faults: ${faults.length}`,
     `Peak memory: ${nodePeaks.map(([name, mib]) => `${name} ${mib} MiB`).join(', ')}`,
     `Growth: ${rises.join(', ') || (isJudged ? 'none' : 'too short to judge')}`,
+    describeArchive(summary),
     `Anomalies: ${kinds.join(', ') || 'none'}`,
     `Verdict: ${verdict}`,
   ].join('\n');

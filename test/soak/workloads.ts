@@ -23,8 +23,8 @@ type Status = Outcome<unknown>['status'];
 
 interface Round {
   readonly number: number;
-  /** Runs `step` for all clients concurrently, again and again until the round ends. */
-  repeat<Client>(clients: readonly Client[], pauseMs: number, step: (client: Client) => Promise<void>): Promise<void>;
+  /** Runs `step` for all clients concurrently, once per `periodMs` on average, until the round ends. */
+  repeat<Client>(clients: readonly Client[], periodMs: number, step: (client: Client) => Promise<void>): Promise<void>;
 }
 
 type Workload = (round: Round) => Promise<void>;
@@ -35,11 +35,13 @@ const OPEN_ROUNDS_MAX = 12;
 /** How long written keys are kept before they are checked, so that they live through a fault. */
 const LEDGER_AGE_MS = 40_000;
 const LEDGER_VALUE_BYTES = 600;
+/** Fills a log segment in about ten minutes, so that each third of a long run sees disk use rise and fall. */
+const DOCUMENT_BYTES = 20_000;
 const SESSION_MS = 120_000;
 const ACCOUNTS = Array.from({ length: 8 }, (_, i) => `app:bank:account:${i}`);
 
 export async function runWorkloads(soak: Soak): Promise<void> {
-  const workloads = Object.entries({ registers, ledger, bank, rateLimits, sessions, locks, jobs, guards });
+  const workloads = Object.entries({ registers, ledger, documents, bank, rateLimits, sessions, locks, jobs, guards });
   await Promise.all(workloads.map(([name, create]) => runRounds(soak, name, create(soak))));
 }
 
@@ -47,11 +49,10 @@ async function runRounds(soak: Soak, name: string, workload: Workload): Promise<
   const open = new Set<Promise<void>>();
   for (let number = 1; !soak.signal.aborted; number++) {
     let isOver = false;
-    const repeat: Round['repeat'] = async (clients, pauseMs, step) => {
+    const repeat: Round['repeat'] = async (clients, periodMs, step) => {
       const loops = clients.map(async (client) => {
         while (!isOver) {
-          await step(client);
-          await sleep(soak.random.between(0, 2 * pauseMs));
+          await Promise.all([step(client), sleep(soak.random.between(0, 2 * periodMs))]);
         }
       });
       await Promise.all(loops);
@@ -153,6 +154,23 @@ function ledger(soak: Soak): Workload {
     const stored = await soak.read(prefix);
     for (const [key, status] of statuses) soak.report(checkWrite(key, status, valueOfKey(key), stored.get(key)));
     soak.journal.count('writes read back', statuses.size);
+    await soak.remove(prefix);
+  };
+}
+
+/** Each application writes a large value, has any application read it back, and deletes it. */
+function documents(soak: Soak): Workload {
+  const { applications } = soak.deployment;
+  let versions = 0;
+  return async ({ number, repeat }) => {
+    const prefix = `app:documents:${number}:`;
+    await repeat(applications, 1000, async (application) => {
+      const [key, value] = [`${prefix}${++versions}`, `version ${versions}`.padEnd(DOCUMENT_BYTES, '.')];
+      const { status } = await soak.observe(application.call('set', key, value));
+      const read = await soak.observe(soak.random.pick(applications).call('get', key));
+      if (read.status === 'ok') soak.report(checkWrite(key, status, value, read.result?.value));
+      await soak.observe(application.call('delete', key));
+    });
     await soak.remove(prefix);
   };
 }
