@@ -10,7 +10,7 @@ export type Outcome<Result> =
 
 export type Handlers = Record<string, (...args: never[]) => Promise<unknown>>;
 
-export interface CallMessage {
+interface CallMessage {
   readonly id: number;
   readonly name: string;
   readonly args: never[];
@@ -44,7 +44,7 @@ export type ItemHandlers = {
 
 const CODES_WITHOUT_EFFECT = ['NOT_DONE', 'ACCESS_REFUSED', 'QUOTA_EXCEEDED', 'REQUEST_REFUSED', 'REQUEST_INVALID'];
 
-export function outcomeOfError(error: unknown): Outcome<never> {
+function outcomeOfError(error: unknown): Outcome<never> {
   const code = String(Object(error).code ?? 'UNEXPECTED');
   return { status: CODES_WITHOUT_EFFECT.includes(code) ? 'failed' : 'unknown', code, message: String(error) };
 }
