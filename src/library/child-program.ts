@@ -9,7 +9,7 @@ import type { Logger } from '../base/logger.ts';
 import { printableLines } from '../base/printable.ts';
 import type { Config } from '../config/schema.ts';
 import { fatalMessage, onParentExit, sendToParent } from '../node/messages.ts';
-import { reduceFullGcFrequency } from '../node/resources.ts';
+import { tuneGarbageCollector } from '../node/resources.ts';
 import { runNode } from '../node/run-node.ts';
 import type { NodeEvent } from '../node/types.ts';
 import { pauseOnRequest } from './pause-process.ts';
@@ -28,7 +28,7 @@ export function runChild(): void {
   // The terminal and nodemon send these to the parent's children too. Only the parent decides whether to shut down.
   for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR2'] as const) process.on(signal, () => {});
 
-  reduceFullGcFrequency();
+  tuneGarbageCollector();
 
   const write = (level: string) => (fields: object, message: string) => {
     const line = `${new Date().toISOString()} ${level} node ${id}: ${message} ${JSON.stringify(fields)}\n`;

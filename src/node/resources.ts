@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { setFlagsFromString } from 'node:v8';
+import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { RaftkvError } from '../base/errors.ts';
 import { OPEN_FILE_LIMIT_REMEDY } from '../base/file-errors.ts';
 import { type Platform, thisPlatform } from '../base/platform.ts';
@@ -18,19 +19,47 @@ const RESERVED_DESCRIPTORS = 256;
 /** Clients get at least this fraction of the descriptors, even if the open file limit is very low. */
 const CLIENT_FRACTION_MIN = 1 / 8;
 
-/**
- * How much the heap may grow between full garbage collections, relative to the live heap (10 MiB or more). The growth
- * must exceed the 32 MiB of young buffers that V8 lets accumulate, or those alone trigger full collections.
- */
-const HEAP_GROWTH_PERCENT = 400;
+/** How much the heap may grow between full garbage collections, relative to the live heap (10 MiB or more). */
+const HEAP_GROWTH_PERCENT_MIN = 50;
+/** Must exceed the 32 MiB of young buffers that V8 lets accumulate, or those alone trigger full collections. */
+const HEAP_GROWTH_PERCENT_MAX = 400;
+/** More frequent full collections would take a noticeable share of the CPU. */
+const FULL_GC_INTERVAL_MS_MIN = 1_000;
+/** The size of each half of the young generation. Node.js 24 would let it grow to 64 MiB, even under light load. */
+const SEMI_SPACE_BYTES_MAX = 8 * 1024 * 1024;
+
+type GcEntry = PerformanceEntry & { readonly detail: { readonly kind: number } };
 
 /**
- * Makes full garbage collections less frequent (docs/internals/design/performance.md, "Heap growth"). V8 schedules
- * them by heap size, which is small here, but also counts the buffers of requests and messages. The flag is
- * process-wide, so call this only in a process dedicated to one node.
+ * Keeps the heap small under light load, and full collections rare under heavy load
+ * (docs/internals/design/performance.md, "Heap growth"). The flags are process-wide, so call this only in a process
+ * dedicated to one node.
  */
-export function reduceFullGcFrequency(): void {
-  setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
+export function tuneGarbageCollector(): void {
+  const userSizesSemiSpace = /semi[-_]space/.test(`${process.execArgv} ${process.env['NODE_OPTIONS']}`);
+  let growthPercent = HEAP_GROWTH_PERCENT_MIN;
+  let lastFullGcAt = Number.NEGATIVE_INFINITY;
+  const applyGrowth = () => setFlagsFromString(`--heap-growing-percent=${growthPercent}`);
+  applyGrowth();
+  new PerformanceObserver((collections) => {
+    if (!userSizesSemiSpace) limitSemiSpace();
+    for (const { detail, startTime } of collections.getEntries() as GcEntry[]) {
+      if (detail.kind !== constants.NODE_PERFORMANCE_GC_MAJOR) continue;
+      growthPercent =
+        startTime - lastFullGcAt < FULL_GC_INTERVAL_MS_MIN
+          ? Math.min(growthPercent * 2, HEAP_GROWTH_PERCENT_MAX)
+          : Math.max(growthPercent / 2, HEAP_GROWTH_PERCENT_MIN);
+      lastFullGcAt = startTime;
+    }
+    applyGrowth();
+  }).observe({ type: 'gc' });
+}
+
+/** V8 reads `--max-semi-space-size` only at startup, but reads the growth factor whenever the space is due to grow. */
+function limitSemiSpace(): void {
+  const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+  const bytes = (space?.space_used_size ?? 0) + (space?.space_available_size ?? 0);
+  setFlagsFromString(`--semi-space-growth-factor=${bytes * 2 > SEMI_SPACE_BYTES_MAX ? 1 : 2}`);
 }
 
 /** The CPU time that all threads of this process have used. */

@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { platformOf } from '../../src/base/platform.ts';
 import {
@@ -44,8 +45,31 @@ describe('the process resources that a configuration needs', () => {
   );
 });
 
-describe('less frequent garbage collections', () => {
-  it('rely on a flag that this version of Node.js supports', () => {
-    expect(execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })).toContain('--heap-growing-percent');
+// These fail if a version of V8 no longer reads its flags at run time.
+describe('the heap of a dedicated process', { tags: 'long' }, () => {
+  function measure(scenario: string, nodeOptions = ''): number {
+    const argv = ['--expose-gc', '--import', 'tsx', join(import.meta.dirname, 'heap-program.js'), scenario];
+    const env = { ...process.env, NODE_OPTIONS: nodeOptions };
+    return Number(execFileSync(process.execPath, argv, { env, encoding: 'utf8' }));
+  }
+
+  it('stops growing its semi-spaces at 8 MiB', () => {
+    expect(measure('semi-space')).toBe(8);
+  });
+
+  it('keeps the semi-space size that the user chose', () => {
+    expect(measure('semi-space', '--max-semi-space-size=32')).toBe(32);
+  });
+
+  it('follows --heap-growing-percent, beyond the fourfold growth that V8 would choose at most', () => {
+    expect(measure('tenfold growth')).toBeGreaterThan(8);
+  });
+
+  it('grows a lot between full collections while those are frequent', () => {
+    expect(measure('frequent collections')).toBeGreaterThan(4);
+  });
+
+  it('grows little between full collections once those are rare again', () => {
+    expect(measure('frequent, then rare collections')).toBeLessThan(3);
   });
 });

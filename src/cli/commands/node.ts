@@ -5,7 +5,7 @@ import type { Logger } from '../../base/logger.ts';
 import { findNode, loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { fatalMessage, isSpawned, sendToParent } from '../../node/messages.ts';
-import { readOpenFilesMax, reduceFullGcFrequency, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
+import { readOpenFilesMax, requireOpenFiles, resourceWarnings, tuneGarbageCollector } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
 import { explainNodeError } from '../../offline/directory.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
@@ -32,7 +32,7 @@ const SHUTDOWN_TIMEOUT_MS = 5_000;
 
 /** Resolves once the node is running; the process then runs until signaled. Throws UsageError or `runNode`'s errors. */
 export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promise<void> {
-  reduceFullGcFrequency();
+  tuneGarbageCollector();
   try {
     const openFilesMax = readOpenFilesMax();
     requireOpenFiles(openFilesMax);
