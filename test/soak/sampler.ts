@@ -40,14 +40,31 @@ function readDiskBytes(directory: string): number | undefined {
   }
 }
 
-async function readNodeHeapBytes({ deployment: { cluster } }: Soak, id: number): Promise<number | undefined> {
+/** Returns no metrics if the node does not respond in time. */
+function fetchMetrics({ deployment: { cluster } }: Soak, id: number): Promise<string> {
   const options = { host: '127.0.0.1', port: cluster.node(id).adminPort, path: '/metrics', agent: false };
-  const metrics = await new Promise<string>((resolve, reject) => {
+  return new Promise<string>((resolve, reject) => {
     const access = { ...readTls(cluster.folder, 'admin'), signal: AbortSignal.timeout(RESPONSE_MS_MAX) };
     get({ ...options, ...access }, (response) => text(response).then(resolve, reject)).on('error', reject);
   }).catch(() => '');
+}
+
+async function readNodeHeapBytes(soak: Soak, id: number): Promise<number | undefined> {
+  const metrics = await fetchMetrics(soak, id);
   const read = (name: string) => Number(new RegExp(`^${name} (\\S+)`, 'm').exec(metrics)?.[1]);
   return read('nodejs_heap_size_used_bytes') + read('nodejs_external_memory_bytes') || undefined;
+}
+
+/** Keeps the details that explain growth in the node that is never restarted. */
+async function saveMetrics(soak: Soak): Promise<void> {
+  const lines = (await fetchMetrics(soak, 1))
+    .split('\n')
+    .filter((line) => /^\w/.test(line) && !line.includes('_bucket'));
+  const seconds = Math.round(soak.journal.seconds());
+  soak.journal.append(
+    'logs/node-1-metrics.log',
+    lines.map((line) => `${seconds} ${line}`),
+  );
 }
 
 async function sampleProcesses(soak: Soak): Promise<Record<string, ProcessSample>> {
@@ -91,6 +108,7 @@ export async function runSampler(soak: Soak, intervalMs: number, afterSample: ()
     for (const status of ['ok', 'failed', 'unknown'] as const) totals[status] += calls[status];
     if (journal.seconds() - printedSeconds < PROGRESS_SECONDS) continue;
     printedSeconds = journal.seconds();
+    await saveMetrics(soak);
     const nodeMib = Math.round((processes['node-1']?.rssBytes ?? 0) / MIB);
     const outcomes = `${totals.ok} calls succeeded, ${totals.failed} failed, ${totals.unknown} unknown`;
     journal.print(`${outcomes}; node 1 uses ${nodeMib} MiB; ${journal.anomalies()} anomalies`);

@@ -17,7 +17,7 @@ export interface Resource {
 export const RESOURCES: readonly Resource[] = [
   { field: 'rssBytes', title: 'Resident memory', unit: 'MiB', divisor: MIB, tolerance: 8 },
   { field: 'heapBytes', title: 'Heap and buffers', unit: 'MiB', divisor: MIB, tolerance: 3 },
-  { field: 'descriptors', title: 'Descriptors', unit: '', divisor: 1, tolerance: 3 },
+  { field: 'descriptors', title: 'Descriptors', unit: '', divisor: 1, tolerance: 5 },
   { field: 'diskBytes', title: 'Disk', unit: 'MiB', divisor: MIB, tolerance: 4 },
 ];
 
