@@ -12,7 +12,7 @@ import type { ApplicationHandlers } from './application.ts';
 import type { ClientSettings, CommonHandlers, ItemHandlers } from './calls.ts';
 import { handOutCertificates, passwordFile, readPassword, readTls, replaceSecret } from './credentials.ts';
 import type { Journal } from './journal.ts';
-import { PATIENCE_SECONDS } from './patience.ts';
+import { PATIENCE_SECONDS, startWaiting } from './patience.ts';
 import { leakFlags, openFaultyRelay, type Plant } from './plants.ts';
 import { Program } from './processes.ts';
 
@@ -38,8 +38,7 @@ const ROOT = resolve(import.meta.dirname, '../..');
 const MIB = 1024 * 1024;
 /** Commands that replay the archive take longer as the run goes on. */
 const COMMAND_MS_MAX = 1800_000;
-const COMMAND_ATTEMPTS = 3;
-const COMMAND_RETRY_MS = 5000;
+const COMMAND_RETRY_MS = 10_000;
 
 const SETTINGS = {
   permissionsFile: 'permissions.json',
@@ -126,7 +125,7 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
   const installed = await install(project);
   const bin = join(installed, 'bin/raftkv.js');
   const cluster = await createCluster({
-    ...{ spares: 1, secure: true, partitionable: true, httpOrigins: [], quickElections: true, settings: SETTINGS },
+    ...{ spares: 1, secure: true, partitionable: true, httpOrigins: [], settings: SETTINGS },
     program: () => bin,
     nodeFlags: (id) => (plant === 'leak' && id === 1 ? leakFlags(work) : []),
   });
@@ -150,12 +149,14 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
 
   /** Runs the installed `raftkv`, and returns its output. Like an operator, it tries again after a failure. */
   async function raftkv(args: readonly string[], config = operatorFile): Promise<string> {
-    for (let attempt = 1; ; attempt++) {
+    let isOverdue: (() => boolean) | undefined;
+    for (;;) {
       const { code, stdout, stderr } = await runCommand([...args, '--config', config], [], bin, COMMAND_MS_MAX);
       const summary = `raftkv ${args.join(' ')} exited with ${code}`;
       journal.append('logs/commands.log', [`${new Date().toISOString()} ${summary}`, stdout + stderr]);
       if (code === 0) return stdout;
-      if (attempt === COMMAND_ATTEMPTS) throw new Error(`${summary}: ${stderr}${stdout}`);
+      isOverdue ??= startWaiting();
+      if (isOverdue()) throw new Error(`${summary}: ${stderr}${stdout}`);
       journal.note(`${summary}, and is run again: ${stderr}${stdout}`);
       await sleep(COMMAND_RETRY_MS);
     }
