@@ -33,7 +33,7 @@ const CLOCK_SKEW_MS = 100;
 export function sessions(stage: Stage): Workload {
   const maxAgeMs = stage.random.pick([3_000, 60_000]);
   const isFastify = stage.random.chance(0.4);
-  const touchAfter = stage.random.chance(0.5) ? stage.random.pick([1, 2, 3600]) : 0;
+  const touchAfter = stage.random.chance(0.5) ? stage.random.pick([1, 2, 3600, 3600]) : 0;
   /** "An idle session may end that much earlier." */
   const earlyMs = Math.min(touchAfter * 1000, maxAgeMs / 2);
   const visits: Visit[] = [];
@@ -123,8 +123,12 @@ export function sessions(stage: Stage): Workload {
       return after !== undefined && after !== before;
     };
     if (app.random.chance(0.5)) {
-      await app.sleep(app.random.between(1_000, 2_500));
-      if (!(await isWrittenByView())) return;
+      await app.sleep(app.random.between(1_500, 2_800));
+      if (!(await isWrittenByView())) {
+        // Skipping the renewal must have left the session enough time.
+        await app.sleep(Math.max(0, Math.min(visit.aliveUntilMs - app.nowMs - 2 * CLOCK_SKEW_MS, 2_000)));
+        return void (await load(app, store, visit));
+      }
     }
     const isWritten = await isWrittenByView();
     if (app.isCalmSince(startMs)) app.check('cost', !isWritten, () => `${visit.id} was renewed twice in a row`);
