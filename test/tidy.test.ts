@@ -151,18 +151,19 @@ describe('tidy', () => {
       }
     });
 
-    it(`${name} uses only the APIs that its layer allows`, () => {
-      if (layer === 0 || PURE_MODULES.includes(module)) {
+    if (layer === 0 || PURE_MODULES.includes(module)) {
+      it(`${name} does no I/O and reads no clock`, () => {
         expect(code).not.toMatch(IMPURE);
-        const foreign = imports.filter((s) => !s.startsWith('.') && !PURE_NODE_MODULES.includes(s));
-        expect(foreign).toEqual([]);
-      }
-      const simulated = SIMULATED_MODULES.includes(module) && !NOT_SIMULATED.includes(name);
-      if (simulated) expect(code).not.toMatch(HIDDEN_TIME);
-      if (simulated && !MAY_USE_FILES.includes(name)) {
-        expect(imports.filter((s) => s.startsWith('node:fs'))).toEqual([]);
-      }
-    });
+        expect(imports.filter((s) => !s.startsWith('.') && !PURE_NODE_MODULES.includes(s))).toEqual([]);
+      });
+    }
+
+    if (SIMULATED_MODULES.includes(module) && !NOT_SIMULATED.includes(name)) {
+      it(`${name} uses no clock or file that the simulator cannot control`, () => {
+        expect(code).not.toMatch(HIDDEN_TIME);
+        if (!MAY_USE_FILES.includes(name)) expect(imports.filter((s) => s.startsWith('node:fs'))).toEqual([]);
+      });
+    }
   }
 
   it('has no CLI command that imports from another, and no shared CLI code that imports from a command', () => {
