@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
+import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
 import { buildLessons, buildPage } from './page.js';
 
 /**
@@ -10,18 +10,8 @@ import { buildLessons, buildPage } from './page.js';
  * imports lazily stays in a separate chunk.
  */
 const [, , OUT] = process.argv;
-const { version, peerDependencies, exports } = JSON.parse(readFileSync('package.json', 'utf8'));
-
-/** The license texts of the packages in `inputs`. Each license requires its text to be distributed. */
-function licensesOf(inputs) {
-  const folders = inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []);
-  return [...new Set(folders)].sort().map((folder) => {
-    const { name, version } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
-    const license = readdirSync(folder).find((file) => /^licen[cs]e/i.test(file));
-    if (license === undefined) throw new Error(`${folder} has no license file`);
-    return `${name} ${version}\n\n${readFileSync(join(folder, license), 'utf8').trim()}\n`;
-  });
-}
+const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
+const { version, peerDependencies, exports } = manifest;
 
 /**
  * Writes a `.cjs` file next to each of `entries` and each chunk that they load, for loaders that cannot `require` an ES
@@ -100,7 +90,7 @@ const commonJs = {
 };
 // A node runs from a single file. Modules that it loads with `import()` run slower, so the hot path must be imported
 // statically (docs/internals/design/performance.md, "The hot path is imported statically").
-await build({
+const node = await build({
   ...commonJs,
   stdin: {
     contents: "export * from './cli/node-program.js'; export * from './library/child-program.js';",
@@ -112,15 +102,17 @@ await build({
   supported: { 'dynamic-import': false },
 });
 escapeNonAscii(`${OUT}/node.cjs`);
-await build({
+const launchers = await build({
   ...commonJs,
   outExtension: { '.js': '.cjs' },
   entryPoints: { 'node-main': 'build/cli/node-main.js', 'child-main': 'build/library/child-main.js' },
 });
-const separator = `\n${'-'.repeat(80)}\n\n`;
-writeFileSync(`${OUT}/licenses.txt`, licensesOf(Object.keys(metafile.inputs)).join(separator));
-await buildPage(`${OUT}/page.html`);
-await buildLessons(`${OUT}/learn.html`);
+const pages = [await buildPage(`${OUT}/page.html`), await buildLessons(`${OUT}/learn.html`)];
+
+const programs = [metafile, node.metafile, launchers.metafile].map(({ inputs }) => Object.keys(inputs));
+const packages = bundledPackages([...programs, ...pages].flat());
+writeFileSync(`${OUT}/licenses.txt`, licensesOf(packages));
+writeFileSync(`${OUT}/sbom.cdx.json`, `${JSON.stringify(sbomOf(manifest, packages), null, 2)}\n`);
 
 // The man page is generated from the CLI itself.
 writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.js`, 'man']));

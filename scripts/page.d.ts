@@ -1,5 +1,5 @@
 import type { BuildOptions } from 'esbuild';
 
 /** For the tests. */
-export function buildLessons(file: string): Promise<void>;
+export function buildLessons(file: string): Promise<string[]>;
 export function playerOptions(): BuildOptions;

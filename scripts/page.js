@@ -42,9 +42,12 @@ export const buildLessons = (file) =>
     ...playerOptions(),
   });
 
-/** `licenses` names the bundled packages, whose license texts must be included in the page. */
+/**
+ * `licenses` names the bundled packages, whose license texts must be included in the page.
+ * @returns the files and packages that went into the page
+ */
 async function joinPage(file, { html, connect, licenses, ...options }) {
-  const { outputFiles } = await build({
+  const { outputFiles, metafile } = await build({
     outdir: '.',
     write: false,
     bundle: true,
@@ -55,6 +58,7 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
     target: ['chrome111', 'firefox113', 'safari16.4'],
     loader: { '.woff2': 'dataurl' },
     legalComments: 'none',
+    metafile: true,
     logLevel: 'warning',
     ...options,
   });
@@ -80,6 +84,8 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
     .replace('</head>', (end) => `<style>${style}</style>\n${end}`)
     .replace('</body>', (end) => `<script>${script}</script>\n${end}`);
   writeFileSync(file, `${page}<!--\n${licenses.map(licenseOf).join('\n\n')}\n-->\n`);
+  // esbuild does not see the font's package, because `src` has a subset of the font.
+  return [...Object.keys(metafile.inputs), ...licenses.map((name) => `node_modules/${name}`)];
 }
 
 const hashOf = (text) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;

@@ -45,7 +45,9 @@ function namesUsed(before: string, after: string): string[] {
 function usesIn(path: string): string[] {
   const code = readFileSync(path, 'utf8');
   return [...code.matchAll(LAZY_IMPORT)].flatMap(({ 0: load, index }) => {
-    const names = namesUsed(code.slice(code.lastIndexOf('\n', index), index), code.slice(index + load.length));
+    // A statement with several imports may span several lines.
+    const start = Math.max(...[';\n', '{\n', '}\n'].map((end) => code.lastIndexOf(end, index)));
+    const names = namesUsed(code.slice(start, index), code.slice(index + load.length));
     expect(names, `cannot tell which names ${path} takes from ${load}`).not.toEqual([]);
     return names.map((name) => `(await ${load})${name}`);
   });
@@ -65,5 +67,39 @@ describe('every lazy import provides the names that its importer uses', () => {
     // In a process of its own, because vitest's loader makes up named exports that Node.js does not provide.
     const options = { input: JSON.stringify(importers), encoding: 'utf8' } as const;
     expect(execFileSync(process.execPath, ['--input-type=module', '--eval', EVALUATE], options)).toBe('');
+  });
+});
+
+describe('the software bill of materials', () => {
+  const readJson = (path: string) => JSON.parse(readFileSync(join(DIST, path), 'utf8'));
+  const sbom: { components: { name: string; version: string }[] } = readJson('sbom.cdx.json');
+  const locked: Record<string, { version: string; license: string }> = readJson('../package-lock.json').packages;
+  /** esbuild names each source file in a comment, except in the pages, which are minified. */
+  const IN_PAGES = ['node_modules/uplot', 'node_modules/@fontsource-variable/atkinson-hyperlegible-next'];
+
+  it('lists exactly the libraries that the bundles and pages contain, with their locked versions', () => {
+    const bundles = files.filter((file) => /\.c?js$/.test(file)).map((file) => readFileSync(join(DIST, file), 'utf8'));
+    const folders = bundles.flatMap((code) => code.match(/(?<=^\/\/ )(node_modules\/(@[^/]+\/)?[^/]+\/)+/gm) ?? []);
+    const expected = [...IN_PAGES, ...folders.map((folder) => folder.slice(0, -1))].map(
+      (folder) => `${folder.replace(/.*node_modules\//, '')} ${locked[folder]?.version}`,
+    );
+    expect(sbom.components.map(({ name, version }) => `${name} ${version}`).sort()).toEqual(
+      [...new Set(expected)].sort(),
+    );
+  });
+
+  it('gives scanners the package URL and license of a library', () => {
+    const { version, license } = locked['node_modules/@pinojs/redact'] ?? {};
+    expect(sbom).toMatchObject({ bomFormat: 'CycloneDX', metadata: { component: { name: 'raftkv' } } });
+    expect(sbom.components).toContainEqual(
+      expect.objectContaining({
+        purl: `pkg:npm/%40pinojs/redact@${version}`,
+        licenses: [{ license: { id: license } }],
+      }),
+    );
+  });
+
+  it('depends on neither the time nor the registry of the build', () => {
+    expect(JSON.stringify(sbom)).not.toMatch(/timestamp|serialNumber|:\/\//);
   });
 });

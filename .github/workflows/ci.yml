@@ -1,4 +1,4 @@
-# The static checks and the short tests. nightly.yml runs the long tests and the planted bugs.
+# The static checks and the short tests. nightly.yml runs the long tests, the planted bugs, a soak and an audit.
 name: CI
 
 on:

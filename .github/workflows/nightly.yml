@@ -39,3 +39,45 @@ jobs:
       - run: npm run ${{ matrix.script }}
         env:
           REQUIRE_TERMINAL: 1
+
+  soak:
+    name: Soak test
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      # Outlasts the one-hour timers.
+      - run: npm run soak -- --minutes 90 --out build/soak/nightly
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: soak
+          path: build/soak/nightly
+
+  audit:
+    name: Audit the bundled libraries
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - run: npm ci
+      - run: go install github.com/google/osv-scanner/v2/cmd/osv-scanner@latest
+      # `npm audit` cannot tell the bundled libraries from the development tools.
+      - run: osv-scanner scan source --lockfile dist/sbom.cdx.json
