@@ -13,6 +13,7 @@ const root = resolve(import.meta.dirname, '../..');
 const readText = (path: string) => readFileSync(join(root, path), 'utf8');
 const RULES = 'deploy/prometheus/raftkv-archive.rules.yml';
 const GUIDE = 'docs/guides/backup-and-restore.md';
+const REFERENCE = 'docs/reference/cli.md';
 
 function archiveSettings(environment: Record<string, string>) {
   const { config, usageWarnings } = loadConfig({ file: join(root, 'deploy/docker/cluster.json'), environment });
@@ -59,9 +60,9 @@ describe('the archiver is configured by', () => {
 describe("the archiver's alert rules", () => {
   const namesIn = (path: string, pattern: RegExp) => [...new Set(readText(path).match(pattern))];
 
-  it('use only metrics that exist, and the guide lists all metrics and alerts', () => {
+  it('use only metrics that exist, and the manual lists all metrics and alerts', () => {
     expect(Object.keys(ARCHIVE_METRICS)).toEqual(expect.arrayContaining(namesIn(RULES, /raftkv_\w+/g)));
-    expect(namesIn(GUIDE, /raftkv_archive_\w+/g).sort()).toEqual(Object.keys(ARCHIVE_METRICS).sort());
+    expect(namesIn(REFERENCE, /raftkv_archive_\w+/g).sort()).toEqual(Object.keys(ARCHIVE_METRICS).sort());
     expect(namesIn(GUIDE, /RaftkvArchive\w+/g)).toEqual(namesIn(RULES, /RaftkvArchive\w+/g));
   });
 
