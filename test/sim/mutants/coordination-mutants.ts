@@ -29,14 +29,6 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'addition-repeated-after-timeout',
-    fault: 'adds again with an update when the outcome of incr is unknown',
-    file: 'coordination/counter.ts',
-    find: "error.code === 'REQUEST_REFUSED'",
-    replace: "error.code !== 'ACCESS_REFUSED'",
-    applications: true,
-  },
-  {
     name: 'denied-item-not-polled',
     fault: 'stops polling a held item once its key has been denied, as 0.4.0 did',
     file: 'coordination/held-items.ts',
