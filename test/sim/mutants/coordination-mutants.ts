@@ -29,6 +29,14 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
+    name: 'addition-repeated-after-timeout',
+    fault: 'adds again with an update when the outcome of incr is unknown',
+    file: 'coordination/counter.ts',
+    find: "error.code === 'REQUEST_REFUSED'",
+    replace: "error.code !== 'ACCESS_REFUSED'",
+    applications: true,
+  },
+  {
     name: 'denied-item-not-polled',
     fault: 'stops polling a held item once its key has been denied, as 0.4.0 did',
     file: 'coordination/held-items.ts',
@@ -208,6 +216,14 @@ export const coordinationMutants: readonly Mutant[] = [
     file: 'coordination/hold.ts',
     find: 'delete(this.#key, this.#lastWrittenCas)',
     replace: 'delete(this.#key)',
+    applications: true,
+  },
+  {
+    name: 'lock-skips-tickets',
+    fault: 'lets every waiter race for a free lock, whatever its ticket',
+    file: 'coordination/lock-waiter.ts',
+    find: 'if (ahead <= 0) return queue;',
+    replace: 'if (ahead <= 100) return queue;',
     applications: true,
   },
 ];

@@ -19,7 +19,7 @@ export function counters(stage: Stage): Workload {
 
   return {
     setUp: ({ store }) => store.set(KEY, initial, { ttlSeconds: 600 }),
-    start(app) {
+    start(app, faults) {
       const { client, random } = app;
       const reused = counter(client, KEY);
       app.loop(400, async () => {
@@ -29,6 +29,9 @@ export function counters(stage: Stage): Workload {
           else highest += amount;
         };
         widen(by);
+        // An addition whose response is lost must not be repeated.
+        if (random.chance(0.02))
+          faults.aimAt(app, 'forgetConnections', random.between(0, stage.cluster.roundTripMs / 3), 0);
         const { status } = await app.call(`add ${by}`, () =>
           (random.chance(0.5) ? reused : counter(client, KEY)).add(by),
         );

@@ -59,6 +59,8 @@ class ContendedLock {
   #hasAborts = false;
   #lastToken = 0n;
   #lastReleaseMs = 0;
+  /** The latest start of a `lock` call that has returned. */
+  #lastServedStartMs = 0;
 
   constructor(stage: Stage, key: string) {
     this.#stage = stage;
@@ -202,11 +204,18 @@ class ContendedLock {
   }
 
   /** "Waiters are served in order: they queue within a client, and clients queue in the item `<key>.waiting`." */
-  #checkWasFair({ app, startMs }: Claim): void {
+  #checkWasFair(claim: Claim): void {
+    const { app, startMs } = claim;
+    this.#lastServedStartMs = Math.max(this.#lastServedStartMs, startMs);
     if (!this.#stage.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
     if (this.#stage.isCalmSince(0) && this.#removals.length === 0 && !this.#hasAborts) {
       const freeSinceMs = Math.max(startMs, this.#lastReleaseMs);
       app.checkWithin('independence', `taking the free ${this.key}`, freeSinceMs, HANDOFF_MS + this.#slackMs);
+      // A call that is alone in its client has a ticket after a few round trips.
+      const isAlone = !this.#claims.some((other) => other !== claim && other.app === app && other.endMs >= startMs);
+      const laterMs = Math.round(this.#lastServedStartMs - startMs);
+      if (isAlone)
+        app.check('no starvation', laterMs <= this.#slackMs, () => `a call ${laterMs} ms later got in first`);
     }
     const rivals = this.#claims.filter((other) => other.startMs <= startMs && other.endMs >= startMs);
     const localCount = rivals.filter((other) => other.app === app).length;
