@@ -103,6 +103,9 @@ export class Listings {
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
       return count;
+    }).catch((error: Error) => {
+      // Callers rely on this code for a missing permission, even if some items were deleted.
+      throw error.cause instanceof RaftkvError && error.cause.code === 'ACCESS_REFUSED' ? error.cause : error;
     });
   }
 

@@ -1,4 +1,6 @@
-import { RaftkvError } from '../base/errors.ts';
+import { type ErrorCode, RaftkvError } from '../base/errors.ts';
+
+const NO_CHANGE_CODES: readonly ErrorCode[] = ['NOT_DONE', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'];
 
 /** Registers a write and returns it. A result of `false` means that the write has changed nothing. */
 export type TrackWrite = <Result>(write: Promise<Result>) => Promise<Result>;
@@ -42,7 +44,7 @@ export function allWrites<Result>(writes: readonly Promise<Result>[]): Promise<R
 }
 
 function reportsNoChange(error: unknown): error is RaftkvError {
-  return error instanceof RaftkvError && ['NOT_DONE', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(error.code);
+  return error instanceof RaftkvError && NO_CHANGE_CODES.includes(error.code);
 }
 
 function partlyAppliedError(count: number, cause: RaftkvError): RaftkvError {

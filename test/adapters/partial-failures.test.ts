@@ -6,6 +6,7 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 const NOT_DONE = new RaftkvError('NOT_DONE', 'no quorum');
+const DENIED = new RaftkvError('ACCESS_REFUSED', 'permission denied');
 
 interface Setup {
   /** The client method whose next call fails. */
@@ -46,11 +47,11 @@ it('reports that nothing was changed if the other deletions found no item', asyn
   await expect(store.deleteMany?.(['a', 'missing'])).rejects.toBe(NOT_DONE);
 });
 
-it('reports an unknown outcome if a hit was counted, but its reset time could not be read', async () => {
+it.each([NOT_DONE, DENIED])('reports an unknown outcome if a hit was counted, and then: $message', async (cause) => {
   const client = await newLibraryClient();
   const store = rateLimitStore(client, { prefix: 'login:' });
-  vi.spyOn(client, 'getItem').mockRejectedValueOnce(NOT_DONE);
-  await expect(store.increment('ada')).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+  vi.spyOn(client, 'getItem').mockRejectedValueOnce(cause);
+  await expect(store.increment('ada')).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN', cause });
   expect(await client.get('login:ada')).toBe('1');
 });
 

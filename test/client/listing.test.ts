@@ -143,6 +143,7 @@ describe('deleteAll', () => {
     { replies: [DISK_FULL, DISK_FULL], code: 'NOT_DONE' },
     { replies: [DISK_FULL, 'HD'], code: 'OUTCOME_UNKNOWN' },
     { replies: ['HD', 'HD'], code: 'OUTCOME_UNKNOWN' },
+    { replies: ['HD', 'CLIENT_ERROR permission denied: user shop lacks write on a2'], code: 'ACCESS_REFUSED' },
     { replies: ['NF', 'EX'], code: 'REQUEST_REFUSED' },
   ])('fails with $code after the deletions $replies and a refused second page', async ({ replies, code }) => {
     const pages = ['HD kYTE= c1 b\r\nHD kYTI= c2 b\r\nEN m', 'SERVER_ERROR out of memory'];
