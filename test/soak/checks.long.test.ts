@@ -162,6 +162,16 @@ describe('verdict', () => {
     expect(summarize([start, ...samplesWithGrowingDisk('archiver'), end]).verdict).toBe('passed');
   });
 
+  it('does not judge disk use before a third of the run covers the life of a log segment', () => {
+    const events = [{ ...start, minutes: 30, warmUpMinutes: 1 }, ...samplesWithGrowingDisk('node-1'), end];
+    const verdicts = summarize(events).growth.map(({ resource, verdict }) => [resource.field, verdict]);
+    expect(Object.fromEntries(verdicts)).toEqual({
+      rssBytes: 'steady',
+      descriptors: 'steady',
+      diskBytes: 'too short to judge',
+    });
+  });
+
   it('fails for an anomaly, and does not pass a run that was interrupted', () => {
     expect(summarize([start, { type: 'anomaly', seconds: 1, kind: 'lost write', detail: '' }, end]).verdict).toBe(
       'failed',

@@ -44,7 +44,7 @@ const SETTINGS = {
   permissionsFile: 'permissions.json',
   archive: { dir: 'archive' },
   requestTimeoutMs: 10_000,
-  // Lower than the default, so that this light load causes snapshots and compaction every few minutes.
+  // Lower than the default, so that this light load causes snapshots and compaction about once per minute.
   snapshotLogBytes: 4 * MIB,
 };
 
@@ -119,6 +119,16 @@ async function createClients(project: string, cluster: Cluster, journal: Journal
   return { applications, plainClients };
 }
 
+async function startNodes(cluster: Cluster): Promise<void> {
+  try {
+    await Promise.all(cluster.nodes.map(({ id }) => cluster.start(id)));
+    await untilAllVote(cluster);
+    await untilHighestLevel(cluster);
+  } catch (error) {
+    throw new Error(`the cluster did not start\n${cluster.log()}`, { cause: error });
+  }
+}
+
 /** Installs and starts everything under `work`. */
 export async function deploy(work: string, journal: Journal, plant: Plant | null) {
   const project = join(work, 'project');
@@ -133,9 +143,7 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
   writeFileSync(join(folder, 'permissions.json'), JSON.stringify(PERMISSIONS));
   const passwords = createPasswords(folder);
   handOutCertificates(folder);
-  await Promise.all(cluster.nodes.map(({ id }) => cluster.start(id)));
-  await untilAllVote(cluster);
-  await untilHighestLevel(cluster);
+  await startNodes(cluster);
 
   const library = (await import(pathToFileURL(join(installed, 'dist/library.js')).href)) as Library;
   const connectAs = (user: User) =>

@@ -17,6 +17,8 @@ import type { Soak } from './soak.ts';
 const FAULT_MS_MAX = 20_000;
 /** How long clients get to finish a login with the old password. */
 const PASSWORD_OVERLAP_MS = 2000;
+/** Allows for the leader's coarser timestamps, and is too short to reach the previous mistake. */
+const UNDO_MARGIN_MS = 200;
 /** Node 1 is never restarted, and nodes 3 and 4 replace each other. */
 const [FIRST_REPLACEABLE, SECOND_REPLACEABLE] = [3, 4];
 
@@ -220,7 +222,7 @@ async function rotatePasswords({ soak, members }: Stage): Promise<string> {
 async function undoMistake({ soak }: Stage): Promise<string> {
   const { connectAs, raftkv } = soak.deployment;
   const keys = [...new Set(Array.from({ length: 40 }, () => soak.random.pick(CATALOG_KEYS)))];
-  const since = new Date().toISOString();
+  const since = new Date(Date.now() - UNDO_MARGIN_MS).toISOString();
   const client = connectAs('deploy');
   await Promise.all(keys.map((key, i) => (i % 2 === 0 ? client.delete(key) : client.set(key, 'a mistake'))));
   await client.close();

@@ -105,11 +105,8 @@ async function run({ minutes, faultPause, warmUp, seed, plant, out }: Options): 
   // test/support creates its clusters there. This listener runs after those that kill the processes.
   process.env['TMPDIR'] = work;
   process.on('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }));
-  let finish = (_code: number): void => {};
-  const exit = (code: number) => {
-    finish(code);
-    return process.exit(code);
-  };
+  /** Replaced once there are results to save. */
+  let exit = (code: number): never => process.exit(code);
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => exit(EXIT_INTERRUPTED));
 
   console.log(`Installing and starting raftkv for ${minutes} minutes, with seed ${seed}. Results: ${directory}`);
@@ -132,14 +129,14 @@ async function run({ minutes, faultPause, warmUp, seed, plant, out }: Options): 
     versions,
     neverRestarted: NEVER_RESTARTED,
   });
-  finish = (code) => {
+  exit = (code) => {
     saveLogs();
     const hasPassed = conclude(directory);
     if (!hasPassed) {
       renameSync(deployment.cluster.folder, join(directory, 'cluster'));
       console.log(`Evidence: the logs, the history, the nodes' data and the archive are in ${directory}`);
     }
-    process.exit(hasPassed ? code : 1);
+    return process.exit(hasPassed ? code : 1);
   };
   process.on('uncaughtException', (error) => {
     journal.anomaly('step failed', `the soak crashed: ${error.stack}`);

@@ -86,7 +86,7 @@ function chartsOf({ samples, names, start }: Summary) {
 
 function growthTable({ start, growth }: Summary): string {
   const headings = RESOURCES.map(
-    ({ title, tolerance, unit }) => `${title} (tolerance: ${`${tolerance} ${unit}`.trim()})`,
+    ({ title, tolerance, unit }) => `${title}<br><small>tolerance: ${tolerance} ${unit}</small>`,
   );
   const rows = start.neverRestarted.map((name) => [
     name,
@@ -105,7 +105,7 @@ function bodyOf(summary: Summary): string {
   const number = (count: number) => count.toLocaleString('en-US');
   const planted = start.plant === null ? '' : ` <strong>With the planted bug ${start.plant}.</strong>`;
   return `<h1>raftkv soak: <span class="${verdict}">${verdict}</span></h1>
-<p>${escapeHtml(start.versions)}, for ${formatTime(summary.seconds)} minutes from ${start.date}, with seed ${start.seed}.${planted}<br>
+<p>${escapeHtml(start.versions)}, for ${Number((summary.seconds / 60).toFixed(1))} minutes from ${start.date}, with seed ${start.seed}.${planted}<br>
 ${faults.length} faults. ${number(calls.ok)} calls succeeded, ${number(calls.failed)} failed, and ${number(calls.unknown)} had an unknown outcome.
 Faults are expected to make calls slow or fail, but never wrong.</p>
 <h2>Anomalies</h2>

@@ -12,13 +12,15 @@ export interface Resource {
   readonly divisor: number;
   /** The rise between two thirds of a run, in `unit`, that allocators and reconnections cause without any leak. */
   readonly tolerance: number;
+  /** The period of its sawtooth, if that is long. A third of the run has to cover it, whatever the warm-up is. */
+  readonly cycleMinutes?: number;
 }
 
 export const RESOURCES: readonly Resource[] = [
   { field: 'rssBytes', title: 'Resident memory', unit: 'MiB', divisor: MIB, tolerance: 8 },
   { field: 'heapBytes', title: 'Heap and buffers', unit: 'MiB', divisor: MIB, tolerance: 3 },
   { field: 'descriptors', title: 'Descriptors', unit: '', divisor: 1, tolerance: 5 },
-  { field: 'diskBytes', title: 'Disk', unit: 'MiB', divisor: MIB, tolerance: 4 },
+  { field: 'diskBytes', title: 'Disk', unit: 'MiB', divisor: MIB, tolerance: 4, cycleMinutes: 15 },
 ];
 
 export type Summary = ReturnType<typeof summarize>;
@@ -41,7 +43,8 @@ export function summarize(events: readonly Event[]) {
       const points = pointsOf(name, resource.field, resource.divisor);
       // The archive keeps every write for `keepDays`, so it has to grow.
       if (points.length === 0 || (name === 'archiver' && resource.field === 'diskBytes')) continue;
-      growth.push({ name, resource, ...judgeGrowth(points, seconds, start.warmUpMinutes * 60, resource.tolerance) });
+      const minutesMin = Math.max(start.warmUpMinutes, resource.cycleMinutes ?? 0);
+      growth.push({ name, resource, ...judgeGrowth(points, seconds, minutesMin * 60, resource.tolerance) });
     }
   }
   const names = [...new Set(samples.flatMap(({ processes }) => Object.keys(processes)))].sort();
@@ -68,7 +71,10 @@ export function describeSummary(summary: Summary): string {
   const { verdict, checked, anomalies, growth, peakMib, faults } = summary;
   const kinds = [...new Set(anomalies.map(({ kind }) => kind))];
   const growing = growth.filter((each) => each.verdict === 'grows');
-  const isJudged = growth.length > 0 && growth.every((each) => each.verdict !== 'too short to judge');
+  const isJudged = growth.some((each) => each.verdict !== 'too short to judge');
+  const unjudged = growth.filter((each) => each.verdict === 'too short to judge');
+  const titles = new Set(unjudged.map(({ resource }) => resource.title.toLowerCase()));
+  const exception = isJudged && titles.size > 0 ? `; too short to judge ${[...titles].join(', ')}` : '';
   const rises = growing.map(({ name, resource, rise }) =>
     `${resource.title.toLowerCase()} of ${name} by ${rise.toFixed(1)} ${resource.unit}`.trim(),
   );
@@ -77,7 +83,7 @@ export function describeSummary(summary: Summary): string {
     ...Object.entries(checked).map(([what, count]) => `${String(count).padStart(9)} ${what}`),
     `Faults: ${faults.length}`,
     `Peak memory: ${nodePeaks.map(([name, mib]) => `${name} ${mib} MiB`).join(', ')}`,
-    `Growth: ${rises.join(', ') || (isJudged ? 'none' : 'too short to judge')}`,
+    `Growth: ${rises.join(', ') || (isJudged ? 'none' : 'too short to judge')}${exception}`,
     describeArchive(summary),
     `Anomalies: ${kinds.join(', ') || 'none'}`,
     `Verdict: ${verdict}`,

@@ -35,7 +35,7 @@ const OPEN_ROUNDS_MAX = 12;
 /** How long written keys are kept before they are checked, so that they live through a fault. */
 const LEDGER_AGE_MS = 40_000;
 const LEDGER_VALUE_BYTES = 600;
-/** Fills a log segment in about ten minutes, so that each third of a long run sees disk use rise and fall. */
+/** Fills a log segment every few minutes, so that each third of a long run sees disk use rise and fall. */
 const DOCUMENT_BYTES = 20_000;
 const SESSION_MS = 120_000;
 const ACCOUNTS = Array.from({ length: 8 }, (_, i) => `app:bank:account:${i}`);
