@@ -25,7 +25,7 @@ interface Wire {
   /** The dialing node, as identified by its first frame; 0 until then. */
   from: number;
   readonly to: number;
-  readonly sockets: readonly Socket[];
+  readonly sockets: readonly [near: Socket, far: Socket];
 }
 
 const HOST = '127.0.0.1';
@@ -40,6 +40,14 @@ export async function openPartitionableNetwork(
   const wires = new Set<Wire>();
   const isolated = new Set<number>();
   const isPartitioned = ({ from, to }: Wire) => isolated.has(from) || isolated.has(to);
+
+  /** Only done for a partition: on a starved machine, the lookup makes peers time out and dial again. */
+  const identify = (wire: Wire) => {
+    if (dialerOf === null || wire.from !== 0) return;
+    wire.from = dialerOf(wire.sockets[0]) ?? 0;
+    // An unidentified connection could cross the partition. Its node dials again.
+    if (wire.from === 0) wire.sockets[0].destroy();
+  };
 
   const hold = ({ sockets }: Wire) => {
     for (const socket of sockets) socket.pause();
@@ -63,12 +71,10 @@ export async function openPartitionableNetwork(
     });
   };
   const accept = (to: number, port: number, near: Socket) => {
-    const from = dialerOf === null ? 0 : dialerOf(near);
-    // An unidentified connection could cross a partition. Its node dials again.
-    if (from === undefined) return void near.destroy();
     const far = connect({ host: LISTEN_HOST, port, noDelay: true });
-    const wire: Wire = { from, to, sockets: [near, far] };
+    const wire: Wire = { from: 0, to, sockets: [near, far] };
     wires.add(wire);
+    if (isolated.size > 0) identify(wire);
     const decoder = new FrameDecoder(HANDSHAKE_PAYLOAD_BYTES_MAX, (_, payload) => {
       wire.from = decodeHello(payload).fromId;
       decoder.close();
@@ -82,6 +88,7 @@ export async function openPartitionableNetwork(
   return {
     isolate(id) {
       isolated.add(id);
+      for (const wire of wires) identify(wire);
       for (const wire of wires) if (isPartitioned(wire)) hold(wire);
     },
     heal() {
