@@ -65,7 +65,7 @@ const options = {
   // undefined after an application has bundled these files as CommonJS.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(process.execPath);" },
   metafile: true,
-  // Node.js reads these only with --enable-source-maps.
+  // For debuggers and `npm run profile` in a clone. The package has no `src`, so package.json leaves the maps out.
   sourcemap: 'linked',
   sourcesContent: false,
   logLevel: 'warning',

@@ -106,6 +106,14 @@ it('is rebuilt only when the source changes, so that running nodes keep their fi
   expect(statSync(join(root, 'dist/main.js')).ino).toBe(ino);
 });
 
+it('has no source maps, and still names functions in stack traces with --enable-source-maps', async () => {
+  const files = readdirSync(join(project, 'node_modules/raftkv'), { recursive: true, encoding: 'utf8' });
+  expect(files.filter((file) => file.endsWith('.map'))).toEqual([]);
+  const program = "try { require('raftkv').connect('nonsense') } catch (error) { console.log(error.stack) }";
+  const { stdout } = await run(process.execPath, ['--enable-source-maps', '--eval', program], { cwd: project });
+  expect(stdout).toMatch(/at parseUrl \(.*dist/);
+});
+
 it('can be required by a CommonJS program in TypeScript', async () => {
   const folder = join(project, 'commonjs');
   mkdirSync(folder);
