@@ -119,7 +119,7 @@ function linesToDelete(lessons) {
   return {
     name: 'lines-to-delete',
     setup({ onLoad }) {
-      onLoad({ filter: /[\\/]src[\\/]raft[\\/][\w-]+\.ts$/ }, ({ path }) => {
+      onLoad({ filter: /[\\/]src[\\/]raft[\\/].+\.ts$/ }, ({ path }) => {
         let contents = readFileSync(path, 'utf8');
         lessons.forEach(({ delete: { file, within, line } }, i) => {
           if (path !== resolve(core, file)) return;

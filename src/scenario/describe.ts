@@ -47,10 +47,12 @@ function describeSender(message: Extract<Message, { readonly cannotVote: boolean
   return `${directoryId}${message.cannotVote ? ', ineligible' : ''}${diskFull}`;
 }
 
-/** Formats a configuration: `voters 1 2 3`, or `voters 2 3 and 1 2 3` if joint, then any learners and directory ids. */
+/** Formats a configuration: its voters (the old and the new ones if it is joint), learners and directory ids. */
 export function describeConfiguration(configuration: Configuration): string {
   const { voters, votersOutgoing, learners, learnersNext, details } = configuration;
-  const parts = [`voters ${voters.join(' ')}${isJoint(configuration) ? ` and ${votersOutgoing.join(' ')}` : ''}`];
+  const parts = isJoint(configuration)
+    ? [`old voters ${votersOutgoing.join(' ')}`, `new voters ${voters.join(' ')}`]
+    : [`voters ${voters.join(' ')}`];
   if (learners.length > 0) parts.push(`learners ${learners.join(' ')}`);
   if (learnersNext.length > 0) parts.push(`future learners ${learnersNext.join(' ')}`);
   for (const { id, directoryId } of details)

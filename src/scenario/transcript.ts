@@ -3,7 +3,7 @@ import type { Core } from '../raft/state/core.ts';
 import { sealEntry } from '../raft/state/entry.ts';
 import { type Effects, type MemberChange, type Message, NO_NODE, type NodeId } from '../raft/state/types.ts';
 import { type ClusterNode, createProposal } from './cluster-node.ts';
-import { configurationWith } from './configurations.ts';
+import { configurationWith, detailWith } from './configurations.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { describeConfiguration, describeEntries, describeEntry, describeMessage } from './describe.ts';
 import { configurationOfSize, ELECTION_TIMEOUT_TICKS, smallCluster, stabilize, tick } from './small-cluster.ts';
@@ -19,6 +19,7 @@ const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
  * stay in flight until delivered, and writes stay pending until persisted.
  *
  *   cluster N [learner=N] [newcomer=N]       create N voters with empty logs
+ *             [replaces=N]                   name the voter that the learner replaces when it is promoted
  *             [append-bytes=N]               limit the size of appends; with 1, each carries one entry
  *   start N terms 1 1 2 [term=T]             start a node with a log whose entries have these terms
  *   campaign N                               expire the node's election timer
@@ -193,12 +194,14 @@ export class Transcript {
     const idsOf = (name: string) => [parseNumericOption(args, name, NO_NODE)].filter((id) => id !== NO_NODE);
     const [learners, newcomers] = [idsOf('learner'), idsOf('newcomer')];
     const { voters } = configurationOfSize(parseNumber(args[0]));
+    const replaces = parseNumericOption(args, 'replaces', NO_NODE);
+    const details = [...voters.map((id) => detailWith({ id })), ...learners.map((id) => detailWith({ id, replaces }))];
     const appendBytesMax = parseNumericOption(args, 'append-bytes', 1000);
     this.stalled.clear();
     this.reads.length = 0;
     this.duplicatedMessages = [];
     this.isVerbose = false;
-    return smallCluster(configurationWith({ voters, learners }), {
+    return smallCluster(configurationWith({ voters, learners, details }), {
       appendBytesMax,
       nonMemberIds: newcomers,
       trace: (line) => {

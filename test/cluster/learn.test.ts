@@ -21,6 +21,8 @@ const SCREENSHOTS = {
   'pending-read': { address: '#7.3', steps: 1 },
   'stale-read': { address: '#7.4.7', steps: 1 },
   'figure-8': { address: '#3.5', steps: 1 },
+  'joint-consensus': { address: '#8.2', steps: 1 },
+  'single-step-change': { address: '#8.3.8', steps: 1 },
   'wiped-disk': { address: '#10.1', steps: 1 },
 };
 

@@ -10,7 +10,7 @@ import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
-const PAGE_BYTES_MAX = 160_000;
+const PAGE_BYTES_MAX = 165_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
@@ -88,6 +88,24 @@ describe('the lessons', () => {
       nodesAt(at).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
     expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
     expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);
+  });
+
+  it('show two leaders and a lost committed write when the line of lesson 8 is deleted', () => {
+    const position = player.withLineDeleted(player.fromUrlHash('#8'));
+    const committedByLeaders = (at: LessonPosition) =>
+      nodesAt(at)
+        .filter(({ role }) => role === 'leader')
+        .map(({ entryBoxes }) => entryBoxes.flatMap(({ isCommitted, payload }) => (isCommitted ? [payload] : [])));
+    expect(committedByLeaders(position)).toEqual([
+      ['noop', 'config', 'x'],
+      ['noop', 'noop'],
+    ]);
+    expect(committedByLeaders({ ...position, deletedLesson: 0 })).toEqual([['noop'], ['noop', 'noop']]);
+  });
+
+  it('do not mention data directories before lesson 10', () => {
+    const texts = lessons.slice(0, 9).map((lesson) => JSON.stringify(lesson) + transcriptText(lesson.transcript));
+    expect(texts.flatMap((text) => text.match(/.*director(y|ies).*/g) ?? [])).toEqual([]);
   });
 
   it('show a second snapshot transfer when the line of lesson 9 is deleted', () => {
