@@ -150,11 +150,13 @@ describe('the client port', () => {
     replica.hold = true;
     const { port, server } = await serveStore({ largeWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
     const clients = await Promise.all(Array.from({ length: 30 }, () => newClient(port)));
-    for (const client of clients) client.send(set('a', 'v'.repeat(100_000)));
-    await quiet(
-      () => server.counters.bytes_read,
-      () => replica.pendingWrites,
-    );
+    const request = set('a', 'v'.repeat(100_000));
+    // One at a time, because the kernel may deliver a part of each, and 30 partial requests exceed the limit.
+    for (const [index, client] of clients.entries()) {
+      client.send(request);
+      await until(() => server.counters.bytes_read === (index + 1) * request.length);
+    }
+    await quiet(() => replica.pendingWrites);
     expect(server.counters.memory_kicks).toBe(0);
     while (clients.some((client) => client.received === '')) {
       replica.deliverWrites();
