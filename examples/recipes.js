@@ -48,6 +48,7 @@ export async function runScheduler(store, runNextJob, signal) {
 }
 
 export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, signal }, job) {
+  if (!Number.isInteger(periodMs) || periodMs < 1) throw new RangeError('periodMs must be a positive integer');
   const key = `cron:${keyPart(name)}`;
   // The key holds the time up to which all runs are complete. Returns how long to wait.
   const runIfDue = async (transaction) => {

@@ -136,6 +136,10 @@ describe('the recipe', () => {
     expect(logged).toHaveBeenCalledWith('report failed:', failure);
   });
 
+  it.each([3_600_000 / 7, 0, undefined])('for cron jobs rejects the period %s', async (periodMs) => {
+    await expect(recipes.runEveryPeriod(store, 'report', { periodMs }, vi.fn())).rejects.toThrow('positive integer');
+  });
+
   it('for flags reports a value that is not JSON, and lists the others', async () => {
     await Promise.all([store.set('flag:a', 'true'), store.set('flag:banner', 'on'), store.set('flag:c', '3')]);
     const client = connect({ nodes: cluster.addresses });
