@@ -108,8 +108,8 @@ const PREVIEW_CHARACTERS_MAX = 60;
 export function previewValue(value: unknown): string {
   let text: string;
   try {
-    // JSON.stringify returns undefined for functions, symbols and undefined, and throws on bigints and cycles.
-    text = JSON.stringify(value) ?? typeof value;
+    // JSON.stringify turns NaN into null, returns undefined for functions, and throws on bigints and cycles.
+    text = typeof value === 'number' ? `${value}` : (JSON.stringify(value) ?? typeof value);
   } catch {
     text = typeof value;
   }
