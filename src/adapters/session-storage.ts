@@ -44,7 +44,8 @@ export interface SessionStoreOptions extends KeyspaceOptions {
   readonly disableTouch?: boolean | undefined;
   /**
    * Renew an unchanged session only if its last renewal is this many seconds old, or half of its lifetime if that is
-   * less. An idle session may end that much earlier. By default, every request renews it.
+   * less. An idle session may end that much earlier. By default, every request renews it. With this option, a slow
+   * request that changes a session also cannot bring it back after it was destroyed.
    */
   readonly touchAfter?: number | undefined;
   /** Default: `JSON`. */
@@ -73,6 +74,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
   const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
+  /** How express-session loaded the session object of a request. Unlike its origin, this outlasts saves. */
+  const requestLoads = new WeakMap<object, Origin['loaded']>();
   const latestReads = new LatestReads();
   const inOrder = createSaveQueue();
 
@@ -164,6 +167,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     track<Data extends SessionData>(data: Data, plain: SessionData): Data {
       const loaded = origins.get(plain)?.loaded;
       if (loaded !== undefined) latestReads.forget(loaded.read.id);
+      if (touchAfter > 0) requestLoads.set(data, loaded);
       return track(data, loaded);
     },
     destroy,
@@ -177,7 +181,13 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     async set(id: string, data: SessionData) {
       const ms = lifetimeMs(track(data));
       if (ms <= 0) return destroy(id);
-      await latestReads.write(id, () => items.set(id, serializer.stringify(data), disableTTL ? {} : ttlOptions(ms)));
+      const [value, writeOptions] = [serializer.stringify(data), disableTTL ? {} : ttlOptions(ms)];
+      const loaded = requestLoads.get(data);
+      if (loaded?.read.id !== id || loaded.endMs - TTL_ROUNDING_MS <= Date.now())
+        return latestReads.write(id, () => items.set(id, value, writeOptions));
+      // The session cannot have expired during this request. If it is missing, it was destroyed, and must not return.
+      const replace = () => items.update(id, async () => value, writeOptions, loaded.read.item ?? undefined);
+      await inOrder(id, () => latestReads.write(id, replace));
     },
     async compareAndSet(id: string, generation: string, data: SessionData) {
       const ms = lifetimeMs(data);

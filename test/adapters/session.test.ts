@@ -111,7 +111,8 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
     response.end();
   });
   app.get('/logout', (request, response) => request.session.destroy(() => response.end()));
-  app.get('/slow', (_, response) => {
+  app.get('/slow', (request, response) => {
+    Object.assign(request.session, request.query);
     slow.finish = () => response.end();
   });
   app.get('/', (request, response) => void response.end(Reflect.get(request.session, 'user') ?? 'nobody'));
@@ -124,8 +125,9 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
   const headers = { cookie: login.headers.get('set-cookie')?.split(';')[0] ?? '' };
   const request = async (path = '/') => (await fetch(origin + path, { headers })).text();
   /** Resolves once a request has loaded the session, with a function that lets that request finish. */
-  const startSlowRequest = async () => {
-    const response = request('/slow');
+  const startSlowRequest = async (changes = '') => {
+    slow.finish = null;
+    const response = request(`/slow?${changes}`);
     const finish = await vi.waitUntil(() => slow.finish, { timeout: 60_000 });
     return () => {
       finish();
@@ -134,6 +136,40 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
   };
   return { ...clocked, request, startSlowRequest };
 }
+
+describe('a slow request that changes a session, with touchAfter', () => {
+  it.each(['/logout', '/max-age/0'])('does not bring it back after %s', async (path) => {
+    const { request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const finishSlowRequest = await startSlowRequest('cart=tea');
+    await request(path);
+    await finishSlowRequest();
+    expect(await request()).toBe('nobody');
+  });
+
+  it('is saved with a single write', async () => {
+    const { replica, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const finishSlowRequest = await startSlowRequest('user=grace');
+    replica.proposals = [];
+    await finishSlowRequest();
+    expect([replica.proposals.length, await request()]).toEqual([1, 'grace']);
+  });
+
+  it('is saved although another request has changed the session', async () => {
+    const { store, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const finishSlowRequest = await startSlowRequest('user=grace');
+    await store.set('id', dataOf(MINUTE_MS, { user: 'alan' }));
+    await finishSlowRequest();
+    expect(await request()).toBe('grace');
+  });
+
+  it('is saved although the session has expired meanwhile', async () => {
+    const { advance, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const finishSlowRequest = await startSlowRequest('user=grace');
+    advance(2 * MINUTE_MS);
+    await finishSlowRequest();
+    expect(await request()).toBe('grace');
+  });
+});
 
 describe('renewing a session', () => {
   it('costs at most one write per request and notifies no subscriber', { tags: 'long' }, async () => {
