@@ -142,7 +142,6 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
   const { folder, operatorFile } = cluster;
   writeFileSync(join(folder, 'permissions.json'), JSON.stringify(PERMISSIONS));
   const passwords = createPasswords(folder);
-  handOutCertificates(folder);
   await startNodes(cluster);
 
   const library = (await import(pathToFileURL(join(installed, 'dist/library.js')).href)) as Library;
@@ -170,6 +169,8 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
     }
   }
 
+  await raftkv(['certs', '--missing', '--out', join(folder, 'certs')]);
+  handOutCertificates(folder);
   const archiver = new Program('archiver', [bin, 'archive', 'run', '--config', operatorFile], journal);
   const { applications, plainClients } = await createClients(project, cluster, journal, plant);
   const itemClients = [...applications, ...plainClients] as ItemClient[];

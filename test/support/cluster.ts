@@ -207,7 +207,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     return partitionable ? { ...address, peerListenHost: LISTEN_HOST } : address;
   });
   const nodes = allNodes.slice(0, count);
-  const security = secure ? await secureCluster(folder, CLUSTER_NAME, allNodes) : null;
+  const security = secure ? await secureCluster(folder, CLUSTER_NAME, nodes) : null;
   const processes = new Map<number, NodeProcess>();
   const dialerOf = (socket: Socket) => findDialer(socket, [...processes.values()])?.id;
   const network = partitionable ? await openPartitionableNetwork(allNodes, secure ? dialerOf : null) : null;
