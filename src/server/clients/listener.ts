@@ -25,8 +25,6 @@ export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
  */
 const KEEPALIVE_IDLE_MS = 120_000;
 
-const SERVER_OPTIONS = { allowHalfOpen: true };
-
 /**
  * Opens a port, with or without TLS.
  * @throws RaftkvError PORT_UNAVAILABLE
@@ -41,6 +39,8 @@ export async function openListener(
   const { server, event, security } = await createListener(options.tls ?? null, guard);
   server.on('connection', onTcpConnection);
   server.on(event, (socket: Socket) => {
+    // Not a server option, because a client that closes during the TLS handshake would be kept until the timeout.
+    socket.allowHalfOpen = true;
     socket.setKeepAlive(true, KEEPALIVE_IDLE_MS);
     accept(socket);
   });
@@ -61,8 +61,8 @@ export async function openListener(
 
 /** `event` is emitted for sockets that have completed their handshake, including any certificate check. */
 async function createListener(tls: PortTlsOptions | null, guard: HandshakeGuardOptions) {
-  if (tls === null) return { server: createServer(SERVER_OPTIONS), event: 'connection', security: NO_PORT_SECURITY };
+  if (tls === null) return { server: createServer(), event: 'connection', security: NO_PORT_SECURITY };
   const { createServer: createTlsServer } = await import('node:tls');
-  const server = createTlsServer({ ...listenerOptions(tls, CLIENT_TLS_VERSION_MIN), ...SERVER_OPTIONS });
+  const server = createTlsServer(listenerOptions(tls, CLIENT_TLS_VERSION_MIN));
   return { server, event: 'secureConnection', security: secureServer(server, guard) };
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { get } from 'node:http';
 import { get as getSecure } from 'node:https';
 import { connect as connectPlain, type Socket } from 'node:net';
@@ -198,6 +199,12 @@ describe('a client port with TLS', () => {
       else socket.destroy();
     }
     expect(await talk(port, 'version\r\n', client)).toMatch(/^VERSION/);
+  });
+
+  it('closes the connection of a TCP health check without a warning', async () => {
+    const { port } = await serve();
+    await once(connectPlain(port, HOST).end().resume(), 'close');
+    expect(logs).toEqual([]);
   });
 
   it('stops without waiting for a handshake that never ends', async () => {
