@@ -228,7 +228,7 @@ export class Connection<Request> {
 
   /** Closes the connection when all responses have arrived, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
-    if (!this.#isReady() || !this.#isAwaitingResponse()) {
+    if (this.#closeInfo !== null || !this.#isReady() || !this.#isAwaitingResponse()) {
       this.destroy();
       return;
     }

@@ -57,6 +57,19 @@ describe('draining a sender', () => {
   });
 });
 
+describe('draining a connection', () => {
+  it('leaves no timer behind if the connection has just failed', async () => {
+    const { time, pool, run } = createNetwork([new ScriptedNode()]);
+    const connection = pool.connect(pool.endpoints.pick(), { onReady() {}, onClosed() {} });
+    await run(50);
+    connection.send('get', Buffer.from('get a\r\n'));
+    connection.fail('the connection was reset');
+    const before = time.pending();
+    connection.drain(15_000);
+    expect(time.pending()).toBe(before);
+  });
+});
+
 describe('a watch', () => {
   it.each(['up', 'frozen'] as const)('ends with any of its signals while its node is %s', async (state) => {
     const node = new ScriptedNode();
