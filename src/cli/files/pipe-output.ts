@@ -9,9 +9,9 @@ import { exitWhenOutputCloses, printBytes } from '../terminal/output.ts';
 
 /**
  * Not JSON, so that every reader rejects it. It has no line break, so that `wc -l` does not count it as an item. The
- * error message follows it if stderr is the same pipe.
+ * tab separates it from the error message if stderr is the same pipe.
  */
-export const FAILED_EXPORT_MARKER = '!raftkv export failed. ';
+export const FAILED_EXPORT_MARKER = '!raftkv export failed\t';
 
 const STANDARD_OUTPUT_FD = 1;
 /** PIPE_BUF on Linux: a write of up to this size reaches a pipe entirely or not at all. */

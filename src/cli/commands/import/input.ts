@@ -107,7 +107,7 @@ export class ImportInput {
   }
 
   #addLine(number: number, text: string): void {
-    if (text.endsWith(FAILED_EXPORT_MARKER)) {
+    if (text.endsWith(FAILED_EXPORT_MARKER.trim())) {
       const message = `${this.#options.name} comes from an export that failed; nothing was imported`;
       throw new RaftkvError('IMPORT_INVALID', message, 'Fix the cause, and run `raftkv export` again.');
     }
