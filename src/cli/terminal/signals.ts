@@ -24,6 +24,8 @@ const SERVER: SignalActions = { ...COMMAND, ...STRAY_SIGNALS, SIGQUIT: 'stop', S
 const SPAWNER: SignalActions = { ...SERVER, SIGUSR2: 'stop' };
 /** The terminal signals the whole process group, and the spawner stops its children in the right order. */
 const SPAWNED: SignalActions = { ...SERVER, SIGINT: 'ignore', SIGQUIT: 'ignore', SIGBREAK: 'ignore' };
+/** One for each signal, because `process.emit('SIGINT')`, a common substitute on Windows, passes no signal name. */
+const LISTENERS = (Object.keys(SERVER) as NodeJS.Signals[]).map((signal) => [signal, () => onSignal(signal)] as const);
 
 /**
  * A signal that follows the first within this time is a copy of it. Ctrl-C signals the whole process group, and npm,
@@ -116,10 +118,10 @@ function updateListeners(): void {
   // The kernel discards the signals that PID 1 does not handle.
   const mustHandleStop = cleanups.size > 0 || process.pid === 1;
   const actions = graceful?.actions ?? (mustHandleStop ? COMMAND : {});
-  for (const signal of Object.keys(SERVER) as NodeJS.Signals[]) {
+  for (const [signal, listener] of LISTENERS) {
     const isNeeded = signal in actions || (signal === 'SIGHUP' && terminal === 'detached');
-    if (!isNeeded) process.off(signal, onSignal);
-    else if (!process.listeners(signal).includes(onSignal)) process.on(signal, onSignal);
+    if (!isNeeded) process.off(signal, listener);
+    else if (!process.listeners(signal).includes(listener)) process.on(signal, listener);
   }
 }
 
