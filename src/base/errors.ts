@@ -63,6 +63,13 @@ export type ErrorCode =
 /** Which limit caused an error, where its code has several causes. As stable as the codes. */
 export type ErrorReason = 'STORE_FULL' | 'DISK_FULL' | 'CONNECTIONS_FULL';
 
+export const LIMIT_REMEDIES: Record<ErrorReason, string> = {
+  STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
+  DISK_FULL: 'Free disk space on the nodes, and try again.',
+  CONNECTIONS_FULL:
+    'Close the clients that are no longer needed, or raise connectionsMax. `raftkv usage` shows who has the connections.',
+};
+
 /** Makes `instanceof` work across copies of the package in one process, such as its ESM and CommonJS builds. */
 const BRAND = Symbol.for('raftkv.RaftkvError');
 

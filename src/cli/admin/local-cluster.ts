@@ -2,9 +2,10 @@
  * Tells apart clusters on this machine that have the same name and ports, such as those of two clones of a project.
  * A configuration means the cluster whose data is in its `dataDir`.
  */
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import { isThisMachine } from '../../base/addresses.ts';
+import { isSamePath } from '../../base/user-input.ts';
 import { nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { NodeFiles } from '../../server/requests/protocol.ts';
@@ -27,9 +28,9 @@ export async function findProjectMismatch(config: Config, node: ReachedNode): Pr
   const directory = nodeDirectory(config, nodeId);
   const other = `the server is node ${nodeId} of another cluster named ${config.cluster}`;
   const localIds = await readLocalIds(config);
-  if (files !== undefined && existsSync(files.directory) && !isSameFile(files.directory, directory)) {
+  if (files !== undefined && existsSync(files.directory) && !isSamePath(files.directory, directory)) {
     // The nodes were started from this configuration, with --data-dir.
-    if (isSameFile(files.config, config.file)) return null;
+    if (files.config && config.file && isSamePath(files.config, config.file)) return null;
     // A copy of a project has the cluster id of the original, and a project that has never run has none.
     const isOther = localIds.size === 0 ? isClone(config, directory, files) : localIds.has(nodeId);
     if (isOther) return `${other}, which was started from ${files.config ?? files.directory}`;
@@ -63,17 +64,9 @@ function isClone({ cluster, file, dataDir }: Config, directory: string, files: N
   if (files.isDeployed || dataDir === UNIT_DATA_DIR || file === undefined) return false;
   // `startNode` may have been given an object. Its project then has the file in the same place relative to the data.
   const original = files.config ?? resolve(files.directory, relative(directory, file));
-  if (isSameFile(original, file)) return false;
+  if (isSamePath(original, file)) return false;
   try {
     return readFileSync(file).equals(readFileSync(original)) || cluster === CLUSTER_NAME;
-  } catch {
-    return false;
-  }
-}
-
-function isSameFile(a: string | undefined, b: string | undefined): boolean {
-  try {
-    return a !== undefined && b !== undefined && realpathSync.native(a) === realpathSync.native(b);
   } catch {
     return false;
   }

@@ -1,5 +1,5 @@
 /** Classifies a node's error responses, and creates the errors that tell the application what happened to a call. */
-import { type ErrorCode, type ErrorReason, RaftkvError } from '../../base/errors.ts';
+import { type ErrorCode, type ErrorReason, LIMIT_REMEDIES, RaftkvError } from '../../base/errors.ts';
 import * as texts from '../../memcached/reply-texts.ts';
 
 export function describeReply(line: string): string {
@@ -19,13 +19,6 @@ export function reasonOfReply(line: string): ErrorReason | undefined {
   const isUserAtLimit = line.startsWith(`SERVER_ERROR ${texts.TOO_MANY_USER_CONNECTIONS_PREFIX}`);
   return isUserAtLimit || line === texts.TOO_MANY_CONNECTIONS ? 'CONNECTIONS_FULL' : undefined;
 }
-
-const LIMIT_REMEDIES: Record<ErrorReason, string> = {
-  STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
-  DISK_FULL: 'Free disk space on the nodes, and try again.',
-  CONNECTIONS_FULL:
-    'Close the clients that are no longer needed, or raise connectionsMax. `raftkv usage` shows who has the connections.',
-};
 
 /** Creates an error with the remedy for the limit that was reached, or with `remedy` if none was. */
 export function failureError(code: ErrorCode, { message, reason }: Failure, remedy = ''): RaftkvError {

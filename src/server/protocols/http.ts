@@ -1,3 +1,4 @@
+import { LIMIT_REMEDIES } from '../../base/errors.ts';
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
 import { type AccessGuard, HttpParser, type ResponseOptions } from '../../http/parser.ts';
 import {
@@ -39,7 +40,7 @@ import { JsonPage, serverSentEventsFormat } from './http-pages.ts';
 const DISK_FULL = errorReply({
   status: 503,
   error: 'nothing was changed: the disks are full',
-  remedy: 'Free disk space on the nodes, and try again.',
+  remedy: LIMIT_REMEDIES.DISK_FULL,
   reason: 'DISK_FULL',
 });
 
@@ -240,12 +241,11 @@ function writeStreamHead(slot: Slot, context: ReplyContext): void {
   context.output.latin1(`${EVENT_STREAM_HEADERS}${rest}`);
 }
 
-const STORE_FULL_REMEDY = 'Delete items, or raise limits.storeBytesMax on every node.';
 const TOO_LARGE_REMEDY = 'Send less data, or raise limits.itemBytesMax on every node.';
 const STORE_FULL = errorReply({
   status: 507,
   error: 'the store is full',
-  remedy: STORE_FULL_REMEDY,
+  remedy: LIMIT_REMEDIES.STORE_FULL,
   reason: 'STORE_FULL',
 });
 const TOO_LARGE = errorReply({ status: 413, error: 'the item is too large', remedy: TOO_LARGE_REMEDY });
@@ -300,7 +300,7 @@ const TRANSACTION_REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
   nonNumeric: 'Use incr and decr only on items whose value is a number.',
   tooLarge: TOO_LARGE_REMEDY,
-  outOfMemory: STORE_FULL_REMEDY,
+  outOfMemory: LIMIT_REMEDIES.STORE_FULL,
 };
 
 function notCommittedReply(operation: number, reason: string): Buffer {

@@ -9,6 +9,7 @@ import {
   isFailureBody,
   type Mistake,
   mistakeOf,
+  NOT_A_NODE,
   type OperatorAccess,
   requestAdminJson,
   unreachableError,
@@ -103,7 +104,7 @@ async function queryNode<Body extends { readonly nodeId: number }>(
     const { status, body } = await requestAdminJson(access, node, { path, msMax: RESPONSE_MS_MAX });
     if (status === 404 && isFailureBody(body)) return failed('this command needs raftkv 0.3.0 or later on the node');
     if (isFailureBody(body)) return failed(body.error, isDenial(status));
-    if (!isBody<Body>(body, 'nodeId', field)) return failed('the server is not a raftkv node');
+    if (!isBody<Body>(body, 'nodeId', field)) return failed(NOT_A_NODE);
     return body.nodeId === node.id ? { body } : failed(`the server is node ${body.nodeId}`);
   } catch (error) {
     return { ...failed(explainFailure(error, RESPONSE_MS_MAX)), mistake: mistakeOf(error) };
