@@ -89,9 +89,9 @@ export async function revive(store, queue, { key }) {
 }
 
 /**
- * Runs a share of the queue's jobs with `handler(transaction, { id, data, attempt, signal })`. The job's `signal` aborts
- * at its timeout. After `options.signal` aborts, resolves once the running jobs have finished and the partitions are
- * released.
+ * Runs a share of the queue's jobs with `handler(transaction, { id, data, attempt, signal })`. The job's `signal`
+ * aborts at its timeout. After `options.signal` aborts, resolves once the running jobs have finished and the partitions
+ * are released.
  */
 export async function work(store, queue, options, handler) {
   const worker = { ...DEFAULTS, ...options, store, queue, handler };

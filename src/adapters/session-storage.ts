@@ -125,8 +125,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   };
 
   /**
-   * Returns false if that needs a current item: `item` has changed, or `isCurrent` is false and another request may
-   * have renewed it for longer.
+   * Renews the session in `item`. Returns false if the caller must read the item again first: either it has changed,
+   * or it is from an earlier read (`isCurrent` is false), and another request may have renewed it for longer since.
    */
   async function renew(id: string, data: SessionData, item: Item, isCurrent: boolean): Promise<boolean> {
     // `data` is as old as its request. Only its cookie is used, because another request may have changed the rest.

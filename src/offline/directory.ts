@@ -72,8 +72,8 @@ export function findLocalLockHolder(directory: string, system?: SystemInfo): Loc
 }
 
 /**
- * Explains why a node has failed. A node opens its admin port before it takes the lock, so a port conflict may mean that
- * the node is already running, or suspended.
+ * Explains why a node has failed. A node opens its admin port before it takes the lock, so a port conflict may mean
+ * that the node is already running, or suspended.
  */
 export function explainNodeError(thrown: unknown, directory: string): unknown {
   try {

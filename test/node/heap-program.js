@@ -21,7 +21,9 @@ async function largestSemiSpace() {
   return 2 ** Math.round(Math.log2(largest / MIB));
 }
 
-/** Forces a full collection before each pause, and returns the factor by which the heap then grows until the next one. */
+/**
+ * Forces a full collection before each pause, and returns the factor by which the heap then grows until the next one.
+ */
 async function growthAfter(pausesMs) {
   const live = Array.from({ length: 300 }, allocate);
   for (const pauseMs of pausesMs) {

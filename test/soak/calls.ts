@@ -3,7 +3,9 @@
  * records the times, so all events share one clock, and killing a client loses no record.
  */
 
-/** `failed` promises that nothing has changed. After `unknown`, the call may take effect at any later time, or never. */
+/**
+ * `failed` promises that nothing has changed. After `unknown`, the call may take effect at any later time, or never.
+ */
 export type Outcome<Result> =
   | { readonly status: 'ok'; readonly result: Result }
   | { readonly status: 'failed' | 'unknown'; readonly code: string; readonly message: string };

@@ -18,7 +18,9 @@ export interface Growth {
 /** Not the extremes, which a single snapshot or reconnection would set. */
 const LEVELS = [0.1, 0.5, 0.9];
 const SAMPLES_PER_SIXTH_MIN = 5;
-/** A leak that just reaches the tolerance between two thirds has half of it between two sixths. Half again is for noise. */
+/**
+ * A leak that just reaches the tolerance between two thirds has half of it between two sixths. Half again is for noise.
+ */
 const SIXTH_SHARE = 1 / 4;
 
 export function quantile(values: readonly number[], fraction: number): number {

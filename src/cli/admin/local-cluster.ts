@@ -58,7 +58,8 @@ async function readLocalIds(config: Config): Promise<Map<number, string>> {
 
 /**
  * Whether a configuration without data is another project's. It may also be an operator's, but that is for a deployed
- * cluster, or has a deliberate name and settings of its own. Certificates prove nothing: they are copied with a project.
+ * cluster, or has a deliberate name and settings of its own. Certificates prove nothing: they are copied with a
+ * project.
  */
 function isClone({ cluster, file, dataDir }: Config, directory: string, files: NodeFiles): boolean {
   if (files.isDeployed || dataDir === UNIT_DATA_DIR || file === undefined) return false;

@@ -5,8 +5,8 @@ import type { NodeReport } from '../admin/node-status.ts';
 
 /**
  * Relates the user's times to the log's timestamps. If this machine's clock differs from the nodes', durations are
- * counted back from theirs. If the log is ahead of the nodes' clocks, nothing can be measured: cluster time then runs at
- * half speed, and stands still between leaders (docs/internals/design/time.md).
+ * counted back from theirs. If the log is ahead of the nodes' clocks, nothing can be measured: cluster time then runs
+ * at half speed, and stands still between leaders (docs/internals/design/time.md).
  */
 
 /** Each field is 0 unless it exceeds the tolerance. */

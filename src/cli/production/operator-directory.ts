@@ -90,7 +90,9 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
   };
 }
 
-/** A machine needs one spelling, because each gets a bundle, and a second bundle would replace the first one's files. */
+/**
+ * A machine needs one spelling, because each gets a bundle, and a second bundle would replace the first one's files.
+ */
 export function spellingIn(machines: readonly string[], host: string): string {
   return machines.find((machine) => machine === host) ?? machines.find((machine) => isSameHost(machine, host)) ?? host;
 }

@@ -81,7 +81,9 @@ export function beforeInterruption(cleanup: () => void): () => void {
   };
 }
 
-/** The first request to stop only runs `stop`, and a repeated signal terminates. Returns a function that undoes this. */
+/**
+ * The first request to stop only runs `stop`, and a repeated signal terminates. Returns a function that undoes this.
+ */
 export function onFirstInterruption(stop: (reason: string) => void): () => void {
   return setGracefulHandler({ actions: COMMAND, stop, repeat: terminate });
 }

@@ -206,8 +206,8 @@ export class Connection<Request> {
     if (wasIdle || this.#isStreamIdle) this.#mayBeDropped = this.#hasBeenIdle();
     if (bytes.length > SMALL_REQUEST_BYTES_MAX) this.#mayBeDropped = false;
     this.#requests.push(request);
-    // A system call costs more than a request. While the node is busy with earlier requests anyway, collect those of the
-    // whole event loop iteration: in a server, each comes from another callback.
+    // A system call costs more than a request. While the node is busy with earlier requests anyway, collect those of
+    // the whole event loop iteration: in a server, each comes from another callback.
     if (socket.writableCorked === 0) {
       socket.cork();
       this.#isCorked = true;
@@ -330,7 +330,7 @@ export class Connection<Request> {
   }
 
   #handleData(chunk: Buffer): void {
-    // Under Jest's fake timers, the iteration never ends.
+    // Jest's fake timers would never run the flush that `send` has scheduled.
     this.#flush();
     this.#receivedAtMs = this.#settings.clock.monotonicMs();
     this.#mayBeDropped = false;

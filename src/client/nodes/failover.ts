@@ -27,7 +27,7 @@ import { Channels } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
-import { endRuns, type KeyUse } from './key-order.ts';
+import { type KeyUse, refuseFollowers } from './key-order.ts';
 import {
   accessRefusedError,
   classifyReply,
@@ -167,8 +167,13 @@ class FailoverSender implements GracefulSender {
       this.#calls.resolve(call);
       this.#dispatcher.dispatch();
     };
-    const refuseFollowers = () => endRuns(call);
-    return { ready: call.result, isFollower, refuseFollowers, isLast: () => call.groups[0]?.next === null, release };
+    return {
+      ready: call.result,
+      isFollower,
+      refuseFollowers: () => refuseFollowers(call),
+      isLast: () => call.groups[0]?.next === null,
+      release,
+    };
   }
 
   async drain(): Promise<void> {

@@ -150,8 +150,8 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
   }
 }
 
-/** Makes the next reservation of the same kind the first again. */
-export function endRuns<Call>({ groups }: OrderedCall<Call>): void {
+/** Makes the next reservation of the same kind wait for `call`, instead of sharing its keys as a follower. */
+export function refuseFollowers<Call>({ groups }: OrderedCall<Call>): void {
   for (const group of groups) if (typeof group.epoch === 'string') group.epoch = RESERVATION_EPOCHS.write;
 }
 

@@ -9,8 +9,8 @@ import type { Request } from '../../requests/request.ts';
 
 /**
  * A write whose condition is false is a conflict, whatever its size, so a quota must not reject it. It cannot be
- * proposed as it is either: another connection's `delete` could make an `add` succeed. It therefore goes through the log
- * as a `cas` that matches no item, which keeps its place and its sequence number in a session.
+ * proposed as it is either: another connection's `delete` could make an `add` succeed. It therefore goes through the
+ * log as a `cas` that matches no item, which keeps its place and its sequence number in a session.
  */
 
 type Proposer = Pick<Replica, 'propose'>;
@@ -48,7 +48,9 @@ export function resultOfReplaced(code: ResultCode, command: Command | undefined,
   return op === Op.add || op === Op.replace || isMetaWithoutCas ? 'notStored' : code;
 }
 
-/** Rewrites the first command whose condition is false in `view`, so that it stays false. Returns whether there is one. */
+/**
+ * Rewrites the first command whose condition is false in `view`, so that it stays false. Returns whether there is one.
+ */
 export function pinFailedCondition(transaction: Buffer, view: Replica['view']): boolean {
   for (let start = 0; start < transaction.length; ) {
     const end = command.read(transaction, start);

@@ -125,8 +125,8 @@ function hasOpen(pid: number, path: string): boolean {
 }
 
 /**
- * Keeps a lock directory open, to show local processes that this one holds it. Node.js closes the descriptor if a worker
- * thread dies, and no process has a copy of the directory open. Returns a function that closes it.
+ * Keeps a lock directory open, to show local processes that this one holds it. Node.js closes the descriptor if a
+ * worker thread dies, and no process has a copy of the directory open. Returns a function that closes it.
  */
 export function keepOpen(lockDirectory: string): () => void {
   if (!thisPlatform.hasDescriptorPaths) return () => {};

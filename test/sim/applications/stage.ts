@@ -25,7 +25,9 @@ export class Stage {
   readonly applications: Application[] = [];
   readonly keyPrefix: string;
   readonly hasWrappers: boolean;
-  /** How often each property was checked and each rare path was reached. A count of 0 means that nothing was checked. */
+  /**
+   * How often each property was checked and each rare path was reached. A count of 0 means that nothing was checked.
+   */
   readonly counts: Record<string, number> = {};
   /** Applications start no new work after this time. */
   workUntilMs = Number.POSITIVE_INFINITY;

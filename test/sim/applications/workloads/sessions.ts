@@ -134,7 +134,7 @@ export function sessions(stage: Stage): Workload {
     if (app.isCalmSince(startMs)) app.check('cost', !isWritten, () => `${visit.id} was renewed twice in a row`);
   }
 
-  /** express-session's `set` is unconditional, so a change never overlaps a logout here. */
+  /** `set` is unconditional for plain session objects like these, so a change never overlaps a logout here. */
   async function change(app: Application, store: SessionStore, visit: Visit): Promise<void> {
     if (visit.isChanging || visit.loggedOutMs !== null) return;
     visit.isChanging = true;
