@@ -115,7 +115,8 @@ export class TransactionAttempt {
     if (keys.size <= 1 && writes.size === 0) return true;
     const [key = ''] = keys;
     const item = this.#readResults.get(key);
-    if (keys.size > 1 || item === undefined) return this.#commands.commit(this.#encodeCommands(writes));
+    if (keys.size > 1 || item === undefined)
+      return this.#commands.commit(this.#encodeCommands(writes), writes.size === 0 ? 'check' : 'once');
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
     if (write) return this.#commands.store(key, write, item?.unique ?? null);

@@ -237,19 +237,19 @@ export class Commands {
   }
 
   /** Sends the commands as one transaction. Returns false if the condition of one of them failed. */
-  async commit(commands: readonly Command[]): Promise<boolean> {
-    return (await this.tryCommit(commands)).isCommitted;
+  async commit(commands: readonly Command[], effect?: RequestEffect): Promise<boolean> {
+    return (await this.tryCommit(commands, effect)).isCommitted;
   }
 
   /** Like `commit`, with the details of the outcome. */
-  async tryCommit(commands: readonly Command[]): Promise<CommitOutcome> {
+  async tryCommit(commands: readonly Command[], effect: RequestEffect = 'once'): Promise<CommitOutcome> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
     const parts: (string | Uint8Array)[] = ['begin'];
     for (const command of commands) parts.push(...command.parts);
     parts.push('commit');
     const request = joinWithCrlf(parts);
-    const { line } = await this.#sender.send(keys, request, 'once', {
+    const { line } = await this.#sender.send(keys, request, effect, {
       lastLine: COMMIT_LAST_LINE_PATTERN,
       numberAt: request.length - 'commit\r\n'.length,
     });

@@ -6,6 +6,7 @@
 
 export const BAD_LINE = 'CLIENT_ERROR bad command line format';
 export const UNAUTHENTICATED = 'CLIENT_ERROR unauthenticated';
+export const SESSIONS_NOT_READY = 'SERVER_ERROR no sessions now: an upgrade is not finished, or the disks are full';
 export const SESSION_ENDED = 'SERVER_ERROR session ended: nothing was changed';
 export const SESSION_MOVED = 'SERVER_ERROR session moved: nothing was changed';
 export const OUT_OF_ORDER = 'SERVER_ERROR out of order: nothing was changed';

@@ -161,6 +161,28 @@ describe('a user with read access only', () => {
     expect(await readBoth).toEqual(['1', null]);
     await expect(store.set('shop:a', '2')).rejects.toMatchObject(REFUSED);
   });
+
+  it('does not ask for a session again for each transaction that only reads', async () => {
+    const { connectAs, denialCount } = await serve();
+    const store = connectAs('reader');
+    for (let i = 0; i < 5; i++) await store.transact(({ get }) => Promise.all([get('shop:a'), get('shop:b')]));
+    expect(denialCount()).toBe(1);
+  });
+
+  it('has a transaction validated again if its connection is lost', async () => {
+    const { connectAs, reload, replica } = await serve();
+    const reading = connectAs('reader').transact(async ({ get }) => {
+      const values = await Promise.all([get('shop:a'), get('shop:b')]);
+      replica.hold = true;
+      return values;
+    });
+    await vi.waitFor(() => expect(replica.pendingWrites).toBe(1), 60_000);
+    // Removing the user closes the connection.
+    reload({ ops: {} });
+    reload(USERS);
+    replica.release();
+    expect(await reading).toEqual([null, null]);
+  });
 });
 
 describe('a client with a password', () => {

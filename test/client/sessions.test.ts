@@ -19,6 +19,7 @@ async function newNode(replica: FakeReplica) {
   const seen: string[] = [];
   let session = '';
   let isFrozen = false;
+  let freezeAt: string | null = null;
   let lostReplies: RegExp | null = null;
   const relay = createServer((client) => {
     const link = { client, server: connect(port, '127.0.0.1'), held: [] as Buffer[] };
@@ -26,6 +27,7 @@ async function newNode(replica: FakeReplica) {
     for (const socket of [client, link.server]) socket.on('error', () => {});
     client.on('data', (chunk) => {
       seen.push(chunk.toString());
+      if (freezeAt !== null && chunk.includes(freezeAt)) isFrozen = true;
       if (isFrozen) link.held.push(chunk);
       else link.server.write(chunk);
       signal.changed();
@@ -54,6 +56,10 @@ async function newNode(replica: FakeReplica) {
     /** Stops executing incoming requests. */
     freeze() {
       isFrozen = true;
+    },
+    /** Freezes when a request that contains `text` arrives. */
+    freezeAt(text: string) {
+      freezeAt = text;
     },
     /** Executes the requests that arrived while frozen, even if their client is gone. */
     thaw() {
@@ -212,12 +218,24 @@ describe('a client without a session', () => {
   ])('does not acknowledge a %s that a frozen node may still apply', async (command, write) => {
     const { nodes, client } = await newCluster(systemClock, new FakeReplica({ level: FIRST_LEVEL }));
     await client.add('a', 'first');
-    nodes[0].freeze();
+    nodes[0].freezeAt(`${command} a`);
     const outcome = write(client).catch((error) => error.code);
     await nodes[0].received(`${command} a`);
     nodes[0].hangUp();
     expect(await outcome).toBe('OUTCOME_UNKNOWN');
     expect(await client.getItem('a')).toMatchObject({ value: Buffer.from('first'), ttlSeconds: null });
+  });
+
+  it('gets one for its first write after the disks were full, which then survives a failover', async () => {
+    const { replica, nodes, client } = await newCluster(createManualClock().clock);
+    replica.mayPropose = () => false;
+    await client.set('a', 'x').catch(() => {});
+    replica.mayPropose = () => true;
+    nodes[0].freezeAt('ma n');
+    const count = client.incr('n');
+    await nodes[0].received('ma n');
+    nodes[0].hangUp();
+    expect(await count).toBe(1n);
   });
 });
 
@@ -303,12 +321,10 @@ describe('a session', () => {
   });
 
   it('starts once the cluster supports sessions', async () => {
-    const time = createManualClock();
     const replica = new FakeReplica({ level: FIRST_LEVEL });
-    const { nodes, client } = await newCluster(time.clock, replica);
+    const { nodes, client } = await newCluster(createManualClock().clock, replica);
     await client.set('a', 'x');
     replica.machine.raiseLevel(highestSupportedLevel());
-    time.advance(1_000);
     const results = Promise.all([client.incr('n'), client.get('n'), client.incr('n')]);
     expect(await results).toEqual([1n, '1', 2n]);
     expect(nodes[0].sent()).toContain('\r\n2 ma n');
@@ -338,15 +354,14 @@ describe('a session', () => {
     const time = createManualClock();
     const { replica, nodes, client } = await newCluster(time.clock, new FakeReplica({ level: FIRST_LEVEL }));
     await client.set('a', 'x');
-    replica.hold = true;
+    nodes[0].freezeAt('ma n');
     const count = client.incr('n');
     await nodes[0].received('ma n');
-    time.advance(1_000);
     const other = client.touch('a');
-    while (nodes[0].sent().match(/^session\r$/gm)?.length !== 2) await turn();
+    while (nodes[0].sent().match(/^session\r$/gm)?.length !== 3) await turn();
     time.advance(3_000);
     await nodes[1].received('session');
-    replica.release();
+    nodes[0].thaw();
     expect(await Promise.all([count, other])).toEqual([1n, true]);
   });
 

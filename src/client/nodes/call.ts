@@ -5,8 +5,11 @@ import { ERROR_REPLY } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { SequencedCall } from './session-window.ts';
 
-/** A `read` can always be resent. A write must take effect `once`, so only a session makes it safe to resend. */
-export type RequestEffect = 'read' | 'once';
+/**
+ * A `read` can always be resent. A write must take effect `once`, so only a session makes it safe to resend. A `check`
+ * is a transaction that changes nothing: it is sent as a write, but is as safe to resend as a read.
+ */
+export type RequestEffect = 'read' | 'check' | 'once';
 
 /** The framing of a multi-line request or response. */
 export interface ResponseShape {
@@ -53,6 +56,7 @@ interface Caller {
  */
 export class Call implements OrderedCall<Call>, SequencedCall {
   readonly isRead: boolean;
+  readonly changesData: boolean;
   /** A reservation only has a place in the `KeyOrder`. It is never sent, and so fails as a read does. */
   readonly isReservation: boolean;
   readonly result: Promise<Reply>;
@@ -71,7 +75,8 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   constructor(bytes: Buffer, effect: RequestEffect | 'reservation', shape: ResponseShape) {
     this.#bytes = bytes;
     this.#shape = shape;
-    this.isRead = effect !== 'once';
+    this.changesData = effect === 'once';
+    this.isRead = !this.changesData && effect !== 'check';
     this.isReservation = effect === 'reservation';
     this.result = new Promise((resolve, reject) => {
       this.#caller = { resolve, reject };
@@ -117,7 +122,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
 
   /** Whether this is a pending write that would fail with OUTCOME_UNKNOWN. */
   get isInDoubt(): boolean {
-    return !this.isRead && this.isPending && this.mayHaveExecuted;
+    return this.changesData && this.isPending && this.mayHaveExecuted;
   }
 
   startAttempt(channel: Channel<Call>): void {

@@ -3,7 +3,8 @@
  * resumes the session. No call may be pipelined after these requests, because a server without transactions or
  * sessions would execute it.
  */
-import type { Clock } from '../../base/clock.ts';
+import { type Clock, defer } from '../../base/clock.ts';
+import { SESSIONS_NOT_READY } from '../../memcached/reply-texts.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
 import { classifyReply, describeReply, isDenial, isNodeFailure, transactionsUnsupportedError } from './outcomes.ts';
@@ -21,10 +22,7 @@ export type HandshakeResult =
   | { readonly kind: 'session-lost' }
   | { readonly kind: 'node-unusable'; readonly reason: string };
 
-/**
- * How often a writing client retries a session request. Sessions become available shortly after a new cluster starts
- * serving, when an upgrade finishes, or when the disks have free space again.
- */
+/** How often to retry a session request. On an older cluster whose session table is full, each retry is a write. */
 const SESSION_RETRY_MS = 1_000;
 
 export class Handshake {
@@ -41,7 +39,8 @@ export class Handshake {
 
   /** Whether a ready channel must repeat the handshake before it carries `call`. */
   isNeededFor(call: Call, channel: Channel<Call>): boolean {
-    return this.#clock.monotonicMs() >= channel.sessionRetryAtMs || (call.isTransaction && !channel.hasTransactions);
+    const needsSession = call.changesData && this.#clock.monotonicMs() >= channel.sessionRetryAtMs;
+    return needsSession || (call.isTransaction && !channel.hasTransactions);
   }
 
   start(channel: Channel<Call>): void {
@@ -86,6 +85,9 @@ export class Handshake {
       return this.#waitForDiskSpace(channel, reason);
     if (this.#window.hasSession && (session === '' || this.#isSessionShared(Number(last))))
       return this.#abandonSession(reason);
+    // Full disks and revoked grants can end at any time, and later writes would then take effect without a session. So
+    // such a refusal applies only to the writes that are waiting now.
+    if (line === SESSIONS_NOT_READY || isDenial(line)) defer(() => (channel.sessionRetryAtMs = 0));
     return this.#complete(channel, session, Number(last));
   }
 

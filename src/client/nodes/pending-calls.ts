@@ -115,7 +115,7 @@ export class PendingCalls {
     this.#remove(call);
     this.dropAbandonedWrites();
     const mayTakeEffect = call.mayHaveExecuted || this.#window.has(call);
-    call.reject(!call.isRead && mayTakeEffect ? outcomeUnknownError(reason, error.reason) : error);
+    call.reject(call.changesData && mayTakeEffect ? outcomeUnknownError(reason, error.reason) : error);
   }
 
   failAll(reason: string, error?: RaftkvError): void {

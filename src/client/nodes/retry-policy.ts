@@ -20,7 +20,7 @@ type Recovery =
 type ResendRisk =
   /** A numbered write, or a read that depends on no write. */
   | 'none'
-  /** A read may overtake the write that it must see. */
+  /** A read or a check may overtake the write that it must see. */
   | 'reordering'
   /** A write without a session may take effect twice. Even a `set` could then replace a newer, acknowledged value. */
   | 'duplication';
@@ -37,5 +37,5 @@ export function chooseRecovery(call: Call, failure: AttemptFailure): Recovery {
 
 function resendRiskOf(call: Call): ResendRisk {
   if (call.isNumbered || call.route === 'reads') return 'none';
-  return call.isRead ? 'reordering' : 'duplication';
+  return call.changesData ? 'duplication' : 'reordering';
 }

@@ -7,6 +7,7 @@ it.each([
   ['a read', 'read', {}, ['resend', 'resend', 'resend']],
   ['a numbered write', 'once', { epoch: 1, number: 1 }, ['resend', 'resend', 'resend']],
   ['a read after a write', 'read', { epoch: 1 }, ['wait', 'resend', 'resend']],
+  ['a check without a session', 'check', { epoch: 1 }, ['wait', 'resend', 'resend']],
   ['a write without a session', 'once', { epoch: 1 }, ['wait', 'wait-unordered', 'fail']],
 ] as const)('resends %s only when that is safe', (_, effect, position, expected) => {
   const call = Object.assign(new Call(Buffer.alloc(0), effect, {}), position);
