@@ -186,9 +186,12 @@ export class Application {
     if (mayFailWith.includes(code)) return true;
     if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
+    // A resent write that is refused may have been applied by its first attempt.
+    if (this.endedAtMs !== null || this.disturbedMs(this.nowMs, ['denied', 'full']) > 0) return true;
     // A failover can take `nodeTimeoutMs`, which is three seconds.
     const kinds = ALL_KINDS.filter((kind) => kind !== 'degraded' || this.timeoutMs < 15_000);
-    return this.endedAtMs !== null || this.disturbedMs(sinceMs, kinds) > 0;
+    // A shorter fault is no excuse, because the client retries. A queued call may share an earlier call's timeout.
+    return this.disturbedMs(this.nowMs - this.timeoutMs, kinds) > this.timeoutMs / 2;
   }
 
   /** As for tracing or rate limiting, some methods await something before they call the client. */

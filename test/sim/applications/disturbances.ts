@@ -10,7 +10,9 @@ export type DisturbanceKind =
   | 'degraded'
   | 'frozen'
   /** The application's login or some of its grants are refused. */
-  | 'denied';
+  | 'denied'
+  /** The disks are full, so writes are rejected. */
+  | 'full';
 
 interface Disturbance {
   readonly kind: DisturbanceKind;
@@ -22,7 +24,7 @@ interface Disturbance {
   readonly untilMs: number;
 }
 
-export const ALL_KINDS: readonly DisturbanceKind[] = ['outage', 'degraded', 'frozen', 'denied'];
+export const ALL_KINDS: readonly DisturbanceKind[] = ['outage', 'degraded', 'frozen', 'denied', 'full'];
 
 export class Disturbances {
   readonly #all: Disturbance[] = [];

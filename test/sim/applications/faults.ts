@@ -37,7 +37,7 @@ const NODE_FAULTS = {
 } satisfies Record<string, NodeFault>;
 
 const OTHER_FAULTS = [
-  ...['killAllNodes', 'resetConnections', 'forgetConnections'],
+  ...['killAllNodes', 'fillDisks', 'resetConnections', 'forgetConnections'],
   ...['freezeApplication', 'killApplication', 'closeClient'],
   ...['revokeGrants', 'revokeSomeGrants', 'rotatePassword', 'reloadFiles'],
 ] as const;
@@ -89,7 +89,7 @@ export class Faults {
 
   #inject(kind: FaultKind, application: Application, durationMs: number): void {
     const onInjected = this.#counts.plan(kind);
-    const target = kind in NODE_FAULTS || kind === 'killAllNodes' ? 'nodes' : application.name;
+    const target = kind in NODE_FAULTS || kind === 'killAllNodes' || kind === 'fillDisks' ? 'nodes' : application.name;
     if (this.#faulty.has(target) || application.endedAtMs !== null) return;
     onInjected();
     this.#stage.world.trace(() => `FAULT ${kind} of ${target} for ${Math.round(durationMs)} ms`);
@@ -116,6 +116,11 @@ export class Faults {
         this.#disturb('outage', null, durationMs + RECOVERY_MS);
         for (const node of cluster.nodes) node.kill();
         return () => cluster.nodes.map((node) => node.start());
+      case 'fillDisks':
+        // Each leader whose disk fills up transfers leadership.
+        for (const each of ['outage', 'full'] as const) this.#disturb(each, null, durationMs + RECOVERY_MS);
+        for (const { disk } of cluster.nodes) disk.fillUp(() => this.#stage.count('disksFilled'));
+        return () => cluster.nodes.map(({ disk }) => disk.freeSpace());
       case 'resetConnections':
         this.#disturb('outage', name, RECONNECT_MS);
         for (const socket of process.sockets) if (random.chance(0.7)) socket.reset();
@@ -169,14 +174,15 @@ export class Faults {
   }
 
   #revoke(name: string, durationMs: number, kept: readonly string[]): () => void {
-    const { cluster, keyPrefix } = this.#stage;
-    const grant = (write: readonly string[]) => {
-      cluster.grants[name] = { write };
+    const { cluster, keyPrefix, random } = this.#stage;
+    const grant = (read: readonly string[], write: readonly string[]) => {
+      cluster.grants[name] = { read, write };
       cluster.reload();
     };
     this.#disturb('denied', name, durationMs + DENIAL_MS, (key) => !kept.some((prefix) => key.startsWith(prefix)));
-    grant(kept.map((prefix) => keyPrefix + prefix));
-    return () => grant(['']);
+    const writable = kept.map((prefix) => keyPrefix + prefix);
+    grant(random.chance(0.3) ? [''] : [], writable);
+    return () => grant([], ['']);
   }
 
   #disturb(kind: DisturbanceKind, user: string | null, ms: number, affects?: (key: string) => boolean): void {

@@ -33,6 +33,12 @@ export function sharedLists(stage: Stage): Workload {
     const operation: ListOperation = { id: history.length, name, writes, reads: new Map(), status: 'unknown', call };
     history.push(operation);
     operation.status = (await app.call(`${name} #${operation.id} ${writes}`, () => run(operation))).status;
+    const isInDoubt = operation.status === 'unknown';
+    app.check(
+      'true errors',
+      !isInDoubt || writes.length > 0,
+      () => `${name} writes nothing, but its outcome is unknown`,
+    );
     if (operation.status === 'done') operation.return = world.nextTimestamp();
   }
 
