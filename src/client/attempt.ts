@@ -34,8 +34,8 @@ export class TransactionAttempt {
   /** The operations that have not succeeded yet. */
   #unfinishedCount = 0;
   #hasEnded = false;
-  /** False if later commits are not waiting for this one. A counter that is missing is then a conflict. */
-  #mayResend = true;
+  /** Without a reservation, later calls do not wait for a resend, so a missing counter is a conflict. */
+  #isReserved = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
   readonly transaction: TransactionContext = {
@@ -77,19 +77,21 @@ export class TransactionAttempt {
   /**
    * Reserves the keys if the commit cannot be a single request that is sent now: it may have to create a counter, or
    * wait for an operation that the application did not await.
+   * @param isFirstRun a later run does not rely on earlier sums, because they may have found the counter missing too
    */
-  reserveIfNeeded(): Reservation | undefined {
+  reserveIfNeeded(isFirstRun: boolean): Reservation | undefined {
     if (this.#sums.size === 0 && this.#unfinishedCount === 0) return undefined;
     const uses = new Map<string, KeyUse>();
     for (const key of this.#readResults.keys()) uses.set(key, 'read');
     for (const [key, { delta }] of this.#sums) uses.set(key, delta < 0n ? 'decrease' : 'increase');
     for (const key of [...this.#bufferedWrites.keys(), ...this.#lastOperationByKey.keys()]) uses.set(key, 'write');
-    return this.#commands.reserve(uses, this.#unfinishedCount > 0 ? undefined : [...this.#sums.keys()].join(' '));
+    if (isFirstRun && this.#unfinishedCount === 0 && this.#commands.followsSums(uses)) return undefined;
+    this.#isReserved = true;
+    return this.#commands.reserve(uses);
   }
 
   /** Waits until the commit may be sent. Rejects if an `add` or `incr` failed. */
-  async awaitReservation({ ready, isFollower }: Reservation): Promise<void> {
-    this.#mayResend = !isFollower;
+  async awaitReservation({ ready }: Reservation): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
     await ready.catch((error: unknown) => {
       this.readError = error;
@@ -102,7 +104,7 @@ export class TransactionAttempt {
   commit(): Promise<boolean> {
     if (this.#sums.size === 0) return this.#commit(this.#bufferedWrites);
     const others = this.#encodeCommands(this.#bufferedWrites);
-    return commitWithSums(this.#commands, others, this.#sums, this.#clock, this.#mayResend);
+    return commitWithSums(this.#commands, others, this.#sums, this.#clock, this.#isReserved);
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
@@ -220,13 +222,13 @@ export class TransactionAttempt {
     void this.#enqueueIncr(key, sum.delta, { ttlSeconds: sum.ttlSeconds });
   }
 
-  #enqueueIncr(key: string, delta: bigint, options: IncrOptions): Promise<bigint> {
+  #enqueueIncr(key: string, delta: bigint, { ttlSeconds }: IncrOptions): Promise<bigint> {
     return this.#enqueue(key, async () => {
       const buffered = this.#bufferedWrites.get(key);
       const item = buffered === undefined ? await this.#getStored(key) : null;
       const total = addToCounter(parseCounter(key, (buffered ?? item)?.value), delta);
       const value = Buffer.from(`${total}`);
-      const write = buffered ?? buildReplacementWrite(item, value, item === null ? options : {});
+      const write = buffered ?? buildReplacementWrite(item, value, item === null ? { ttlSeconds } : {});
       this.#bufferedWrites.set(key, { ...write, value });
       return total;
     });

@@ -47,7 +47,7 @@ type CommitOutcome =
   | { readonly isCommitted: true; readonly unique: string }
   | { readonly isCommitted: false; readonly failedIndex: number };
 
-type Sender = Pick<GracefulSender, 'send' | 'reserve'>;
+type Sender = Pick<GracefulSender, 'send' | 'reserve' | 'followsSums'>;
 
 /** Keeps the command line of a `get` below 128 KiB. */
 const KEYS_PER_GET_MAX = 500;
@@ -77,8 +77,17 @@ export class Commands {
   }
 
   /** Keeps a call's place on its keys until it is released. Meanwhile, the call uses `forReservedKeys()`. */
-  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>, kind?: string): Reservation {
-    return this.#sender.reserve(new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use])), kind);
+  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>): Reservation {
+    return this.#sender.reserve(this.#withKeyPrefix(uses));
+  }
+
+  /** See `KeyOrder.followsSums`. */
+  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
+    return this.#sender.followsSums(this.#withKeyPrefix(uses));
+  }
+
+  #withKeyPrefix(uses: Iterable<readonly [key: string, use: KeyUse]>): Map<string, KeyUse> {
+    return new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use]));
   }
 
   /** Returns commands that wait for no earlier call, and so not for the caller's own reservation either. */
@@ -105,7 +114,11 @@ export class Commands {
   }
 
   #sendingWith(send: Sender['send']): Commands {
-    const sender = { send, reserve: this.#sender.reserve.bind(this.#sender) };
+    const sender: Sender = {
+      send,
+      reserve: (uses) => this.#sender.reserve(uses),
+      followsSums: (uses) => this.#sender.followsSums(uses),
+    };
     return new Commands(sender, this.#keyPrefix, this.#closedSignal, this.#clock);
   }
 
@@ -209,7 +222,7 @@ export class Commands {
     const delta = checkDelta(by);
     const change = delta < 0n ? `J0 D${-delta} MD` : `J${delta} D${delta} MI`;
     const exptime = ttlToExptime(options.ttlSeconds ?? 0, this.#clock);
-    const { line, values } = await this.#send('once', [stored], `ma ${stored} N${exptime} ${change} v`);
+    const { line, values } = await this.#send('sum', [stored], `ma ${stored} N${exptime} ${change} v`);
     const value = values.get('');
     if (value === undefined) throw unexpectedReplyError(line);
     return BigInt(value.toString());

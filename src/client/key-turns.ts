@@ -5,6 +5,9 @@
  * it writes a key that is already claimed, it first waits in that key's queue, and claims nothing until it is at the
  * front. A rush on one key therefore has one claim at a time, and delays its other keys by one transaction at most.
  *
+ * A transaction queues for what its last run wrote. If it then does not write that key, for example because a product
+ * has sold out, the others may not either. They all run again early, and only those that still write it keep their place.
+ *
  * Turns only save work: every commit still validates its reads. So when a turn lasts too long, perhaps because its
  * function waits for a transaction that is queued after it, all turns that depend on it can safely start at once.
  */
@@ -16,11 +19,19 @@ export type ReadSet = ReadonlyMap<string, boolean>;
 
 type Ending = 'ended' | 'overran';
 
+interface TurnSettings extends Pick<Turn, 'key' | 'backoff'> {
+  readonly limitMs: number;
+  readonly clock: Clock;
+}
+
 export class Turn {
   readonly started: Promise<unknown>;
   /** Never resolves before `started`, so that a turn that is abandoned early keeps the others in order. */
   readonly finished: Promise<Ending>;
-  /** Passed on from turn to turn. */
+  /** The key in whose queue it waits, if any. */
+  readonly key: string | undefined;
+  hasStarted = false;
+  /** Passed on among the turns that write `key`. */
   readonly backoff: ConflictBackoff;
   readonly #clock: Clock;
   #hasSuccessor = false;
@@ -30,15 +41,17 @@ export class Turn {
   #resolveEnding: (ending: Ending) => void = () => {};
 
   /** @param claim called once the turns `ahead` have finished. It returns the earlier claims. */
-  constructor(ahead: readonly Turn[], claim: (turn: Turn) => Turn[], limitMs: number, settings: RetrySettings) {
-    this.backoff = ahead[0]?.backoff ?? new ConflictBackoff(settings);
-    this.#clock = settings.clock;
+  constructor({ key, backoff, limitMs, clock }: TurnSettings, ahead: readonly Turn[], claim: (turn: Turn) => Turn[]) {
+    this.key = key;
+    this.backoff = backoff;
+    this.#clock = clock;
     const ending = new Promise<Ending>((resolve) => {
       this.#resolveEnding = resolve;
     });
     const awaitClaims = () => this.#await(this.#isOver ? [] : claim(this));
     this.started = ahead.length === 0 ? awaitClaims() : this.#await(ahead).then(awaitClaims);
     this.finished = this.started.then(() => {
+      this.hasStarted = true;
       this.endAfter(limitMs, 'overran');
       return ending;
     });
@@ -47,6 +60,11 @@ export class Turn {
   async #await(turns: readonly Turn[]): Promise<void> {
     for (const turn of turns) turn.#hasSuccessor = true;
     if ((await Promise.all(turns.map((turn) => turn.finished))).includes('overran')) this.end('overran');
+  }
+
+  /** Whether a transaction that ran before this turn started still writes the key that it is waiting for. */
+  isStillQueuedFor(keys: ReadSet): boolean {
+    return !this.hasStarted && this.key !== undefined && keys.get(this.key) === true;
   }
 
   /** Whether others wait for this turn, and would still do so after `ms`. */
@@ -81,6 +99,7 @@ export class KeyTurns {
   readonly #settings: RetrySettings;
   readonly #claims = new Map<string, Claims>();
   readonly #lastInQueue = new Map<string, Turn>();
+  readonly #outdatedControllers = new Map<string, AbortController>();
 
   constructor(settings: RetrySettings) {
     this.#settings = settings;
@@ -91,14 +110,38 @@ export class KeyTurns {
     return this.#contestedKeyOf(keys) !== undefined;
   }
 
-  take(keys: ReadSet, limitMs: number): Turn {
+  /**
+   * @param isFirst a transaction's first turn does not wait for the current writers of keys that it only reads. The
+   * function of such a writer may be waiting for a transaction that is queued after this one.
+   */
+  take(keys: ReadSet, limitMs: number, isFirst: boolean): Turn {
     const key = this.#contestedKeyOf(keys);
     const last = key === undefined ? undefined : this.#lastInQueue.get(key);
     const ahead = last === undefined ? this.#conflictingClaims(key === undefined ? [] : [[key, true]]) : [last];
-    const turn = new Turn(ahead, (self) => this.#claim(self, keys), limitMs, this.#settings);
+    const previous = key === undefined ? undefined : (last ?? this.#claims.get(key)?.writer);
+    const backoff = previous?.backoff ?? new ConflictBackoff(this.#settings);
+    const settings = { key, backoff, limitMs, clock: this.#settings.clock };
+    const turn = new Turn(settings, ahead, (self) => this.#claim(self, keys, isFirst));
     if (key !== undefined) this.#lastInQueue.set(key, turn);
     void turn.finished.then(() => this.#forget(turn, keys));
     return turn;
+  }
+
+  /** Aborted when a turn in the same queue has finished without writing the queue's key. */
+  whenOutdated({ key }: Turn): AbortSignal | undefined {
+    if (key === undefined) return undefined;
+    const controller = this.#outdatedControllers.get(key) ?? new AbortController();
+    this.#outdatedControllers.set(key, controller);
+    return controller.signal;
+  }
+
+  /** @param committed the keys of the transaction's last run; empty if it failed */
+  finish(turn: Turn, committed: ReadSet, cooldownMs: number): void {
+    const { key, hasStarted } = turn;
+    turn.endAfter(hasStarted ? cooldownMs : 0);
+    if (key === undefined || !hasStarted || committed.get(key)) return;
+    this.#outdatedControllers.get(key)?.abort('outdated');
+    this.#outdatedControllers.delete(key);
   }
 
   #contestedKeyOf(keys: ReadSet): string | undefined {
@@ -115,8 +158,8 @@ export class KeyTurns {
   }
 
   /** Claims all keys in one step, so turns cannot wait for each other in a cycle. */
-  #claim(turn: Turn, keys: ReadSet): Turn[] {
-    const earlier = this.#conflictingClaims(keys);
+  #claim(turn: Turn, keys: ReadSet, isFirst: boolean): Turn[] {
+    const earlier = this.#conflictingClaims([...keys].filter(([, isWritten]) => isWritten || !isFirst));
     for (const [key, isWritten] of keys) {
       const claims = this.#claims.get(key) ?? { readers: new Set() };
       if (!isWritten) claims.readers.add(turn);
@@ -128,6 +171,7 @@ export class KeyTurns {
   #forget(turn: Turn, keys: ReadSet): void {
     for (const key of keys.keys()) {
       if (this.#lastInQueue.get(key) === turn) this.#lastInQueue.delete(key);
+      if (!this.#lastInQueue.has(key)) this.#outdatedControllers.delete(key);
       const claims = this.#claims.get(key);
       if (claims === undefined) continue;
       if (claims.writer === turn) claims.writer = undefined;

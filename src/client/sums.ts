@@ -43,7 +43,7 @@ export async function commitWithSums(
       return { key, parts: missingKeys.has(key) ? createCommand(stored, sum, clock) : changeCommand(stored, sum) };
     });
     // The sums go last: after a stale read, the function must run again even if a counter is not a number.
-    const outcome = await commands.tryCommit([...others, ...additions]);
+    const outcome = await commands.tryCommit([...others, ...additions], 'sum');
     if (outcome.isCommitted) return true;
     const failed = additions[outcome.failedIndex - others.length];
     if (failed === undefined || !mayResend) return false;

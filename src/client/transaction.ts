@@ -94,13 +94,15 @@ export class Transactions {
       this.#updateQueues.get(key) ??
       new UpdateQueue(key, this.#commands, this.#settings, this.#closedSignal, () => this.#updateQueues.delete(key));
     this.#updateQueues.set(key, queue);
-    return queue.add(change, options);
+    // Copied, because the application may change the object before the update runs.
+    return queue.add(change, { ttlSeconds: options.ttlSeconds, flags: options.flags });
   }
 
   async #retryOnConflict<Result>(work: Work<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
+    let earlyRunCount = 0;
     const commands = signal === undefined ? this.#commands : this.#commands.cancelledBy(signal);
     try {
       for (;;) {
@@ -109,26 +111,32 @@ export class Transactions {
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
         const attempt = new TransactionAttempt(commands, clock);
-        const outcome = await this.#runAttempt(attempt, work, signal, turn !== undefined);
+        const outcome = await this.#runAttempt(attempt, work, signal, turn);
         if (outcome !== 'conflict') {
-          turn?.endAfter(turn.backoff.recordCommit());
+          if (turn !== undefined) this.#turns.finish(turn, attempt.readSet, turn.backoff.recordCommit());
           return outcome.result;
         }
         const endMs = clock.monotonicMs();
         deadlineMs = Math.min(deadlineMs, endMs + timeoutMs);
+        if (turn?.isStillQueuedFor(attempt.readSet)) {
+          // Doubling limits the early runs if outcomes keep changing, as they do for withdrawals from a low balance.
+          for (let left = 2 ** ++earlyRunCount; left > 0 && !turn.hasStarted; left--)
+            await this.#waitForTurn(turn, deadlineMs, signal);
+          continue;
+        }
         const attemptMs = endMs - startMs;
         // Without a turn, the conflict may have been with this client's own transactions, which needs no backoff.
-        const delayMs = turn?.backoff.recordConflict(attemptMs) ?? 0;
+        const delayMs = turn?.hasStarted ? turn.backoff.recordConflict(attemptMs) : 0;
         // A new turn puts the oldest transaction last, but overrunning this one would start the whole queue at once.
         if (!turn?.blocksOthersFor(delayMs + 2 * attemptMs)) {
           const limitMs = Math.min(TURN_SLACK_MS + 2 * attemptMs, TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
           turn?.endAfter(delayMs);
-          turn = this.#turns.take(attempt.readSet, limitMs);
+          turn = this.#turns.take(attempt.readSet, limitMs, turn === undefined);
         }
         await Promise.all([this.#waitForTurn(turn, deadlineMs, signal), delayMs > 0 && this.#pause(delayMs, signal)]);
       }
     } catch (error) {
-      turn?.end();
+      if (turn !== undefined) this.#turns.finish(turn, new Map(), 0);
       throw error;
     }
   }
@@ -137,14 +145,14 @@ export class Transactions {
     attempt: TransactionAttempt,
     work: Work<Result>,
     signal: AbortSignal | undefined,
-    hasTurn: boolean,
+    turn: Turn | undefined,
   ): Promise<{ readonly result: Result } | 'conflict'> {
     let result: Result;
     let reservation: Reservation | undefined;
     try {
       result = await unlessAborted(Promise.resolve(work(attempt.transaction)), signal, this.#closedSignal);
       attempt.end();
-      reservation = attempt.reserveIfNeeded();
+      reservation = attempt.reserveIfNeeded(turn === undefined);
       if (reservation !== undefined) await unlessAborted(attempt.awaitReservation(reservation), signal);
       signal?.throwIfAborted();
     } catch (error) {
@@ -158,19 +166,19 @@ export class Transactions {
     }
     try {
       // Without this, a steady stream of new transactions could starve those that wait.
-      const mustYield = !hasTurn && this.#turns.wouldOvertake(attempt.readSet);
-      if (!mustYield && (await attempt.commit())) return { result };
-      reservation?.refuseFollowers();
-      return 'conflict';
+      const mustYield = !turn?.hasStarted && this.#turns.wouldOvertake(attempt.readSet);
+      return !mustYield && (await attempt.commit()) ? { result } : 'conflict';
     } finally {
       reservation?.release();
     }
   }
 
+  /** Ends early if the turn's queue is outdated. */
   async #waitForTurn(turn: Turn, deadlineMs: number, signal: AbortSignal | undefined): Promise<void> {
     const started = new AbortController();
     void turn.started.then(() => started.abort('started'));
-    await this.#pause(Math.max(0, deadlineMs - this.#settings.clock.monotonicMs()), signal, started.signal);
+    const leftMs = Math.max(0, deadlineMs - this.#settings.clock.monotonicMs());
+    await this.#pause(leftMs, signal, started.signal, this.#turns.whenOutdated(turn));
   }
 
   /** Ends early if one of the signals is aborted, or the client is closed. */

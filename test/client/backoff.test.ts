@@ -32,13 +32,8 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
       await travel();
       return reply;
     },
-    reserve: () => ({
-      ready: Promise.resolve(),
-      isFollower: false,
-      refuseFollowers() {},
-      isLast: () => true,
-      release() {},
-    }),
+    reserve: () => ({ ready: Promise.resolve(), isLast: () => true, release() {} }),
+    followsSums: () => false,
   };
   const { signal } = new AbortController();
   const endMs = clock.monotonicMs() + DURATION_MS;

@@ -79,6 +79,44 @@ describe('conflicting transactions of one client', () => {
     expect((await waiting).toSorted()).toEqual([1, 2, 3, 4, 5]);
   });
 
+  it('stop waiting for each other once they no longer write the key', async () => {
+    const { store } = await setUp();
+    await store.set('stock', '3');
+    const arrived: (() => void)[] = [];
+    const bought = await times(20, () =>
+      store.transact(async (transaction) => {
+        const stock = Number(await transaction.get('stock'));
+        if (stock > 0) {
+          transaction.set('stock', `${stock - 1}`);
+          return true;
+        }
+        // The first to find it sold out returns. The others return only if they all run at the same time.
+        await new Promise<void>((resolve) => {
+          if ([1, 17].includes(arrived.push(resolve))) for (const resume of arrived) resume();
+        });
+        return false;
+      }),
+    );
+    expect(bought.filter(Boolean)).toHaveLength(3);
+  });
+
+  it('keep their order if one of them gives up, and the others run early', async () => {
+    const { store } = await setUp();
+    const tickets = await times(12, (i) => {
+      let runs = 0;
+      const work = async (transaction: RaftkvTransaction) => {
+        const number = await sellTicket(transaction);
+        if (++runs === 1) return number;
+        if (i === 3) throw new Error('gave up');
+        // Later ones are faster.
+        for (let left = 12 - i; left > 0; left--) await store.get('other');
+        return number;
+      };
+      return store.transact(work).catch(() => null);
+    });
+    expect(tickets).toEqual([1, 2, 3, null, 4, 5, 6, 7, 8, 9, 10, 11]);
+  });
+
   it('may use the same keys in opposite orders', async () => {
     const { store } = await setUp();
     await times(20, (i) =>

@@ -352,7 +352,7 @@ describe('a session', () => {
 
   it('is requested without losing a result that is pending on an unresponsive node', async () => {
     const time = createManualClock();
-    const { replica, nodes, client } = await newCluster(time.clock, new FakeReplica({ level: FIRST_LEVEL }));
+    const { nodes, client } = await newCluster(time.clock, new FakeReplica({ level: FIRST_LEVEL }));
     await client.set('a', 'x');
     nodes[0].freezeAt('ma n');
     const count = client.incr('n');

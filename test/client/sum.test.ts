@@ -44,6 +44,29 @@ describe('sum in a transaction', () => {
     expect(await store.get('n')).toBe('3');
   });
 
+  it('is pipelined with sums of the other sign and with reads, in order, also on a new counter', async () => {
+    const { store, replica } = await newStore();
+    await store.transact(async ({ sum }) => sum('other', 1));
+    replica.hold = true;
+    const calls: Promise<unknown>[] = [];
+    for (let i = 0; i < 40; i++) {
+      calls.push(store.transact(async ({ sum }) => sum('n', i % 2 ? 2 : -3)));
+      await nextIteration();
+      calls.push(store.get('n').then(Number));
+    }
+    const propose = replica.propose.bind(replica);
+    let inFlightMax = 0;
+    vi.spyOn(replica, 'propose').mockImplementation((...args) => {
+      propose(...args);
+      inFlightMax = Math.max(inFlightMax, replica.pendingWrites);
+    });
+    replica.hold = false;
+    replica.release();
+    const reads = (await Promise.all(calls)).filter((result) => result !== undefined);
+    expect(reads).toEqual(Array.from({ length: 40 }, (_, i) => (i % 2 ? 2 : 0)));
+    expect(inFlightMax).toBeGreaterThan(10);
+  });
+
   it('takes one commit if the counters exist, and two however many are missing', async () => {
     const { store, writes } = await newStore();
     const work = async ({ sum }: TransactionContext) => {

@@ -96,3 +96,15 @@ describe('queued updates', () => {
     ]);
   });
 });
+
+it('an update uses its options as they were at the call', async () => {
+  const { store } = await newStore();
+  const options = { ttlSeconds: 100 };
+  const updating = Promise.all([
+    store.update('a', () => 'x', options),
+    store.transact(async ({ incr }) => void incr('n', 1, options)),
+  ]);
+  options.ttlSeconds = 5;
+  await updating;
+  for (const key of ['a', 'n']) expect(await store.getItem(key)).toMatchObject({ ttlSeconds: 100 });
+});

@@ -5,11 +5,14 @@ import { ERROR_REPLY } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { SequencedCall } from './session-window.ts';
 
-/**
- * A `read` can always be resent. A write must take effect `once`, so only a session makes it safe to resend. A `check`
- * is a transaction that changes nothing: it is sent as a write, but is as safe to resend as a read.
- */
-export type RequestEffect = 'read' | 'check' | 'once';
+/** A read can always be resent. A write must take effect once, so only a session makes it safe to resend. */
+export type RequestEffect =
+  | 'read'
+  /** A transaction that changes nothing. It is sent as a write, but is as safe to resend as a read. */
+  | 'check'
+  | 'once'
+  /** Like `once`, for a write that removes no counter of an earlier sum. See `KeyOrder.followsSums`. */
+  | 'sum';
 
 /** The framing of a multi-line request or response. */
 export interface ResponseShape {
@@ -57,6 +60,7 @@ interface Caller {
 export class Call implements OrderedCall<Call>, SequencedCall {
   readonly isRead: boolean;
   readonly changesData: boolean;
+  readonly mayDelete: boolean;
   /** A reservation only has a place in the `KeyOrder`. It is never sent, and so fails as a read does. */
   readonly isReservation: boolean;
   readonly result: Promise<Reply>;
@@ -75,8 +79,9 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   constructor(bytes: Buffer, effect: RequestEffect | 'reservation', shape: ResponseShape) {
     this.#bytes = bytes;
     this.#shape = shape;
-    this.changesData = effect === 'once';
-    this.isRead = !this.changesData && effect !== 'check';
+    this.isRead = effect === 'read' || effect === 'reservation';
+    this.changesData = effect === 'once' || effect === 'sum';
+    this.mayDelete = effect === 'once';
     this.isReservation = effect === 'reservation';
     this.result = new Promise((resolve, reject) => {
       this.#caller = { resolve, reject };

@@ -27,7 +27,7 @@ import { Channels } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
-import { type KeyUse, refuseFollowers } from './key-order.ts';
+import type { KeyUse } from './key-order.ts';
 import {
   accessRefusedError,
   classifyReply,
@@ -74,10 +74,6 @@ export interface Sender {
 export interface Reservation {
   /** Resolves when the earlier calls for its keys have settled. @throws RaftkvError NOT_DONE */
   readonly ready: Promise<unknown>;
-  /** See `KeyOrder.reserve`. */
-  readonly isFollower: boolean;
-  /** Keeps later reservations from following this one, because its work is not done. */
-  refuseFollowers(): void;
   /** Whether it still has its place, and no later call has been made for its first key. */
   isLast(): boolean;
   /** Lets the later calls proceed. May be called at any time, and repeatedly. */
@@ -86,7 +82,9 @@ export interface Reservation {
 
 /** A sender that supports reservations and graceful shutdown. */
 export interface GracefulSender extends Sender {
-  reserve(uses: ReadonlyMap<string, KeyUse>, kind?: string): Reservation;
+  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation;
+  /** See `KeyOrder.followsSums`. */
+  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -158,22 +156,20 @@ class FailoverSender implements GracefulSender {
     return call.result.finally(stopListening);
   }
 
-  reserve(uses: ReadonlyMap<string, KeyUse>, kind?: string): Reservation {
+  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
     const call = new Call(NO_BYTES, 'reservation', SINGLE_LINE_RESPONSE);
-    const isFollower = this.#calls.reserve(call, uses, kind);
+    this.#calls.reserve(call, uses);
     // It may time out before its owner gets to await it.
     call.result.catch(() => {});
     const release = () => {
       this.#calls.resolve(call);
       this.#dispatcher.dispatch();
     };
-    return {
-      ready: call.result,
-      isFollower,
-      refuseFollowers: () => refuseFollowers(call),
-      isLast: () => call.groups[0]?.next === null,
-      release,
-    };
+    return { ready: call.result, isLast: () => call.groups[0]?.next === null, release };
+  }
+
+  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
+    return this.#calls.followsSums(uses);
   }
 
   async drain(): Promise<void> {

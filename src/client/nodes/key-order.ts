@@ -1,6 +1,8 @@
 /** A call that has a place in a `KeyOrder`. Only the order changes these fields. */
 export interface OrderedCall<Call> {
   readonly isRead: boolean;
+  /** Whether it is a write that may remove a counter. */
+  readonly mayDelete: boolean;
   /** `READ_CONNECTION_EPOCH`, or the write epoch at the time of the call. */
   epoch: number;
   /** One group per key, until the call leaves the order. */
@@ -12,10 +14,12 @@ export interface OrderedCall<Call> {
 /** Consecutive calls for one key in the same epoch, which may be in flight together. */
 interface KeyCallGroup<Call> {
   readonly key: string;
-  epoch: number | string;
+  readonly epoch: number;
   /** Calls that have not left, and how many of them are writes. */
   pendingCallCount: number;
   pendingWriteCount: number;
+  /** Whether the key's last write so far is a sum, after which the counter exists. */
+  endsWithSum: boolean;
   /** Whether an earlier group for this key must finish first. */
   isBlocked: boolean;
   /** The calls that may not be sent yet, in order; null if there never were any. */
@@ -59,25 +63,29 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
       return last !== undefined && last.pendingWriteCount > 0 && last.epoch === writeEpoch;
     });
     call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
-    call.groups = keys.map((key) => this.#joinGroup(call, key, call.epoch));
+    call.groups = keys.map((key) => this.#joinGroup(call, key, call.epoch, call.mayDelete ? 'write' : 'read'));
+    queueIfBlocked(call);
+  }
+
+  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
+    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, RESERVATION_EPOCHS[use], use));
     queueIfBlocked(call);
   }
 
   /**
-   * Only the first of consecutive reservations of one `kind` needs several requests, for example to create a counter.
-   * Returns whether this one follows such a reservation. It then shares its keys, and must send a single request.
+   * Whether a reservation would have to wait, and all its counters have earlier sums. Those create the counters, so the
+   * commit needs only one request, and can be pipelined instead. Otherwise a busy counter that is increased, decreased
+   * and read in turn would take a round trip per call.
    */
-  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>, kind?: string): boolean {
-    const [first, next] = [`first ${kind}`, `next ${kind}`];
-    const isFollower = [...uses.keys()].some((key) => {
-      const epoch = this.#lastGroupByKey.get(key)?.epoch;
-      return epoch === first || epoch === next;
-    });
-    const epochs =
-      kind === undefined ? RESERVATION_EPOCHS : { ...RESERVATION_EPOCHS, write: isFollower ? next : first };
-    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, epochs[use]));
-    queueIfBlocked(call);
-    return isFollower;
+  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
+    let mustWait = false;
+    for (const [key, use] of uses) {
+      const last = this.#lastGroupByKey.get(key);
+      // A commit that may delete another commit's counter needs a reservation too.
+      if (use !== 'read' && (last?.endsWithSum ?? false) === (use === 'write')) return false;
+      mustWait ||= last !== undefined && (last.epoch !== RESERVATION_EPOCHS[use] || hasWaitingCalls(last));
+    }
+    return mustWait;
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
@@ -96,7 +104,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     return moved === EMPTY_ARRAY ? EMPTY_ARRAY : this.#collectUnblockedCalls(moved);
   }
 
-  #joinGroup(call: Call, key: string, epoch: number | string): KeyCallGroup<Call> {
+  #joinGroup(call: Call, key: string, epoch: number, use: KeyUse): KeyCallGroup<Call> {
     const last = this.#lastGroupByKey.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
@@ -105,6 +113,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
         epoch,
         pendingCallCount: 0,
         pendingWriteCount: 0,
+        endsWithSum: last?.endsWithSum ?? false,
         isBlocked: last !== undefined,
         blockedCalls: null,
         next: null,
@@ -114,7 +123,8 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     }
     group.pendingCallCount++;
     if (!call.isRead) group.pendingWriteCount++;
-    if (group.isBlocked || (group.blockedCalls !== null && group.blockedCalls.size > 0)) call.blockedKeyCount++;
+    if (use !== 'read') group.endsWithSum = use !== 'write';
+    if (hasWaitingCalls(group)) call.blockedKeyCount++;
     return group;
   }
 
@@ -150,9 +160,8 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
   }
 }
 
-/** Makes the next reservation of the same kind wait for `call`, instead of sharing its keys as a follower. */
-export function refuseFollowers<Call>({ groups }: OrderedCall<Call>): void {
-  for (const group of groups) if (typeof group.epoch === 'string') group.epoch = RESERVATION_EPOCHS.write;
+function hasWaitingCalls<Call>({ isBlocked, blockedCalls }: KeyCallGroup<Call>): boolean {
+  return isBlocked || (blockedCalls !== null && blockedCalls.size > 0);
 }
 
 function queueIfBlocked<Call extends OrderedCall<Call>>(call: Call): void {

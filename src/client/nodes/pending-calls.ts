@@ -49,11 +49,14 @@ export class PendingCalls {
   }
 
   /** A reservation is pending only until its keys are free. It then keeps them until it is passed to `resolve`. */
-  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>, kind?: string): boolean {
-    const isFollower = this.#keyOrder.reserve(call, uses, kind);
+  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
+    this.#keyOrder.reserve(call, uses);
     if (call.isBlocked) this.#startTimeout(call);
     else call.resolve(NO_REPLY);
-    return isFollower;
+  }
+
+  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
+    return this.#keyOrder.followsSums(uses);
   }
 
   /** Makes new writes wait for pending ones they could overtake: in a new session, or on a new node without one. */

@@ -9,7 +9,14 @@ interface Call extends OrderedCall<Call> {
 const [WRITES, OTHER_WRITES] = [READ_CONNECTION_EPOCH + 1, READ_CONNECTION_EPOCH + 2];
 
 function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly string[], writeEpoch = WRITES): Call {
-  const call: Call = { keys, isRead: kind === 'read', epoch: READ_CONNECTION_EPOCH, groups: [], blockedKeyCount: 0 };
+  const call: Call = {
+    keys,
+    isRead: kind === 'read',
+    mayDelete: kind === 'write',
+    epoch: READ_CONNECTION_EPOCH,
+    groups: [],
+    blockedKeyCount: 0,
+  };
   order.enter(call, keys, writeEpoch);
   return call;
 }
@@ -109,7 +116,14 @@ describe('the order of calls on one key', () => {
 
 describe('a reservation', () => {
   function reserve(order: KeyOrder<Call>, uses: Record<string, KeyUse>): Call {
-    const call: Call = { keys: Object.keys(uses), isRead: false, epoch: Number.NaN, groups: [], blockedKeyCount: 0 };
+    const call: Call = {
+      keys: Object.keys(uses),
+      isRead: false,
+      mayDelete: false,
+      epoch: Number.NaN,
+      groups: [],
+      blockedKeyCount: 0,
+    };
     order.reserve(call, new Map(Object.entries(uses)));
     return call;
   }

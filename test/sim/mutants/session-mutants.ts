@@ -117,7 +117,7 @@ export const sessionMutants: readonly Mutant[] = [
     name: 'write-resent-without-session',
     fault: 'resends a write without a session, although its first attempt may still replace a newer value',
     file: 'client/nodes/retry-policy.ts',
-    find: "call.isRead ? 'reordering' : 'duplication'",
+    find: "call.changesData ? 'duplication' : 'reordering'",
     replace: "'reordering'",
     test: 'test/client/sessions.test.ts',
   },
