@@ -94,24 +94,30 @@ export async function* listKeys(client: Client, keyPrefix: string): AsyncGenerat
 }
 
 /**
- * Stores an item and returns its cas unique. Returns null if a condition failed, if the item has already been replaced,
- * or if `unlessExists` cannot be checked because the client is a wrapper or the cluster has no transactions.
+ * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
+ * value, if a condition failed, or if `unlessExists` cannot be checked because the client is a wrapper or the cluster
+ * has no transactions.
  */
-export async function createItem(client: Client, key: string, item: NewItem): Promise<string | null> {
+export async function createItem(client: Client, key: string, item: NewItem): Promise<string | false | null> {
   const { command, value, ttlSeconds } = item;
+  const write = () => client[command](key, value.toString(), { ttlSeconds });
+  let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
-    if (unique !== undefined) return unique;
-    if (item.unlessExists !== undefined) return null;
-    if ((await client[command](key, value.toString(), { ttlSeconds })) === false) return null;
+    if (unique !== undefined) return unique ?? false;
+    if (item.unlessExists !== undefined) return false;
+    if ((await write()) === false) return false;
   } catch (error) {
-    // If such an `add` takes effect only after the read below, its item has no holder until it expires.
     if (!(command === 'add' && error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN')) throw error;
+    // A read alone could overtake that `add`, whose item would then have no holder until it expires.
+    repeated = write();
   }
-  return readUniqueOf(client, key, value).catch((error: unknown) => {
+  const reading = repeated.then(() => client.getItem(key));
+  const stored = await reading.catch((error: unknown) => {
     deleteIfValue(client, key, value).catch(() => {});
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
+  return stored && (stored.value.equals(value) ? stored.unique : false);
 }
 
 /** See `ClientInternals.incrIfValid`. Through a wrapper, later calls can overtake the increment. */

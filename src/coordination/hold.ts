@@ -82,7 +82,7 @@ class HoldLease {
 
   async #write(command: 'set' | 'add'): Promise<void> {
     const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds };
-    this.#lastWrittenCas = await createItem(this.#context.client, this.#key, item);
+    this.#lastWrittenCas = (await createItem(this.#context.client, this.#key, item)) || null;
   }
 
   #renewOnce(): Promise<void> {

@@ -11,7 +11,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
-import { type Lock, type LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
+import { type Lock, LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
 import * as tickets from './tickets.ts';
 import { TurnQueue } from './turn-queue.ts';
@@ -182,7 +182,7 @@ class Contender {
     const { client } = this.#context;
     const longestMs = Math.max(timeoutMs, await tickets.readTicketTimeoutMs(client, this.#key));
     const unique = await tickets.requestTicketTimeout(client, this.#key, longestMs);
-    if (unique !== null) this.#timeoutRequest = { timeoutMs, unique };
+    if (unique) this.#timeoutRequest = { timeoutMs, unique };
   }
 
   #withdrawTimeoutRequest(): void {
@@ -191,8 +191,9 @@ class Contender {
     this.#timeoutRequest = null;
   }
 
-  #take(request: LockRequest, signal: AbortSignal, unlessExists?: string): Promise<LockLease | null> {
-    return takeLease(this.#context, this.#key, { ...request, signal }, unlessExists);
+  async #take(request: LockRequest, signal: AbortSignal, unlessExists?: string): Promise<LockLease | null> {
+    const lease = await takeLease(this.#context, this.#key, { ...request, signal }, unlessExists);
+    return lease instanceof LockLease ? lease : null;
   }
 }
 

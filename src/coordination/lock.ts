@@ -7,7 +7,7 @@ import { pause, unlessAborted } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
-import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import { createItem, deleteIfValue, readUniqueOf, renewItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
@@ -59,10 +59,16 @@ const SAFE_TTL_FRACTION = 0.9;
 const RELEASE_GRACE_MS = 500;
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
+/** `taken` if someone else holds the lock. `expired` if the attempt took too long, for example during an outage. */
+type Attempt = LockLease | 'taken' | 'expired';
+
 /** Implements `tryLock`. */
 export async function takeLock(context: Context, key: string, request: LockRequest): Promise<Lock | null> {
-  const lease = await takeLease(context, key, request);
-  if (lease === null) return null;
+  const first = await takeLease(context, key, request);
+  // Returning null would make the caller skip work that nobody else is doing.
+  const lease = first === 'expired' ? await takeLease(context, key, request) : first;
+  if (lease === 'expired') throw outcomeUnknownError(`${previewValue(key)} was twice not granted within its TTL`);
+  if (lease === 'taken') return null;
   // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
   return lockOf(lease, async () => {
     const reading = lease.isHeld() ? readQueue(context.client, key) : null;
@@ -71,13 +77,13 @@ export async function takeLock(context: Context, key: string, request: LockReque
   });
 }
 
-/** Returns null if someone else holds the lock. See `createItem` for `unlessExists`. */
+/** See `createItem` for `unlessExists`. */
 export async function takeLease(
   context: Context,
   key: string,
   request: LockRequest,
   unlessExists?: string,
-): Promise<LockLease | null> {
+): Promise<Attempt> {
   const { signal } = request;
   signal?.throwIfAborted();
   const taking = createLease(context, key, request, unlessExists);
@@ -87,7 +93,7 @@ export async function takeLease(
     return lease;
   } catch (error) {
     // After an abort, the write in flight may still take the lock.
-    const released = taking.then((lease) => lease?.release());
+    const released = taking.then((lease) => lease instanceof LockLease && lease.release());
     await awaitRelease(released, signal, context.clock);
     throw error;
   }
@@ -109,17 +115,17 @@ async function createLease(
   key: string,
   { ttlSeconds, value: label }: LockRequest,
   unlessExists?: string,
-): Promise<LockLease | null> {
+): Promise<Attempt> {
   const sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
   const unique = await createItem(context.client, key, { command: 'add', value, ttlSeconds, unlessExists });
-  if (unique === null) return null;
+  if (!unique) return unique === false ? 'taken' : 'expired';
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
   if (lease.isHeld()) return lease;
   await context.client.delete(key, unique);
-  return null;
+  return 'expired';
 }
 
 export function lockOf(lease: LockLease, release: () => Promise<void>): Lock {

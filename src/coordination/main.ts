@@ -61,7 +61,7 @@ export async function tryLock(client: Client, key: string, options: WaitOptions)
 export async function lock(client: Client, key: string, options: WaitOptions): Promise<Lock> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
-  return waitForLock(contextOf(client), key, options);
+  return waitForLock(contextOf(client), key, { ttlSeconds: options.ttlSeconds, signal: options.signal });
 }
 
 /**
@@ -79,7 +79,8 @@ export async function lead(
   checkClient(client);
   checkOptions(options, LEAD_OPTION_RULES);
   checkFunction('work', work);
-  return runForLeadership(contextOf(client), key, options, work);
+  const { ttlSeconds, value, signal } = options;
+  return runForLeadership(contextOf(client), key, { ttlSeconds, value, signal }, work);
 }
 
 /** Returns the `value` that the leader of the election `key` passed to `lead`: '' for none, null if nobody leads. */

@@ -98,7 +98,7 @@ export async function readTicketTimeoutMs(client: Client, key: string): Promise<
  * Returns the cas unique with which to delete the request. The item thus stays until the slow waiter that joined last
  * has had its turn. It has a lock id, so that `raftkv undo` does not restore it.
  */
-export function requestTicketTimeout(client: Client, key: string, timeoutMs: number): Promise<string | null> {
+export function requestTicketTimeout(client: Client, key: string, timeoutMs: number): Promise<string | false | null> {
   const value = Buffer.from(`${lockIdOf(randomUUID())} ${Math.ceil(timeoutMs)}`);
   return createItem(client, timeoutKeyOf(key), { command: 'set', value, ...QUEUE_TTL });
 }

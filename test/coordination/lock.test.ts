@@ -172,18 +172,31 @@ describe('a lock', () => {
     expect([lock.signal.reason.code, lock.signal.reason.cause]).toEqual(['LOCK_LOST', undefined]);
   });
 
-  it('is not returned if acquiring it took its whole TTL', async () => {
-    const store = await newLibraryClient();
-    const time = createManualClock();
-    const slow: Client = {
-      ...store,
-      async add(...args) {
-        time.advance(90_000);
-        return store.add(...args);
-      },
-    };
-    expect(await takeLock(slow, 'job', TTL, time.clock)).toBeNull();
-    expect(await store.get('job')).toBeNull();
+  describe('whose write takes its whole TTL', () => {
+    async function tryWithSlowWrites(slowCount: number) {
+      const store = await newLibraryClient();
+      const time = createManualClock();
+      let writeCount = 0;
+      const slow: Client = {
+        ...store,
+        async add(...args) {
+          if (++writeCount <= slowCount) time.advance(90_000);
+          return store.add(...args);
+        },
+      };
+      return { store, taking: takeLock(slow, 'job', TTL, time.clock) };
+    }
+
+    it('is taken again, instead of being reported as held by someone else', async () => {
+      const { taking } = await tryWithSlowWrites(1);
+      expect((await taking)?.signal.aborted).toBe(false);
+    });
+
+    it('twice in a row is not returned, and leaves no item', async () => {
+      const { store, taking } = await tryWithSlowWrites(2);
+      await expect(taking).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+      expect(await store.get('job')).toBeNull();
+    });
   });
 
   it('is released even if its client is closed while it yields to other waiters', async () => {
@@ -197,15 +210,13 @@ describe('a lock', () => {
     await time.settle(released, 1000);
   });
 
-  it('is held if an acquisition with an unknown outcome turns out to have succeeded', async () => {
+  it.each(['has', 'has not'])('is held after an unknown outcome of a write that %s taken effect', async (effect) => {
     const store = await newLibraryClient();
-    const unsure: Client = {
-      ...store,
-      async add(...args) {
-        await store.add(...args);
-        throw new RaftkvError('OUTCOME_UNKNOWN', 'the node died');
-      },
-    };
+    const add = vi.fn(store.add).mockImplementationOnce(async (...args) => {
+      if (effect === 'has') await store.add(...args);
+      throw new RaftkvError('OUTCOME_UNKNOWN', 'the node died');
+    });
+    const unsure: Client = { ...store, add };
     const lock = await tryLock(unsure, 'job', TTL);
     expect(lock).not.toBeNull();
     await lock?.release();

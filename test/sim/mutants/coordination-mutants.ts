@@ -68,10 +68,10 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: "reads a new item's cas unique without waiting for a wrapper's write, as 0.4.0 did",
     file: 'client/wrappers.ts',
     within: 'createItem',
-    find: 'if ((await client[command](key, value.toString(), { ttlSeconds })) === false) return null;',
-    replace: `const writing = client[command](key, value.toString(), { ttlSeconds });
+    find: 'if ((await write()) === false) return false;',
+    replace: `const writing = write();
       const [result, read] = await Promise.all([writing, readUniqueOf(client, key, value).catch(() => undefined)]);
-      if (result === false) return null;
+      if (result === false) return false;
       if (read !== undefined) return read;`,
     applications: true,
   },
@@ -108,8 +108,8 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: 'takes a lock although the signal of tryLock is aborted, as 0.4.0 did',
     file: 'coordination/lock.ts',
     within: 'takeLock',
-    find: 'takeLease(context, key, request)',
-    replace: 'takeLease(context, key, { ...request, signal: undefined })',
+    find: 'first = await takeLease(context, key, request)',
+    replace: 'first = await takeLease(context, key, { ...request, signal: undefined })',
     applications: true,
   },
   {
@@ -143,7 +143,7 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: 'keeps a lock that is granted after the call was aborted',
     file: 'coordination/lock.ts',
     within: 'takeLease',
-    find: 'lease?.release()',
+    find: 'lease instanceof LockLease && lease.release()',
     replace: 'lease',
     applications: true,
   },
@@ -224,6 +224,24 @@ export const coordinationMutants: readonly Mutant[] = [
     file: 'coordination/lock-waiter.ts',
     find: 'if (ahead <= 0) return queue;',
     replace: 'if (ahead <= 100) return queue;',
+    applications: true,
+  },
+  {
+    name: 'expired-lock-reported-as-taken',
+    fault: 'returns null from a tryLock that took its whole TTL, as 0.4.0 did',
+    file: 'coordination/lock.ts',
+    within: 'takeLock',
+    find: "first === 'expired' ? await takeLease(context, key, request) : first",
+    replace: "first === 'expired' ? ('taken' as Attempt) : first",
+    applications: true,
+  },
+  {
+    name: 'read-overtakes-unknown-add',
+    fault: 'reads a lock back while its add may still take effect, and then waits for its own item, as 0.4.0 did',
+    file: 'client/wrappers.ts',
+    within: 'createItem',
+    find: 'repeated = write();',
+    replace: '',
     applications: true,
   },
 ];
