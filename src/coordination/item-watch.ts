@@ -1,9 +1,7 @@
 /** Keeps a subscription to one key going. While there is none, the caller has to poll. */
 import type { Clock } from '../base/clock.ts';
 import type { Copy, Item } from '../client/api.ts';
-
-/** The causes last a while, such as an older node or a revoked permission, and a client may watch thousands of keys. */
-const RESUBSCRIBE_DELAY_MS = 10_000;
+import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
 
 interface ItemWatch {
   readonly key: string;
