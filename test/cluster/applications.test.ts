@@ -146,6 +146,22 @@ describe('a rush of transactions on one key', () => {
     expect(rush.orders - before).toBeLessThan(RUSH_SIZE / 10);
     expect(await store.get('sale')).toBe('closed');
   });
+
+  it('ends together once the product has sold out', async () => {
+    const store = connectAs('shop');
+    await store.set('stock', '3');
+    let [running, runningMax] = [0, 0];
+    const buy = async (transaction: RaftkvTransaction) => {
+      const stock = Number(await transaction.get('stock'));
+      if (stock > 0) transaction.set('stock', `${stock - 1}`);
+      else runningMax = Math.max(runningMax, ++running);
+      await sleep(100);
+      if (stock === 0) running--;
+      return stock > 0;
+    };
+    expect((await times(RUSH_SIZE, () => store.transact(buy))).filter(Boolean)).toHaveLength(3);
+    expect(runningMax).toBeGreaterThan(RUSH_SIZE / 10);
+  });
 });
 
 describe('a quota', () => {
@@ -214,6 +230,26 @@ it('a holder notices that its lock was deleted after its grant was briefly remov
     await Promise.all([once(signal, 'abort'), shop.delete('jobs:other')]);
   }
   expect(held.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
+});
+
+it('a write right after its grant was restored survives the loss of its node', async () => {
+  const worker = connectAs('worker');
+  let address = '';
+  worker.on('connect', ({ node }) => (address = node));
+  const isAllowed = () =>
+    worker.set('jobs:probe', '').then(
+      () => true,
+      () => undefined,
+    );
+  writePermissions([]);
+  await untilOnAllNodes('worker', (client) => client.set('jobs:probe', ''), 'ACCESS_REFUSED');
+  expect(await isAllowed()).toBeUndefined();
+  writePermissions();
+  await untilOnAllNodes('worker', (client) => isAllowed().then(() => client.set('jobs:probe', '')), 'done');
+  const id = cluster.nodes[cluster.addresses.indexOf(address)]?.id ?? 0;
+  cluster.pause(id);
+  onTestFinished(() => cluster.resume(id));
+  expect(await worker.incr('jobs:done')).toBe(1n);
 });
 
 describe('through a wrapper that awaits something before `add` and `set`', () => {

@@ -16,6 +16,8 @@ export type Outcome<Result> =
 export interface CallOptions {
   /** The error codes that this call may have without any fault. */
   readonly mayFailWith?: readonly string[];
+  /** Recognizes an error that the faults explain only for this kind of call. */
+  readonly isExcused?: (code: string) => boolean;
   /** The key that decides whether a revoked grant explains an error. */
   readonly key?: string;
 }
@@ -182,12 +184,13 @@ export class Application {
     this.check('cleanup', timer === undefined, () => `a timer of ${timer?.delayMs} ms is left after close()`);
   }
 
-  #explains(code: string, sinceMs: number, { mayFailWith = [], key }: CallOptions): boolean {
-    if (mayFailWith.includes(code)) return true;
+  #explains(code: string, sinceMs: number, { mayFailWith = [], isExcused, key }: CallOptions): boolean {
+    if (mayFailWith.includes(code) || isExcused?.(code)) return true;
     if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
-    // A resent write that is refused may have been applied by its first attempt.
-    if (this.endedAtMs !== null || this.disturbedMs(this.nowMs, ['denied', 'full']) > 0) return true;
+    // During these faults a write may have no session, or be refused after an attempt whose response was lost.
+    const lastRequestMs = Math.max(sinceMs, this.nowMs - this.timeoutMs);
+    if (this.endedAtMs !== null || this.disturbedMs(lastRequestMs, ['denied', 'full']) > 0) return true;
     // A failover can take `nodeTimeoutMs`, which is three seconds.
     const kinds = ALL_KINDS.filter((kind) => kind !== 'degraded' || this.timeoutMs < 15_000);
     // A shorter fault is no excuse, because the client retries. A queued call may share an earlier call's timeout.

@@ -79,12 +79,18 @@ export class Faults {
 
   /** Applications are idle most of the time, so half of the faults wait until a call is in flight. */
   #injectAnywhere(kind: FaultKind): void {
-    const { random, applications, world, cluster } = this.#stage;
+    const { random, applications } = this.#stage;
     const application = random.pick(applications.slice(1).filter(({ endedAtMs }) => endedAtMs === null));
     const durationMs = random.between(0, random.pick([300, 1_500, 1_500, 5_000, 9_000]));
-    const inject = () => this.#inject(kind, application, durationMs);
-    if (random.chance(0.5)) inject();
-    else application.onNextCall.push(() => world.after(random.between(0, cluster.roundTripMs / 3), inject));
+    if (random.chance(0.5)) this.#inject(kind, application, durationMs);
+    else this.#injectDuringNextCall(kind, application, durationMs);
+  }
+
+  #injectDuringNextCall(kind: FaultKind, application: Application, durationMs: number): void {
+    const { random, cluster } = this.#stage;
+    application.onNextCall.push(() =>
+      this.aimAt(application, kind, random.between(0, cluster.roundTripMs / 3), durationMs),
+    );
   }
 
   #inject(kind: FaultKind, application: Application, durationMs: number): void {
@@ -100,6 +106,8 @@ export class Faults {
     this.#stage.world.after(durationMs, () => {
       this.#faulty.delete(target);
       end();
+      // What a client has learned during a fault may be outdated now, which shows only if the next call fails too.
+      if (this.#stage.random.chance(0.3)) this.#injectDuringNextCall('forgetConnections', application, 0);
     });
   }
 

@@ -37,4 +37,22 @@ export const clientMutants: readonly Mutant[] = [
     find: 'this.#dispatchAll();',
     replace: 'this.#window.reset(); this.#dispatchAll();',
   },
+  {
+    name: 'session-refusal-outlasts-its-cause',
+    fault: 'writes without a session for a second after one was refused, as 0.4.0 did',
+    file: 'client/nodes/handshake.ts',
+    within: 'handleSessionReply',
+    find: 'defer(() => (channel.sessionRetryAtMs = 0));',
+    replace: 'defer(() => {});',
+    applications: true,
+  },
+  {
+    name: 'drain-timer-outlives-connection',
+    fault: 'starts the drain timeout of a connection that has already closed, which outlives close()',
+    file: 'client/nodes/connection.ts',
+    within: 'drain',
+    find: 'this.#closeInfo !== null ||',
+    replace: '',
+    test: 'test/client/nodes/close.test.ts',
+  },
 ];

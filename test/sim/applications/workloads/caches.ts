@@ -1,7 +1,8 @@
 import { keyvStore } from '../../../../src/adapters/keyv.ts';
 import raftkvDriver from '../../../../src/adapters/unstorage.ts';
 import type { Application } from '../application.ts';
-import type { Workload } from '../stage.ts';
+import type { Faults } from '../faults.ts';
+import type { Stage, Workload } from '../stage.ts';
 
 /** Each application uses Keyv's and unstorage's adapters under prefixes of its own, and compares them with a Map. */
 
@@ -41,7 +42,31 @@ function openUnstorage({ client }: Application, prefix: string): Cache {
   };
 }
 
-export function caches(): Workload {
+/** A new subscription is tried every ten seconds, and a silent one is replaced after as long. */
+const WATCH_RECOVERY_MS = 11_000;
+
+/** "`watch` reports every application's changes until `storage.dispose()`", whatever happened earlier. */
+async function watchThroughFaults(app: Application, faults: Pick<Faults, 'aimAt'>): Promise<void> {
+  const driver = raftkvDriver({ client: app.client, prefix: `watched:${app.name}:` });
+  const reported = new Set<string>();
+  const watch = async () => driver.watch?.((event, name) => reported.add(`${event} ${name}`));
+  await app.call('setItem', async () => driver.setItem?.('old', '1', {}));
+  if ((await app.call('watch', watch)).status !== 'done') return;
+  const hadItem = await app.call('hasItem', async () => driver.hasItem('old', {}));
+  faults.aimAt(app, 'revokeGrants', 0, app.random.between(0, 500));
+  await app.sleep(1_000);
+  const startMs = app.nowMs;
+  await app.call('removeItem', async () => driver.removeItem?.('old', {}));
+  await app.call('setItem', async () => driver.setItem?.('new', '1', {}));
+  await app.sleep(WATCH_RECOVERY_MS);
+  const expected = ['update new', ...(hadItem.status === 'done' && hadItem.result ? ['remove old'] : [])];
+  if (app.isCalmSince(startMs))
+    for (const change of expected) app.check('noticing', reported.has(change), () => `watch has missed "${change}"`);
+  await driver.dispose?.();
+}
+
+export function caches(stage: Stage): Workload {
+  const hasWatches = stage.random.chance(0.2);
   let cacheCount = 0;
 
   /** Ends at the first write that may or may not have taken effect. */
@@ -83,7 +108,9 @@ export function caches(): Workload {
   }
 
   return {
-    start: (app) =>
-      app.loop(100, () => use(app, app.random.pick([openKeyv, openUnstorage])(app, `cache${cacheCount++}:`))),
+    start(app, faults) {
+      app.loop(100, () => use(app, app.random.pick([openKeyv, openUnstorage])(app, `cache${cacheCount++}:`)));
+      if (hasWatches) app.spawn(() => watchThroughFaults(app, faults));
+    },
   };
 }

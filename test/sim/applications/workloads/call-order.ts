@@ -126,6 +126,14 @@ const METHODS: Readonly<Record<string, Method>> = {
   },
 };
 
+/** The calls on a busy counter, such as the number of open jobs. They must not cost a round trip each. */
+const COUNTER_METHODS = ['transactSum', 'transactSubtract', 'incr', 'get', 'getItem'];
+const COUNTER_BURST_CALLS = 60;
+/** Enough to connect, to create the counter and to start the pipeline. */
+const COUNTER_BURST_ROUND_TRIPS = 4;
+/** The transactions that read nothing, and so have nothing to conflict with. */
+const BLIND_TRANSACTIONS = ['transactSet', 'transactSum', 'transactSubtract', 'transactSetBesideSum'];
+
 interface Step {
   readonly name: string;
   readonly method: Method;
@@ -137,6 +145,7 @@ interface Step {
 
 export function callOrder(stage: Stage): Workload {
   const methods = stage.someOf(Object.entries(METHODS), stage.random.pick([0.12, 0.25, 0.6]));
+  const hasBusyCounters = stage.random.chance(0.3);
   let keyCount = 0;
 
   async function runBurst(app: Application, key: string): Promise<boolean> {
@@ -150,8 +159,11 @@ export function callOrder(stage: Stage): Workload {
     const issue = ([name, method]: [string, Method]) => {
       const step: Step = { name, method, n: 1 + random.below(20), position: stage.world.nextTimestamp() };
       const args = { store, key, n: step.n, unique: item?.unique ?? '1' };
+      let runCount = 0;
       const work = async (transaction: TransactionContext) => {
         const result = await method.transact?.(transaction, args);
+        if (runCount++ > 0 && BLIND_TRANSACTIONS.includes(name) && app.isCalmSince(startMs))
+          app.check('independence', false, () => `${name} ran again without a conflict`);
         step.position = stage.world.nextTimestamp();
         return result;
       };
@@ -159,12 +171,24 @@ export function callOrder(stage: Stage): Workload {
       const call = app.call(`${name} ${key} ${step.n}`, () => method.call?.(args) ?? store.transact(work));
       calls.push(call.then((outcome) => (step.outcome = outcome)));
     };
-    for (let left = 2 + random.below(6); left > 0; left--) {
-      issue(random.pick(methods));
+    const isCounter = hasBusyCounters && random.chance(0.3);
+    const counterMethods = Object.entries(METHODS).filter(([name]) => COUNTER_METHODS.includes(name));
+    const chosen = isCounter ? stage.someOf(counterMethods, 0.6) : methods;
+    for (let left = isCounter ? COUNTER_BURST_CALLS : 2 + random.below(6); left > 0; left--) {
+      issue(random.pick(chosen));
       // Only the next event loop iteration is sure to come after the promise of a transaction's function.
-      if (steps.at(-1)?.method.transact || random.chance(0.2)) await app.sleep(random.pick([0, 0, 0.3, 2]));
+      if (steps.at(-1)?.method.transact || random.chance(0.2))
+        await app.sleep(isCounter ? 0 : random.pick([0, 0, 0.3, 2]));
     }
+    const issuedMs = app.nowMs;
     await Promise.all(calls);
+    if (isCounter && app.isCalmSince(startMs))
+      app.checkWithin(
+        'independence',
+        'a burst on a counter',
+        issuedMs,
+        COUNTER_BURST_ROUND_TRIPS * stage.cluster.roundTripMs,
+      );
     issue(['getItem', METHODS['getItem'] as Method]);
     await Promise.all(calls);
     const initial = item && { number: Number(item.value), hasTtl: item.ttlSeconds !== null, version: 0 };

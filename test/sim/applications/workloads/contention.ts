@@ -1,10 +1,11 @@
 import type { TransactionContext } from '../../../../src/client/main.ts';
-import type { Application } from '../application.ts';
+import { type Application, OwnError } from '../application.ts';
 import type { Stage, Workload } from '../stage.ts';
 
 /**
  * A rush of transactions in one application, and a few others beside it. A transaction may wait for those that write
- * the same keys, and for a few runs of any other shape, but not for their queues. None may starve.
+ * the same keys, and for a few runs of any other shape, but not for their queues. None may starve. Once a product has
+ * sold out, its buyers write nothing, and so no longer wait for each other.
  */
 
 /** The keys that a transaction reads, and those of them that it also writes. */
@@ -13,6 +14,9 @@ interface Shape {
   readonly writes: readonly string[];
   readonly workMs: number;
 }
+
+/** The first run, two in a turn, and one that loses to a writer of a key that the transaction only reads. */
+const RUNS_MAX = 4;
 
 const areRivals = (one: Shape, other: Shape) => one.writes.some((key) => other.writes.includes(key));
 
@@ -34,29 +38,43 @@ export function contention(stage: Stage): Workload {
     const crowd = newShape(1);
     const others = Array.from({ length: 1 + random.below(3) }, () => newShape(random.pick([0, 1, 1, 2])));
     const crowdSize = random.pick([4, 30, 40]);
+    const stock = random.pick([2, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]);
+    const isNested = random.chance(0.2);
+    const throwsIfSoldOut = random.chance(0.5);
     const startMs = app.nowMs;
     const commits = new Map<string, number>();
     let hasFailure = false;
+
+    /** "Its function holds no key while it runs, so it may call the client." */
+    const takeOrderNumber = () =>
+      store.transact((inner) => Promise.all([inner.get(`${crowd.reads[0]}`), inner.incr(`${keys[0]}:orders`)]));
 
     const transact = async (shape: Shape) => {
       const calledMs = app.nowMs;
       const name = `transact reading ${shape.reads} and writing ${shape.writes}`;
       let runCount = 0;
+      let isSoldOut = false;
       const work = async (transaction: TransactionContext) => {
         runCount++;
         const texts = await Promise.all(shape.reads.map((key) => transaction.get(key)));
+        if (isNested && shape === crowd) await takeOrderNumber();
         await app.sleep(shape.workMs);
+        isSoldOut = shape === crowd && Number(texts[0]) >= stock;
+        if (isSoldOut && throwsIfSoldOut) throw new OwnError('sold out');
+        if (isSoldOut) return;
         for (const key of shape.writes) transaction.set(key, `${Number(texts[shape.reads.indexOf(key)]) + 1}`);
       };
-      const { status } = await app.call(name, () => store.transact(work));
-      hasFailure ||= status !== 'done';
-      for (const key of shape.writes) commits.set(key, (commits.get(key) ?? 0) + 1);
+      const outcome = await app.call(name, () => store.transact(work));
+      hasFailure ||= outcome.status !== 'done' && !(outcome.error instanceof OwnError);
+      for (const key of isSoldOut ? [] : shape.writes) commits.set(key, (commits.get(key) ?? 0) + 1);
       if (!app.isCalmSince(startMs)) return;
       // Its own two runs, the crowd if that writes one of its keys, and three runs of each shape.
-      const runCountMax = 2 + (areRivals(shape, crowd) ? crowdSize : 0) + 3 * (1 + others.length);
-      const limitMs = runCountMax * (2 * workMs + 2 * roundTripMs);
+      const runCountMax = 2 + (areRivals(shape, crowd) ? Math.min(crowdSize, stock + 2) : 0) + 3 * (1 + others.length);
+      const limitMs = runCountMax * (2 * workMs + 2 * roundTripMs) + (isNested ? 2 * crowdSize * roundTripMs : 0);
       app.checkWithin('independence', name, calledMs, limitMs);
-      app.check('no starvation', runCount <= 3, () => `${name} ran ${runCount} times`);
+      // After a sell-out, a transaction that still writes runs early, but half as often each time.
+      const earlyRunsMax = Number.isFinite(stock) ? Math.log2(2 * crowdSize) : 0;
+      app.check('no starvation', runCount <= RUNS_MAX + earlyRunsMax, () => `${name} ran ${runCount} times`);
     };
 
     const repeatsUntilMs = startMs + random.pick([0, 20]) * workMs;

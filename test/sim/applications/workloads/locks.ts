@@ -17,6 +17,9 @@ const HANDOFF_MS = 250 + 100;
 /** "After an abort, it … spends up to half a second releasing the lock." */
 const ABORT_MS = 500;
 
+/** A holder stops trusting its lock after this share of the TTL. */
+const SAFE_SHARE_OF_TTL = 0.9;
+
 /** A client has sent a request after this time, and has no response yet. */
 const SENT_MS = 0.15;
 /** Lets the call that is to meet a fault get its lock first. */
@@ -79,7 +82,12 @@ class ContendedLock {
     let abortedMs = Number.POSITIVE_INFINITY;
     signal?.addEventListener('abort', () => (abortedMs = app.nowMs));
     if (method === 'lock' && signal === undefined) this.#waiters.add(claim);
-    const outcome = await app.call(`${method} ${key}`, take, { key });
+    // "If that happens twice in a row, it rejects with `OUTCOME_UNKNOWN`."
+    const hasExpiredTwice = () =>
+      method === 'tryLock' && app.nowMs - claim.startMs > 2 * SAFE_SHARE_OF_TTL * ttlSeconds * 1000;
+    const isExcused = (code: string) =>
+      code === 'OUTCOME_UNKNOWN' && hasExpiredTwice() && !app.isCalmSince(claim.startMs);
+    const outcome = await app.call(`${method} ${key}`, take, { key, isExcused });
     const oldest = [...this.#waiters].find((other) => other.app === app);
     if (this.#waiters.delete(claim) && outcome.status === 'done')
       app.check('no starvation', oldest === claim, () => `got ${key} before an earlier call of the same client`);
@@ -198,7 +206,7 @@ class ContendedLock {
 
   #checkWasTaken(claim: Claim): void {
     const { app, startMs } = claim;
-    if (!app.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
+    if (this.#wasRemovedSince(startMs)) return;
     const wasTaken = this.#claims.some((other) => other !== claim && other.endMs >= startMs);
     app.check('completion', wasTaken, () => `tryLock returned null, although ${this.key} was free`);
   }
@@ -264,6 +272,14 @@ export function locks(stage: Stage): Workload {
     return contended.take(app, random.pick(['lock', 'tryLock']), holdMs);
   }
 
+  /** The response arrives after the lock has expired. Nobody else uses this lock. */
+  async function tryWhileFrozen(app: Application, faults: Pick<Faults, 'aimAt'>): Promise<void> {
+    const own = new ContendedLock(stage, `own:lock:${app.name}`);
+    await app.call('delete', () => app.store.delete('missing'));
+    faults.aimAt(app, 'freezeApplication', SENT_MS, own.ttlSeconds * 1000 * app.random.between(0.9, 1.2));
+    return own.take(app, 'tryLock', 0);
+  }
+
   return {
     async setUp(operator) {
       if (!hasTargets && stage.random.chance(0.7))
@@ -273,6 +289,7 @@ export function locks(stage: Stage): Workload {
       const { random } = app;
       const target = targets.pop();
       if (target !== undefined) app.spawn(() => takeDuringFault(app, target, faults));
+      else if (hasTargets && random.chance(0.2)) app.spawn(() => tryWhileFrozen(app, faults));
       for (let left = random.pick([1, 1, 2, 4]); left > 0; left--) {
         let stepsLeft = 12;
         const startMs = app.nowMs + (hasTargets ? HEAD_START_MS : 0);

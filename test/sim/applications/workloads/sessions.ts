@@ -29,6 +29,8 @@ interface Visit {
 
 /** The nodes' clocks decide when a session expires. */
 const CLOCK_SKEW_MS = 100;
+/** TTLs are rounded to seconds, so the store cannot be sure that a session with less time left still exists. */
+const NEAR_EXPIRY_MS = 2_000;
 
 export function sessions(stage: Stage): Workload {
   const maxAgeMs = stage.random.pick([3_000, 60_000]);
@@ -134,6 +136,24 @@ export function sessions(stage: Stage): Workload {
     if (app.isCalmSince(startMs)) app.check('cost', !isWritten, () => `${visit.id} was renewed twice in a row`);
   }
 
+  /** "With this option, a slow request that changes a session also cannot bring it back after it was destroyed." */
+  async function changeDuringLogout(app: Application, store: SessionStore): Promise<void> {
+    const visit = await create(app, store);
+    const loaded = visit && (await load(app, store, visit));
+    if (visit === null || loaded === null) return;
+    const { id } = visit;
+    const request = { sessionID: id } as Parameters<SessionStore['createSession']>[0];
+    const data = Object.assign(store.createSession(request, loaded), { cart: 1 });
+    const saving = app.sleep(app.random.between(0, 10)).then(() => app.call(`set ${id}`, () => store.set(id, data)));
+    await app.sleep(app.random.between(0, 10));
+    const { status } = await app.call(`destroy ${id}`, () => store.destroy(id));
+    await saving;
+    // A session that may have expired during the request is saved again.
+    if (status !== 'done' || app.nowMs > visit.aliveUntilMs - NEAR_EXPIRY_MS) return;
+    visit.loggedOutMs = app.nowMs - 1;
+    await load(app, store, visit);
+  }
+
   /** `set` is unconditional for plain session objects like these, so a change never overlaps a logout here. */
   async function change(app: Application, store: SessionStore, visit: Visit): Promise<void> {
     if (visit.isChanging || visit.loggedOutMs !== null) return;
@@ -170,6 +190,7 @@ export function sessions(stage: Stage): Workload {
       const { random } = app;
       const store = sessionStore(app.client, { touchAfter });
       if (touchAfter > 0) app.loop(1_000, () => viewAfterRenewal(app, store));
+      if (touchAfter > 0 && !isFastify) app.loop(1_000, () => changeDuringLogout(app, store));
       const request = () => {
         if (visits.length < 2) return logIn(app, store);
         return random.pick(actions)(app, store, random.pick(visits.slice(-3)));

@@ -1,5 +1,6 @@
 import type { Subscription, TransactionContext } from '../../../../src/client/main.ts';
 import { type Application, OwnError } from '../application.ts';
+import type { Faults } from '../faults.ts';
 import type { Stage, Workload } from '../stage.ts';
 import { checkListHistory, type ListOperation } from './list-history.ts';
 
@@ -53,7 +54,7 @@ export function sharedLists(stage: Stage): Workload {
     if (habit === 'hangs' && signal !== undefined) await new Promise(() => {});
   }
 
-  function transact(app: Application): Promise<void> {
+  function transact(app: Application, faults: Pick<Faults, 'aimAt'>): Promise<void> {
     const { store, random } = app;
     const isSnapshot = random.chance(0.2);
     const used = isSnapshot ? keys : stage.someOf(keys);
@@ -66,6 +67,7 @@ export function sharedLists(stage: Stage): Workload {
         for (const key of used) reads.set(key, parseList(await transaction.get(key)));
         await digress(app, signal);
         for (const key of writes) transaction.setJson(key, [...(reads.get(key) ?? []), operation.id]);
+        if (isSnapshot && random.chance(0.03)) faults.aimAt(app, 'closeClient', stage.cluster.roundTripMs / 30, 0);
         if (hasSums && writes.length > 0) transaction.sum(TOTAL_KEY, 1);
         return reads;
       };
@@ -130,8 +132,9 @@ export function sharedLists(stage: Stage): Workload {
   const actions = stage.someOf([transact, transact, update, readAll]);
   const hasMirrors = stage.random.chance(0.5);
   return {
-    start(app) {
-      const burst = () => Array.from({ length: app.random.pick([1, 1, 2, 5]) }, () => app.random.pick(actions)(app));
+    start(app, faults) {
+      const burst = () =>
+        Array.from({ length: app.random.pick([1, 1, 2, 5]) }, () => app.random.pick(actions)(app, faults));
       app.loop(500, () => Promise.all(burst()));
       // Calls at the same moment make the applications conflict.
       app.spawn(async () => {
