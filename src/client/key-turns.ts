@@ -62,6 +62,10 @@ export class Turn {
     if ((await Promise.all(turns.map((turn) => turn.finished))).includes('overran')) this.end('overran');
   }
 
+  get isRunning(): boolean {
+    return this.hasStarted && !this.#isOver;
+  }
+
   /** Whether a transaction that ran before this turn started still writes the key that it is waiting for. */
   isStillQueuedFor(keys: ReadSet): boolean {
     return !this.hasStarted && this.key !== undefined && keys.get(this.key) === true;
@@ -111,17 +115,17 @@ export class KeyTurns {
   }
 
   /**
-   * @param isFirst a transaction's first turn does not wait for the current writers of keys that it only reads. The
-   * function of such a writer may be waiting for a transaction that is queued after this one.
+   * @param isEager starts without waiting for the current writers of keys that it only reads, at the risk of one more
+   * run. Waiting can deadlock until a turn overruns: a writer's function may call a transaction that is queued next.
    */
-  take(keys: ReadSet, limitMs: number, isFirst: boolean): Turn {
+  take(keys: ReadSet, limitMs: number, isEager: boolean): Turn {
     const key = this.#contestedKeyOf(keys);
     const last = key === undefined ? undefined : this.#lastInQueue.get(key);
     const ahead = last === undefined ? this.#conflictingClaims(key === undefined ? [] : [[key, true]]) : [last];
     const previous = key === undefined ? undefined : (last ?? this.#claims.get(key)?.writer);
     const backoff = previous?.backoff ?? new ConflictBackoff(this.#settings);
     const settings = { key, backoff, limitMs, clock: this.#settings.clock };
-    const turn = new Turn(settings, ahead, (self) => this.#claim(self, keys, isFirst));
+    const turn = new Turn(settings, ahead, (self) => this.#claim(self, keys, isEager));
     if (key !== undefined) this.#lastInQueue.set(key, turn);
     void turn.finished.then(() => this.#forget(turn, keys));
     return turn;
@@ -158,8 +162,8 @@ export class KeyTurns {
   }
 
   /** Claims all keys in one step, so turns cannot wait for each other in a cycle. */
-  #claim(turn: Turn, keys: ReadSet, isFirst: boolean): Turn[] {
-    const earlier = this.#conflictingClaims([...keys].filter(([, isWritten]) => isWritten || !isFirst));
+  #claim(turn: Turn, keys: ReadSet, isEager: boolean): Turn[] {
+    const earlier = this.#conflictingClaims([...keys].filter(([, isWritten]) => isWritten || !isEager));
     for (const [key, isWritten] of keys) {
       const claims = this.#claims.get(key) ?? { readers: new Set() };
       if (!isWritten) claims.readers.add(turn);

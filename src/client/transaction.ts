@@ -130,8 +130,10 @@ export class Transactions {
         // A new turn puts the oldest transaction last, but overrunning this one would start the whole queue at once.
         if (!turn?.blocksOthersFor(delayMs + 2 * attemptMs)) {
           const limitMs = Math.min(TURN_SLACK_MS + 2 * attemptMs, TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
+          // A transaction that has lost during its turn could keep losing if it stayed eager.
+          const isEager = !turn?.isRunning;
           turn?.endAfter(delayMs);
-          turn = this.#turns.take(attempt.readSet, limitMs, turn === undefined);
+          turn = this.#turns.take(attempt.readSet, limitMs, isEager);
         }
         await Promise.all([this.#waitForTurn(turn, deadlineMs, signal), delayMs > 0 && this.#pause(delayMs, signal)]);
       }
