@@ -36,7 +36,11 @@ export function contention(stage: Stage): Workload {
       return { reads, writes: random.chance(0.3) ? reads : [written], workMs: workMs * slowness };
     };
     const crowd = newShape(1);
-    const others = Array.from({ length: 1 + random.below(3) }, () => newShape(random.pick([0, 1, 1, 2])));
+    const report = { reads: [`${keys[0]}:report`, ...crowd.writes], writes: [`${keys[0]}:report`], workMs: 8 * workMs };
+    const hasSlowReport = random.chance(0.1);
+    const others = hasSlowReport
+      ? [report]
+      : Array.from({ length: 1 + random.below(3) }, () => newShape(random.pick([0, 1, 1, 2])));
     const crowdSize = random.pick([4, 30, 40]);
     const stock = random.pick([2, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]);
     const isNested = random.chance(0.2);
@@ -70,7 +74,8 @@ export function contention(stage: Stage): Workload {
       if (!app.isCalmSince(startMs)) return;
       // Its own two runs, the crowd if that writes one of its keys, and three runs of each shape.
       const runCountMax = 2 + (areRivals(shape, crowd) ? Math.min(crowdSize, stock + 2) : 0) + 3 * (1 + others.length);
-      const limitMs = runCountMax * (2 * workMs + 2 * roundTripMs) + (isNested ? 2 * crowdSize * roundTripMs : 0);
+      const extraMs = (isNested ? 2 * crowdSize * roundTripMs : 0) + (hasSlowReport ? RUNS_MAX * report.workMs : 0);
+      const limitMs = runCountMax * (2 * workMs + 2 * roundTripMs) + extraMs;
       app.checkWithin('independence', name, calledMs, limitMs);
       // After a sell-out, a transaction that still writes runs early, but half as often each time.
       const earlyRunsMax = Number.isFinite(stock) ? Math.log2(2 * crowdSize) : 0;
@@ -93,7 +98,7 @@ export function contention(stage: Stage): Workload {
       if (app.isCalmSince(startMs)) app.checkWithin('independence', 'getMany', calledMs, 4 * roundTripMs);
     };
     await Promise.all([...Array.from({ length: crowdSize }, member), ...others.map(other), reader()]);
-    const after = await app.call('getMany', () => store.getMany(keys));
+    const after = await app.call('getMany', () => store.getMany(commits.keys()));
     if (hasFailure || after.status !== 'done') return;
     for (const [key, count] of commits)
       app.check('once', Number(after.result.get(key)) === count, () => `${key} does not count ${count} commits`);

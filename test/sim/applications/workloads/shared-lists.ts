@@ -34,7 +34,8 @@ export function sharedLists(stage: Stage): Workload {
     const operation: ListOperation = { id: history.length, name, writes, reads: new Map(), status: 'unknown', call };
     history.push(operation);
     operation.status = (await app.call(`${name} #${operation.id} ${writes}`, () => run(operation))).status;
-    const isInDoubt = operation.status === 'unknown';
+    // The error of a write that the function makes outside its transaction passes through.
+    const isInDoubt = operation.status === 'unknown' && !habits.includes('writesOutside');
     app.check(
       'true errors',
       !isInDoubt || writes.length > 0,
