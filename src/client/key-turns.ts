@@ -6,7 +6,8 @@
  * front. A rush on one key therefore has one claim at a time, and delays its other keys by one transaction at most.
  *
  * A transaction queues for what its last run wrote. If it then does not write that key, for example because a product
- * has sold out, the others may not either. They all run again early, and only those that still write it keep their place.
+ * has sold out, the queue is *outdated*: the others may not write it either. They all run again early, and only those
+ * that still write the key keep their place.
  *
  * Turns only save work: every commit still validates its reads. So when a turn lasts too long, perhaps because its
  * function waits for a transaction that is queued after it, all turns that depend on it can safely start at once.
