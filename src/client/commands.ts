@@ -77,7 +77,7 @@ export class Commands {
   }
 
   /** Keeps a call's place on its keys until it is released. Meanwhile, the call uses `forReservedKeys()`. */
-  reserve(uses: Iterable<readonly [key: string, use: KeyUse]>): Reservation {
+  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
     return this.#sender.reserve(this.#withKeyPrefix(uses));
   }
 
@@ -86,7 +86,8 @@ export class Commands {
     return this.#sender.followsSums(this.#withKeyPrefix(uses));
   }
 
-  #withKeyPrefix(uses: Iterable<readonly [key: string, use: KeyUse]>): Map<string, KeyUse> {
+  #withKeyPrefix(uses: ReadonlyMap<string, KeyUse>): ReadonlyMap<string, KeyUse> {
+    if (this.#keyPrefix === '') return uses;
     return new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use]));
   }
 

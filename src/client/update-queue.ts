@@ -87,7 +87,7 @@ export class UpdateQueue {
 
   add<Result>(change: Change<Result>, options: UpdateOptions): Promise<Result> {
     if (this.#lastShared === undefined || !this.isLastOnKey)
-      this.#lastShared = { reservation: this.#commands.reserve([[this.#key, 'write']]), callCount: 0 };
+      this.#lastShared = { reservation: this.#commands.reserve(new Map([[this.#key, 'write']])), callCount: 0 };
     const shared = this.#lastShared;
     shared.callCount++;
     const callerContext = new AsyncResource('raftkv.update');

@@ -7,8 +7,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'lets later calls for a key overtake an update, as 0.4.0 did',
     file: 'client/update-queue.ts',
     within: 'add',
-    find: "this.#commands.reserve([[this.#key, 'write']])",
-    replace: 'this.#commands.reserve([])',
+    find: "this.#commands.reserve(new Map([[this.#key, 'write']]))",
+    replace: 'this.#commands.reserve(new Map())',
     also: {
       file: 'client/update-queue.ts',
       within: 'constructor',
