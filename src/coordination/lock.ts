@@ -67,7 +67,8 @@ export async function takeLock(context: Context, key: string, request: LockReque
   const first = await takeLease(context, key, request);
   // Returning null would make the caller skip work that nobody else is doing.
   const lease = first === 'expired' ? await takeLease(context, key, request) : first;
-  if (lease === 'expired') throw outcomeUnknownError(`${previewValue(key)} was twice not granted within its TTL`);
+  if (lease === 'expired')
+    throw outcomeUnknownError(`the lock ${previewValue(key)} expired twice while it was being taken`);
   if (lease === 'taken') return null;
   // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
   return lockOf(lease, async () => {

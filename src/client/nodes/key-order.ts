@@ -63,6 +63,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
       return last !== undefined && last.pendingWriteCount > 0 && last.epoch === writeEpoch;
     });
     call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
+    // A write that removes no counter leaves `endsWithSum` as it is, as a read does.
     call.groups = keys.map((key) => this.#joinGroup(call, key, call.epoch, call.mayDelete ? 'write' : 'read'));
     queueIfBlocked(call);
   }
@@ -81,8 +82,10 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     let mustWait = false;
     for (const [key, use] of uses) {
       const last = this.#lastGroupByKey.get(key);
+      const isSum = use === 'increase' || use === 'decrease';
+      if (isSum && !last?.endsWithSum) return false;
       // A commit that may delete another commit's counter needs a reservation too.
-      if (use !== 'read' && (last?.endsWithSum ?? false) === (use === 'write')) return false;
+      if (use === 'write' && last?.endsWithSum) return false;
       mustWait ||= last !== undefined && (last.epoch !== RESERVATION_EPOCHS[use] || hasWaitingCalls(last));
     }
     return mustWait;
