@@ -9,8 +9,8 @@ using ssh and sudo. Running services reload their credentials and permissions.
 
   --package TARBALL  also install this raftkv package
   --start            enable and start the services
-  --restart          restart one machine at a time, waiting for the cluster
-                     before and after each, and stop at the first failure'
+  --restart          enable and restart them one machine at a time, waiting for
+                     the cluster before and after each; stops at a failure'
 
 fail() { echo "push.sh: $1" >&2; exit "${2:-1}"; }
 
@@ -41,31 +41,40 @@ done
 # A terminal lets sudo prompt for a password.
 if [ -t 0 ]; then terminal=-t; else terminal=-T; fi
 
-# The staging directory holds secrets, so it is private, and is removed even if the installation fails.
+# The staging directory holds secrets, so it is private, and is removed even if the installation fails. The sync
+# keeps a power cut from bringing it back.
 staging=.raftkv-push-$$
-or_clean_up="|| { rm -rf $staging; exit 1; }"
+clean_up="rm -rf $staging && sync ."
+or_clean_up="|| { $clean_up; exit 1; }"
 
 install_on() {
   tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging $or_clean_up" || return
   [ -z "$package" ] || ssh "$1" "cat > $staging/raftkv.tgz $or_clean_up" <"$package" || return
-  ssh "$terminal" -o LogLevel=error "$1" "trap 'rm -rf $staging' EXIT HUP INT; sudo sh $staging/install.sh $action"
+  ssh "$terminal" -o LogLevel=error "$1" "trap '$clean_up' EXIT HUP INT; sudo sh $staging/install.sh $action"
 }
 
 push() {
   install_on "$1" && return
   # A failed connection runs none of the cleanups above.
-  ssh -o ConnectTimeout=5 "$1" "rm -rf $staging" 2>/dev/null ||
+  ssh -o ConnectTimeout=5 "$1" "$clean_up" 2>/dev/null ||
     echo "push.sh: if ~/$staging exists on $1, remove it, because it has secrets" >&2
   return 1
 }
 
-wait_for_cluster() { raftkv status --wait >/dev/null || fail "stopped $1, because the cluster is not ready"; }
+# stop REASON HOST
+stop() {
+  fail "$1.
+--restart needs a ready cluster. If a service is down, fix the cause, and run: ./push.sh ${package:+--package TARBALL }--start $2
+If you changed an adminPort, see \"Change the cluster\" in docs/guides/production.md."
+}
+
+wait_for_cluster() { raftkv status --wait >/dev/null || stop "stopped $1, because the cluster is not ready" HOST; }
 
 [ "$action" != --restart ] || wait_for_cluster 'before the first restart'
 for host in $hosts; do
   echo "== $host"
   if [ "$action" = --restart ]; then
-    push "$host" || fail "stopped, because $host failed"
+    push "$host" || stop "stopped, because $host failed" "$host"
     wait_for_cluster "after $host"
   else
     # One dead machine must not keep a revoked password valid on the others.
