@@ -56,6 +56,7 @@ export class Application {
   taskCount = 0;
   /** When the application closed its client or was killed; null until then. */
   endedAtMs: number | null = null;
+  mayLoseSession = false;
   readonly #stage: Stage;
 
   /** Must be called in `process`. */
@@ -188,6 +189,8 @@ export class Application {
     if (mayFailWith.includes(code) || isExcused?.(code)) return true;
     if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
+    // "A write's response is lost, and its session has ended."
+    if (code === 'OUTCOME_UNKNOWN' && this.mayLoseSession && !this.isCalmSince(sinceMs)) return true;
     // During these faults a write may have no session, or be refused after an attempt whose response was lost.
     const lastRequestMs = Math.max(sinceMs, this.nowMs - this.timeoutMs);
     if (this.endedAtMs !== null || this.disturbedMs(lastRequestMs, ['denied', 'full']) > 0) return true;

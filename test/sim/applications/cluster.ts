@@ -9,6 +9,8 @@ import { type Plan, planOf } from '../plan.ts';
 import type { World } from '../world.ts';
 
 const KIB = 1024;
+/** More than the clients of any run, and few enough for a fault to fill the table. */
+const SESSIONS_MAX = 24;
 
 /** Three nodes with the default timing, on a fast network, so that the manual's promises about time apply. */
 function clusterPlanOf(seed: number, random: Random): Plan {
@@ -42,7 +44,7 @@ function clusterPlanOf(seed: number, random: Random): Plan {
       walFirstFillBytes: 16 * KIB,
       walFillAheadBytes: 16 * KIB,
       walFillStepBytes: 16 * KIB,
-      snapshotLogBytes: random.pick([16, 1024]) * KIB,
+      snapshotLogBytes: random.pick([4, 16, 1024]) * KIB,
       checkpointIntervalMs: 600_000,
     },
     smallWriteBytesMax: 16 * KIB,
@@ -51,11 +53,16 @@ function clusterPlanOf(seed: number, random: Random): Plan {
     faults: [],
     hasLogins: true,
     authorsFromMs: 0,
-    sessionsMax: null,
+    sessionsMax: SESSIONS_MAX,
+    levelDelayMs: 100,
     misconfiguration: null,
     sustainedFault: null,
     scenario: null,
   };
+}
+
+function announce(protocolMax: number): void {
+  Object.assign(newer.supportedVersions, { protocolMax });
 }
 
 /** The nodes that the applications use, with the files that an operator edits. */
@@ -68,14 +75,45 @@ export class Cluster {
   readonly grants: Record<string, UserTable[string]> = {};
   readonly passwords: Record<string, string> = {};
   readonly quotas: Record<string, number> = {};
+  /** Unless it is `newest`, the cluster starts one level below the newest. */
+  readonly version: 'newest' | 'previous' | 'upgraded';
+  readonly #protocolMax = newer.supportedVersions.protocolMax;
 
   constructor(world: World, seed: number) {
     const random = new Random(seed, 40);
     const plan = clusterPlanOf(seed, random);
     this.roundTripMs = 5 + 4 * (plan.network.delayMs.max + plan.disk.latencyMs.max + plan.sockets.delayMs.max);
+    this.version = random.chance(0.8) ? 'newest' : random.pick(['previous', 'upgraded']);
     this.network = new Network(world, random.fork(1), plan.network);
     this.checks = new ClusterChecks(world, plan, this.network);
     this.nodes = plan.nodeIds.map((id) => new SimNode(id, world, plan, random.fork(id), this.network, this.checks));
+  }
+
+  /** Runs `run` with the settings that all nodes of a process share. */
+  withSettings(run: () => void): void {
+    const { sessionsMax } = newer.largeTable;
+    newer.largeTable.sessionsMax = SESSIONS_MAX;
+    if (this.version !== 'newest') announce(newer.highestSupportedLevel() - 1);
+    try {
+      run();
+    } finally {
+      newer.largeTable.sessionsMax = sessionsMax;
+      announce(this.#protocolMax);
+    }
+  }
+
+  upgrade(): void {
+    announce(this.#protocolMax);
+    // Nodes learn each other's versions only in the handshake.
+    for (const one of this.nodes) for (const other of this.nodes) this.network.reset('main', one.id, other.id);
+  }
+
+  /** Opens so many sessions as this user that the cluster evicts the user's older ones. */
+  evictSessionsOf(user: string, node: SimNode): void {
+    const token = `${user} ${this.passwords[user]}`;
+    const socket = node.connect({ onBytes() {}, onClosed() {} });
+    socket?.send(Buffer.from(`set login 0 0 ${token.length}\r\n${token}\r\n${'session\r\n'.repeat(SESSIONS_MAX)}`));
+    socket?.halfClose();
   }
 
   addUser(name: string): void {

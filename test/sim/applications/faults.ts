@@ -37,7 +37,7 @@ const NODE_FAULTS = {
 } satisfies Record<string, NodeFault>;
 
 const OTHER_FAULTS = [
-  ...['killAllNodes', 'fillDisks', 'resetConnections', 'forgetConnections'],
+  ...['killAllNodes', 'fillDisks', 'resetConnections', 'forgetConnections', 'evictSession'],
   ...['freezeApplication', 'killApplication', 'closeClient'],
   ...['revokeGrants', 'revokeSomeGrants', 'rotatePassword', 'reloadFiles'],
 ] as const;
@@ -62,7 +62,12 @@ export class Faults {
 
   /** Schedules the faults of the next `durationMs`. Some runs have none, so that every limit on time is checked. */
   schedule(durationMs: number): void {
-    const { random, world } = this.#stage;
+    const { random, world, cluster } = this.#stage;
+    if (cluster.version === 'upgraded')
+      world.after(random.between(0, durationMs), () => {
+        this.#disturb('outage', null, RECONNECT_MS);
+        cluster.upgrade();
+      });
     if (random.chance(0.2)) return;
     // Lost responses get runs of their own, because little else leaves the outcome of an applied write unknown.
     const kinds: readonly FaultKind[] = random.chance(0.15)
@@ -138,6 +143,11 @@ export class Faults {
         this.#disturb('outage', name, RECOVERY_MS);
         this.#disturb('degraded', name, Number.POSITIVE_INFINITY);
         for (const socket of process.sockets) socket.forget();
+        return null;
+      case 'evictSession':
+        this.#disturb('outage', name, RECONNECT_MS);
+        application.mayLoseSession = true;
+        cluster.evictSessionsOf(name, random.pick(cluster.nodes));
         return null;
       case 'freezeApplication':
         this.#disturb('frozen', name, durationMs + 4 * cluster.roundTripMs);

@@ -14,6 +14,7 @@ import { locks } from './workloads/locks.ts';
 import { quotas } from './workloads/quotas.ts';
 import { sessions } from './workloads/sessions.ts';
 import { sharedLists } from './workloads/shared-lists.ts';
+import { sharedOrder } from './workloads/shared-order.ts';
 
 /**
  * Runs applications that use the public client library against simulated nodes with passwords, permissions and quotas.
@@ -27,8 +28,21 @@ import { sharedLists } from './workloads/shared-lists.ts';
  * ```
  */
 
-/** Locks appear twice, because they have the most states. */
-const WORKLOADS = [callOrder, sharedLists, contention, locks, locks, holds, quotas, counters, sessions, caches];
+/** Those with the most states appear twice. */
+const WORKLOADS = [
+  callOrder,
+  sharedOrder,
+  sharedOrder,
+  sharedLists,
+  contention,
+  locks,
+  locks,
+  holds,
+  quotas,
+  counters,
+  sessions,
+  caches,
+];
 
 /** Far longer than any workload's last step, including all its timeouts. */
 const SETTLE_MS_MAX = 120_000;
@@ -38,7 +52,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const world = new World(onTrace);
   const stage = new Stage(world, seed);
   const faultCounts = new FaultCounts();
-  withSimulatedPlatform(world, () => run(stage, faultCounts));
+  withSimulatedPlatform(world, () => stage.cluster.withSettings(() => run(stage, faultCounts)));
   const { violation } = world;
   const { elections, entriesCommitted, truncations } = stage.cluster.checks;
   const { user, system } = process.cpuUsage(startedAt);
@@ -80,7 +94,8 @@ function run(stage: Stage, faultCounts: FaultCounts): void {
       for (const workload of workloads) workload.start(application, faults);
     });
   const faults = new Faults(stage, faultCounts, addApplication);
-  for (let left = random.pick([1, 2, 2, 3]); left > 0; left--) addApplication();
+  const counts = [random.pick([1, 2, 2, 3]), ...workloads.map(({ applicationsMin = 1 }) => applicationsMin)];
+  for (let left = Math.max(...counts); left > 0; left--) addApplication();
   faults.schedule(faultsMs);
   world.run(stage.workUntilMs, () => false);
   settle(stage);

@@ -7,6 +7,7 @@ import type { Faults } from './faults.ts';
 
 /** One use of the library by all applications of a run, with the checks of what the manual promises for it. */
 export interface Workload {
+  readonly applicationsMin?: number;
   /** Runs in the operator's application, before the others start. */
   setUp?(operator: Application): Promise<unknown>;
   /** Starts the tasks of one application. */
