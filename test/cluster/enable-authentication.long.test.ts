@@ -1,9 +1,8 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { connect } from '../../src/client/main.ts';
-import { buildCommit } from '../support/build-commit.ts';
+import { builtRelease } from '../support/build-commit.ts';
 import { newClient } from '../support/client-port.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
@@ -13,14 +12,6 @@ const LOGIN = { user: 'shop', password: 'never-in-the-log' };
 /** Shows that searching the data directories finds stored values. */
 const STORED_VALUE = 'this-is-in-the-log';
 const IDS = [1, 2, 3];
-
-/** Returns the path of the binary that is built from `commit`. */
-async function binaryOf(commit: string): Promise<string> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-release-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  await buildCommit(commit, folder);
-  return join(folder, 'bin/raftkv.js');
-}
 
 function clientOf(nodes: readonly string[], login: Partial<typeof LOGIN> = {}) {
   const client = connect({ nodes, ...login, timeoutMs: 60_000 });
@@ -39,7 +30,7 @@ it.each([
   ['version 0.2.0', '8078beaf'],
   ['version 0.1.0', '06fd9c8'],
 ])('enables authentication on nodes of %s without an outage or a stored password', async (_, commit) => {
-  const binary = commit === undefined ? undefined : await binaryOf(commit);
+  const binary = commit === undefined ? undefined : join(await builtRelease(commit), 'bin/raftkv.js');
   const cluster = await startCluster({ program: () => binary });
   onTestFinished(() => cluster.stop());
   const store = clientOf(cluster.addresses, LOGIN);

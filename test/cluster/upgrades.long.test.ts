@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -8,7 +8,7 @@ import { highestSupportedLevel } from '../../src/base/versions.ts';
 import type { connect } from '../../src/client/main.ts';
 import { buildNextRelease, NEXT_VERSION } from '../releases/next.ts';
 import { describeWriters, startWriters, type Writers } from '../releases/writers.ts';
-import { buildCommit } from '../support/build-commit.ts';
+import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { connect as connectPlain } from '../support/memcached-client.ts';
 import { runCommand } from '../support/node-process.ts';
@@ -24,7 +24,7 @@ import { listFilesRecursively } from '../support/stored-data.ts';
  */
 const runs = Array.from({ length: Number(process.env['RAFTKV_RUNS'] ?? 1) }, (_, i) => i + 1);
 const ALL = [1, 2, 3];
-/** Five builds take minutes on a busy machine. */
+/** The builds take minutes on a busy machine. */
 const BUILDS_MS_MAX = 600_000;
 
 /** 0.1.0. */
@@ -34,11 +34,13 @@ const SECOND = { release: 'second', commit: '8078beaf', level: 5 } as const;
 /** 0.3.0. */
 const THIRD = { release: 'third', commit: '3b77787d', level: 6 } as const;
 /** 0.4.0. */
-const PREVIOUS = { release: 'previous', commit: 'b8bb6808', level: 7 } as const;
+const FOURTH = { release: 'fourth', commit: 'b8bb6808', level: 7 } as const;
+/** 0.5.0. */
+const PREVIOUS = { release: 'previous', commit: 'aded300c', level: 7 } as const;
 /** The releases whose peer protocol version is still supported. */
-const ROLLING = [SECOND, THIRD, PREVIOUS];
+const ROLLING = [SECOND, THIRD, FOURTH, PREVIOUS];
 
-type Release = 'first' | 'second' | 'third' | 'previous' | 'this' | 'next';
+type Release = 'first' | (typeof ROLLING)[number]['release'] | 'this' | 'next';
 
 let folder: string;
 let cluster: Cluster;
@@ -50,9 +52,11 @@ const releases = new Map<number, Release>();
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-releases-'));
+  const link = async (release: Release, commit: string) =>
+    symlinkSync(await builtRelease(commit), join(folder, release));
   await Promise.all([
-    buildCommit(FIRST_COMMIT, join(folder, 'first')),
-    ...ROLLING.map(({ release, commit }) => buildCommit(commit, join(folder, release))),
+    link('first', FIRST_COMMIT),
+    ...ROLLING.map(({ release, commit }) => link(release, commit)),
     buildNextRelease(join(folder, 'next')),
   ]);
 }, BUILDS_MS_MAX);
@@ -172,8 +176,10 @@ it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
     const library = pathToFileURL(join(folder, release, 'dist/library.js')).href;
     const released: { connect: typeof connect } = await import(library);
     writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true });
-    await upgrade('this');
-    await upgrade(release);
+    // Only consecutive releases are promised to work together, so one node is enough for the older ones.
+    const rolledBack = release === 'previous' ? ALL : [1];
+    await upgrade('this', rolledBack);
+    await upgrade(release, rolledBack);
     await untilLevel(level);
     await upgrade('this');
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });

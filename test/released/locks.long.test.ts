@@ -1,12 +1,10 @@
 /** Locks of this library and of each released one exclude each other, on nodes of either version. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { renewItem } from '../../src/client/wrappers.ts';
 import * as current from '../../src/library/main.ts';
-import { buildCommit } from '../support/build-commit.ts';
+import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { releases } from './releases.ts';
 
@@ -16,22 +14,16 @@ const BUILD_TIMEOUT_MS = 600_000;
 
 const PAIRS = releases.flatMap((release) => [release, 'this version'].map((nodes) => [release, nodes] as const));
 
-let builds: string;
-beforeAll(async () => {
-  builds = mkdtempSync(join(tmpdir(), 'raftkv-locks-'));
-  for (const release of releases) await buildCommit(release, join(builds, release));
-}, releases.length * BUILD_TIMEOUT_MS);
-afterAll(() => rmSync(builds, { recursive: true, force: true }));
-
 describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, nodes) => {
   let cluster: Cluster;
   let released: typeof current;
   showLogOfFailure(() => cluster);
   beforeAll(async () => {
-    released = await import(pathToFileURL(join(builds, release, 'dist/library.js')).href);
-    const program = () => (nodes === release ? join(builds, release, 'bin/raftkv.js') : undefined);
+    const folder = await builtRelease(release);
+    released = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
+    const program = () => (nodes === release ? join(folder, 'bin/raftkv.js') : undefined);
     cluster = await startCluster({ nodes: 1, program });
-  });
+  }, BUILD_TIMEOUT_MS);
   afterAll(() => cluster?.stop());
 
   function clientOf(library: typeof current) {

@@ -191,6 +191,10 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'mn operator',
   'mn notice cluster',
   'mn notice cluster operator login',
+
+  'list lamp: L1',
+  'list lamp: L1 Alamp:green',
+  'list lamp: L0',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */

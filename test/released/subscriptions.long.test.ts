@@ -1,11 +1,10 @@
 /** Subscriptions keep working between this version and 0.3.0, whose nodes need a connection for each of them. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import * as current from '../../src/library/main.ts';
-import { buildCommit } from '../support/build-commit.ts';
+import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 
@@ -21,15 +20,11 @@ const upgradedIds = new Set<number>();
 
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'raftkv-subscriptions-'));
-  await buildCommit(RELEASE, folder);
+  folder = await builtRelease(RELEASE);
   const program = (id: number) => (upgradedIds.has(id) ? undefined : join(folder, 'bin/raftkv.js'));
   cluster = await startCluster({ program, quickElections: true, secure: true });
 }, BUILD_TIMEOUT_MS);
-afterAll(async () => {
-  await cluster?.stop();
-  rmSync(folder, { recursive: true, force: true });
-});
+afterAll(() => cluster?.stop());
 
 function clientOf(library: typeof current) {
   const pem = (name: string) => readFileSync(join(cluster.folder, 'certs', name));

@@ -123,6 +123,7 @@ async function useUndo(session: Session): Promise<void> {
   await session.run('undo --user shop --json');
   await session.run('undo --prefix shop: --user shop --split-transactions --json');
   await session.run('undo --user shop --apply --json');
+  await session.exitCode('undo --user shop --prefix shop:d --apply --strict');
   await session.exitCode('undo');
   await session.exitCode('export --at 2001-01-01T00:00:00Z');
 }

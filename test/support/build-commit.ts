@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
-import { readFileSync, symlinkSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { cpSync, existsSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { npmEnvironment } from './install-packages.ts';
 
@@ -22,6 +23,26 @@ export async function buildCommit(commit: string, folder: string): Promise<void>
   if (hasDependenciesOf(folder)) symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
   else await run('npm', ['ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'], within);
   await run('npm', ['run', 'build'], within);
+}
+
+/** Returns a folder with `bin` and `dist` of a release. It stays in `build/`, so that all test files share one build. */
+export async function builtRelease(commit: string): Promise<string> {
+  const folder = join(root, 'build/releases', commit);
+  if (existsSync(folder)) return folder;
+  const project = mkdtempSync(join(tmpdir(), 'raftkv-release-'));
+  const unfinished = `${folder}-${basename(project)}`;
+  try {
+    await buildCommit(commit, project);
+    for (const part of ['bin', 'dist', 'package.json'])
+      cpSync(join(project, part), join(unfinished, part), { recursive: true });
+    renameSync(unfinished, folder);
+  } catch (error) {
+    // Another test file may have finished the same build first.
+    if (!existsSync(folder)) throw error;
+  } finally {
+    for (const each of [project, unfinished]) rmSync(each, { recursive: true, force: true });
+  }
+  return folder;
 }
 
 /** Whether this repository has every package that `project` locks, in the same version, so `npm ci` can be skipped. */
