@@ -1,4 +1,5 @@
 import { accessSync, constants, lstatSync, type Stats, statSync } from 'node:fs';
+import { constants as osConstants } from 'node:os';
 import { dirname } from 'node:path';
 import { isError, RaftkvError } from './errors.ts';
 import { shellQuote } from './shell.ts';
@@ -16,6 +17,13 @@ export const OPEN_FILE_LIMIT_REMEDY =
 export const FILE_SIZE_REMEDY =
   'Raise the limit: `ulimit -f unlimited` in a shell, LimitFSIZE=infinity in a systemd unit, --ulimit fsize=-1 for Docker.';
 
+/** Returns an error's code, or an empty string. Also names those that Node.js only numbers, such as EDQUOT. */
+export function systemErrorCode(error: unknown): string {
+  const { code = '', errno }: Partial<NodeJS.ErrnoException> = isError(error) ? error : {};
+  if (code !== `Unknown system error ${errno}`) return code;
+  return Object.entries(osConstants.errno).find(([, number]) => -number === errno)?.[0] ?? code;
+}
+
 interface FileErrorDetails {
   readonly code: string;
   readonly path: string;
@@ -30,7 +38,7 @@ interface FileErrorDetails {
  */
 export function explainFileError(cause: unknown, directory = ''): RaftkvError | null {
   if (!isError(cause) || cause instanceof RaftkvError || !('code' in cause)) return null;
-  const code = String(cause.code);
+  const code = systemErrorCode(cause);
   const path = 'path' in cause ? String(cause.path) : '';
   const syscall = 'syscall' in cause ? String(cause.syscall) : 'use';
   switch (code) {
@@ -115,7 +123,7 @@ function accessErrorCode(path: string, mode: number): string | undefined {
  * socket error, and still names the system call if closing failed too: "EPERM: operation not permitted, write".
  */
 function explainOpenFileError(code: string, cause: Error, directory: string): RaftkvError | null {
-  const syscall = /^E[A-Z]+: [^,]+, (\w+)$/.exec(cause.message)?.[1];
+  const syscall = /^(?:E[A-Z]+|Unknown system error -\d+): [^,]+, (\w+)$/.exec(cause.message)?.[1];
   if (syscall === undefined || directory === '') return null;
   return operationFailedError(
     { code, path: directory, syscall, cause },

@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vites
 import { RaftkvError } from '../../src/base/errors.ts';
 import { explainFileError } from '../../src/base/file-errors.ts';
 import { platformHas } from '../support/platform.ts';
+import { systemError } from '../support/system-error.ts';
 
 const directory = fs.mkdtempSync(join(tmpdir(), 'raftkv-file-errors-'));
 const at = (name: string) => join(directory, name);
@@ -32,10 +33,6 @@ function expectExplanation(operation: () => unknown, code: string, message: stri
   expect(explained).toMatchObject({ code, message, remedy: expect.stringMatching(/\.$/) });
   expect(explained?.cause).toBe(cause);
 }
-
-/** Builds an error like those from Node.js, for failures that a test cannot provoke. */
-const systemError = (code: string, syscall: string, path?: string) =>
-  Object.assign(new Error(`${code}: ${syscall}`), { code, syscall, ...(path !== undefined && { path }) });
 
 /** A user id that does not own this test's files. */
 const OTHER_USER = 54_321;
@@ -118,7 +115,6 @@ describe('a file system error', () => {
     ['EMFILE', 'open', undefined, 'TOO_MANY_OPEN_FILES', /this process .*EMFILE/],
     ['ENFILE', 'open', '/data/meta', 'TOO_MANY_OPEN_FILES', /system-wide .*ENFILE/],
     ['ENOSPC', 'write', undefined, 'DISK_FULL', /^the disk of \/data\/node-1 is full$/],
-    ['EDQUOT', 'open', '/data/meta', 'DISK_FULL', /^\/data\/meta exceeds the disk quota/],
     [
       'EFBIG',
       'write',

@@ -5,6 +5,7 @@ import { type MetaOptions, openMeta } from '../../src/storage/meta.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { seededRandom } from '../support/random.ts';
 import { SWEEP_STRIDE, sampleOf } from '../support/sweep.ts';
+import { QUOTA_EXCEEDED, systemError } from '../support/system-error.ts';
 import { append, errorOf, open, waitUntilIdle } from './wal/harness.ts';
 
 const DIRECTORY = '/node';
@@ -221,7 +222,7 @@ describe('the lifecycle status of a directory', () => {
 });
 
 describe('a full disk', () => {
-  it.each(['ENOSPC', 'EDQUOT'])('fails a change, and accepts another once there is space: %s', async (code) => {
+  it.each(['ENOSPC', QUOTA_EXCEEDED])('fails a change, and accepts another once there is space: %s', async (code) => {
     for (const kind of ['write', 'sync', 'rename', 'syncDirectory'] as const) {
       const disk = new MemoryDisk();
       let open = 0;
@@ -232,7 +233,10 @@ describe('a full disk', () => {
       };
       const meta = await openNode(disk);
       disk.failOnce(code, (operation) => operation.kind === kind);
-      await expect(meta.persist({ onlyVoter: true }), kind).rejects.toMatchObject({ code });
+      await expect(meta.persist({ onlyVoter: true }), kind).rejects.toHaveProperty(
+        'errno',
+        systemError(code, kind).errno,
+      );
       expect(meta.onlyVoter).toBeNull();
       await meta.persist({ logCreated: true });
       expect(await openNode(disk), kind).toMatchObject({ logCreated: true, onlyVoter: null });

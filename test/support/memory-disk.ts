@@ -3,6 +3,7 @@ import type { Disk, DiskFile } from '../../src/storage/disk/disk.ts';
 import { type DirectoryOperation, MemoryDirectory } from './memory-directory.ts';
 import { MemoryFile } from './memory-file.ts';
 import { withSlashes } from './platform.ts';
+import { systemError } from './system-error.ts';
 
 /**
  * An in-memory disk with the failure modes of a real one, for tests and the simulator.
@@ -154,10 +155,10 @@ export class MemoryDisk implements Disk {
     const path = withSlashes(nativePath);
     return this.#operate('open', path, () => {
       const directory = this.#directories.get(dirname(path));
-      if (directory === undefined) throw failure('ENOENT', 'open', path);
+      if (directory === undefined) throw systemError('ENOENT', 'open', path);
       let file = directory.get(path);
-      if (file !== undefined && create) throw failure('EEXIST', 'open', path);
-      if (file === undefined && !create) throw failure('ENOENT', 'open', path);
+      if (file !== undefined && create) throw systemError('EEXIST', 'open', path);
+      if (file === undefined && !create) throw systemError('ENOENT', 'open', path);
       if (file === undefined) {
         file = new MemoryFile();
         directory.do({ kind: 'link', path, file });
@@ -204,7 +205,7 @@ export class MemoryDisk implements Disk {
   #existing(nativePath: string): MemoryFile {
     const path = withSlashes(nativePath);
     const file = this.#directories.get(dirname(path))?.get(path);
-    if (file === undefined) throw failure('ENOENT', 'access', path);
+    if (file === undefined) throw systemError('ENOENT', 'access', path);
     return file;
   }
 
@@ -239,7 +240,7 @@ export class MemoryDisk implements Disk {
         if (incarnation !== this.#incarnation) return;
         try {
           const code = this.fault(operation);
-          if (code !== null) throw failure(code, kind, path);
+          if (code !== null) throw systemError(code, kind, path);
           resolve(body());
         } catch (error) {
           reject(error);
@@ -253,7 +254,7 @@ export class MemoryDisk implements Disk {
     let writing = false;
     let closed = false;
     const alive = (kind: string) => {
-      if (closed) throw failure('EBADF', kind, path);
+      if (closed) throw systemError('EBADF', kind);
     };
     /** Operations of a dead process never complete. */
     const operate = <T>(kind: OperationKind, body: () => T, position = 0, length = 0): Promise<T> => {
@@ -288,7 +289,7 @@ export class MemoryDisk implements Disk {
           if (incarnation !== this.#incarnation) return;
           writing = false;
           this.#inFlight.delete(flight);
-          const error = closed ? failure('EBADF', 'write', path) : this.#land(flight, operation);
+          const error = closed ? systemError('EBADF', 'write') : this.#land(flight, operation);
           if (error === null && !flight.buffer.equals(bytes)) {
             throw new Error(`the buffer of a write to ${path} changed while it was in flight`);
           }
@@ -316,13 +317,13 @@ export class MemoryDisk implements Disk {
     const code = this.fault(operation);
     if (full) {
       this.onFull();
-      return failure('ENOSPC', 'write', operation.path);
+      return systemError('ENOSPC', 'write');
     }
     if (code !== null) {
       // The worst case: readers see it, nothing marks it as dirty, and it will never reach the platter.
       file.write(buffer, position);
       file.forgetDirty();
-      return failure(code, 'write', operation.path);
+      return systemError(code, 'write');
     }
     file.write(buffer, position);
     if (operation.dataSync) file.syncRange(position, buffer.length);
@@ -334,8 +335,4 @@ interface WriteInFlight {
   readonly file: MemoryFile;
   readonly buffer: Buffer;
   readonly position: number;
-}
-
-function failure(code: string, call: string, path: string): NodeJS.ErrnoException {
-  return Object.assign(new Error(`${code}: ${call} '${path}'`), { code });
 }

@@ -1,10 +1,11 @@
 import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
-import { dirname, join, toNamespacedPath } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { retryWhileBusy } from '../../base/busy-files.ts';
 import type { Clock } from '../../base/clock.ts';
-import { isError, RaftkvError } from '../../base/errors.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { systemErrorCode } from '../../base/file-errors.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
 
@@ -123,24 +124,27 @@ export function createFileDisk(platform: Platform): Disk {
   const { syncMethod, directorySyncFlags, unsyncableDirectoryErrors } = platform;
   return {
     async makeDirectory(path) {
-      const topmost = await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE });
+      const parent = dirname(path);
+      const existed = await isDirectory(path);
+      if (!existed) {
+        // A recursive `mkdir` would report most errors as ENOENT, even a full disk.
+        if (parent !== path && !(await isDirectory(parent))) await this.makeDirectory(parent);
+        await fs.promises.mkdir(path, DIRECTORY_MODE).catch(async (error) => {
+          if (!(await isDirectory(path))) throw error;
+        });
+      }
       // Sync the parent even if the directory already existed: the process that created it may have died before the
       // directory entry was durable. An unreadable parent cannot be synced, but then an administrator set it up.
-      if (topmost === undefined)
-        return this.syncDirectory(dirname(path)).catch((error: NodeJS.ErrnoException) => {
-          if (error.code !== 'EACCES') throw error;
-        });
-      // On Windows, `mkdir` may add a namespace prefix to the path.
-      const topmostLength = toNamespacedPath(topmost).length;
-      for (let created = path; toNamespacedPath(created).length >= topmostLength; created = dirname(created))
-        await this.syncDirectory(dirname(created));
+      await this.syncDirectory(parent).catch((error) => {
+        if (!existed || systemErrorCode(error) !== 'EACCES') throw error;
+      });
     },
 
     async list(path) {
       try {
         return (await fs.promises.readdir(path)).sort();
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];
+        if (systemErrorCode(error) === 'ENOENT') return [];
         throw error;
       }
     },
@@ -162,10 +166,14 @@ export function createFileDisk(platform: Platform): Disk {
         const handle = await fs.promises.open(path, directorySyncFlags);
         await handle.sync().finally(() => handle.close());
       } catch (error) {
-        if (!unsyncableDirectoryErrors.includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
+        if (!unsyncableDirectoryErrors.includes(systemErrorCode(error))) throw error;
       }
     },
   };
+}
+
+async function isDirectory(path: string): Promise<boolean> {
+  return (await fs.promises.stat(path).catch(() => null))?.isDirectory() === true;
 }
 
 /** Local file systems have blocks of at most this size. */
@@ -284,7 +292,7 @@ class OpenFile implements DiskFile {
 
 /** Whether the error means that the disk is full or the user's quota is exhausted. A node survives both. */
 export function isDiskFull(error: unknown): boolean {
-  return isError(error) && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
+  return ['ENOSPC', 'EDQUOT'].includes(systemErrorCode(error));
 }
 
 /**
@@ -321,5 +329,5 @@ export function retryingDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
 }
 
 export function isOutOfDescriptors(error: unknown): error is Error {
-  return isError(error) && 'code' in error && (error.code === 'EMFILE' || error.code === 'ENFILE');
+  return ['EMFILE', 'ENFILE'].includes(systemErrorCode(error));
 }

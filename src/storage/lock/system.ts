@@ -3,6 +3,7 @@ import * as fs from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { retryWhileBusy, retryWhileBusySync } from '../../base/busy-files.ts';
+import { systemErrorCode } from '../../base/file-errors.ts';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
 import { markThisProcess, stateOfMarker } from '../../base/process-markers.ts';
 import type { LockFiles } from './held-lock.ts';
@@ -89,7 +90,7 @@ export function processExists(pid: number): boolean {
     return process.kill(pid, 0);
   } catch (error) {
     // EPERM: the process exists, but belongs to another user.
-    return (error as NodeJS.ErrnoException).code !== 'ESRCH';
+    return systemErrorCode(error) !== 'ESRCH';
   }
 }
 
@@ -192,7 +193,7 @@ function performSync(lockDirectory: string, operation: LockOperation): unknown {
 
 /** Maps an expected "not found" or "already exists" error to the operation's result. Rethrows any other error. */
 function resultForExpectedError({ kind }: LockOperation, error: unknown): unknown {
-  const code = (error as NodeJS.ErrnoException).code;
+  const code = systemErrorCode(error);
   // ESTALE: the file was removed by another client of a network file system.
   const isMissing = code === 'ENOENT' || code === 'ESTALE';
   if (kind === 'create' && code === 'EEXIST') return false;

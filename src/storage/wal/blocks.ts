@@ -1,5 +1,5 @@
 import { isError, RaftkvError } from '../../base/errors.ts';
-import { FILE_SIZE_REMEDY } from '../../base/file-errors.ts';
+import { FILE_SIZE_REMEDY, systemErrorCode } from '../../base/file-errors.ts';
 import { isDiskFull } from '../disk/disk.ts';
 import type { Segment } from '../segments/files.ts';
 import {
@@ -86,7 +86,7 @@ export function writeFailedError(action: string, cause: unknown): RaftkvError {
 function remedyForWriteError(cause: unknown): string {
   const nextStep = 'then restart the node. No acknowledged write is lost.';
   if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${nextStep}`;
-  const isTooLarge = isError(cause) && 'code' in cause && cause.code === 'EFBIG';
+  const isTooLarge = systemErrorCode(cause) === 'EFBIG';
   return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${nextStep}`;
 }
 

@@ -12,6 +12,7 @@ import { ConnectedPeers, PeerSelection } from '../../../src/replica/membership/p
 import type { LifecycleMessage } from '../../../src/replica/peers/messages.ts';
 import type { MetaState } from '../../../src/storage/meta.ts';
 import { NO_PROBLEM, type PeerAddress } from '../../../src/transport/types.ts';
+import { QUOTA_EXCEEDED, systemError } from '../../support/system-error.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
 import { contextOf, loopOf, ManualClock, microtasks, sendTo } from '../support.ts';
@@ -164,7 +165,7 @@ describe('a node', () => {
             return;
           }
           onlyVoterNotes.push(onlyVoter ?? false);
-          if (noRoom) throw Object.assign(new Error('no room'), { code: 'EDQUOT' });
+          if (noRoom) throw systemError(QUOTA_EXCEEDED, 'write');
         },
       },
       onLeaving: (isLeaving: boolean) => leavings.push(isLeaving),
@@ -666,7 +667,7 @@ describe('a node', () => {
     async (_, from, act, input) => {
       begin(from, { initialMembers: [SELF] });
       act();
-      for (const { reject } of disk.splice(0)) reject(Object.assign(new Error('no room'), { code: 'ENOSPC' }));
+      for (const { reject } of disk.splice(0)) reject(systemError('ENOSPC', 'write'));
       await microtasks();
       tick(clock.nowMs + 10);
       expect([persisted.length, stepped, fatal]).toEqual([1, [], []]);

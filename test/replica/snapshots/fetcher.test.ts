@@ -10,6 +10,7 @@ import { SnapshotFetcher } from '../../../src/replica/snapshots/fetcher.ts';
 import { decodeSnapshotMessage, type SnapshotChunkRequest } from '../../../src/replica/snapshots/snapshot-wire.ts';
 import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
+import { QUOTA_EXCEEDED } from '../../support/system-error.ts';
 import { coreOf } from '../cores.ts';
 import { batchOf, beginSession, contextOf, loopOf, ManualClock, microtasks } from '../support.ts';
 
@@ -302,7 +303,7 @@ describe('fetching a snapshot', () => {
   it.each([
     ['a file that does not verify', 'damage'],
     ['a full disk', 'ENOSPC'],
-    ['an exceeded quota', 'EDQUOT'],
+    ['an exceeded quota', QUOTA_EXCEEDED],
   ])('pauses after %s, then fetches the whole file again', async (_, what) => {
     const damaged = Buffer.from(file);
     damaged[1000] = (damaged[1000] ?? 0) ^ 1;

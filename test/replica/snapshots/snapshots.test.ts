@@ -10,6 +10,7 @@ import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';
 import { withSlashes } from '../../support/platform.ts';
 import { seededRandom } from '../../support/random.ts';
 import { SWEEP_STRIDE, sampleOf } from '../../support/sweep.ts';
+import { QUOTA_EXCEEDED } from '../../support/system-error.ts';
 import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
 import { microtasks, type Request } from '../support.ts';
 
@@ -478,7 +479,7 @@ describe('a follower that was offline for too long', () => {
     const cluster = await start();
     await leaveBehind(cluster);
     cluster.node(1).disk.flipBit(filesOf(cluster, 1)[0] ?? '', 8 * 1000);
-    cluster.node(1).disk.failOnce('EDQUOT', ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
+    cluster.node(1).disk.failOnce(QUOTA_EXCEEDED, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
     cluster.rejoin(3);
     await cluster.run(30_000);
     expectSame(cluster);

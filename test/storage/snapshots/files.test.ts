@@ -11,6 +11,7 @@ import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { makeDiskFolder } from '../../support/disk-folder.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { SWEEP_STRIDE } from '../../support/sweep.ts';
+import { QUOTA_EXCEEDED, systemError } from '../../support/system-error.ts';
 import { errorOf, waitUntilIdle } from '../wal/harness.ts';
 import {
   ASIDE,
@@ -575,7 +576,7 @@ describe('a transfer', () => {
 });
 
 describe('a full disk', () => {
-  const FULL = ['ENOSPC', 'EDQUOT'];
+  const FULL = ['ENOSPC', QUOTA_EXCEEDED];
 
   it.each(FULL)(
     'aborts a snapshot without leftovers, and the next one succeeds once there is space: %s',
@@ -589,7 +590,10 @@ describe('a full disk', () => {
           await writeSnapshot(snapshots, 10);
           let seen = 0;
           disk.failOnce(code, (operation) => operation.kind === kind && ++seen === (kind === 'rename' ? 1 : nth));
-          await expect(writeSnapshot(snapshots, 20, { chunks }), kind).rejects.toMatchObject({ code });
+          await expect(writeSnapshot(snapshots, 20, { chunks }), kind).rejects.toHaveProperty(
+            'errno',
+            systemError(code, kind).errno,
+          );
           expect(filesIn(disk)).toEqual([pathOf(10)]);
           expect(await loadAll(snapshots)).toEqual(chunksOf(10));
           await writeSnapshot(snapshots, 21);
@@ -607,7 +611,7 @@ describe('a full disk', () => {
       const to = await openFolder(disk);
       await writeSnapshot(to, 10);
       disk.failOnce(code, (operation) => operation.kind === kind);
-      await expect(transfer(from, to, 20, 3, 1e6), kind).rejects.toMatchObject({ code });
+      await expect(transfer(from, to, 20, 3, 1e6), kind).rejects.toHaveProperty('errno', systemError(code, kind).errno);
       expect(filesIn(disk)).toEqual([pathOf(10)]);
       expect(to.newest?.index).toBe(10);
       await transfer(from, to, 20, 3, 1e6);

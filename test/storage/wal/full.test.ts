@@ -3,6 +3,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
+import { QUOTA_EXCEEDED } from '../../support/system-error.ts';
 import { append, errorOf, open, SMALL, texts, waitUntilIdle } from './harness.ts';
 
 /** Timers that the test fires manually. */
@@ -115,7 +116,7 @@ describe('a full disk', () => {
           // The first of its kind always fails, so that every seed has a failure.
           if (!matches(operation) || (failures > 0 && random() < 0.5)) return null;
           failures++;
-          return seed % 2 === 0 ? 'ENOSPC' : 'EDQUOT';
+          return seed % 2 === 0 ? 'ENOSPC' : QUOTA_EXCEEDED;
         };
         const done: number[] = [];
         for (let n = 1; n <= 150; n++) {
