@@ -1,5 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { constants } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
+import { getSystemErrorMap } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { withSlashes } from './support/platform.ts';
 
@@ -47,6 +49,26 @@ const SIMULATED_MODULES = ['storage', 'transport', 'replica', 'server', 'offline
 const NOT_SIMULATED = ['offline/directory.ts'];
 /** The real disk, and the directory lock, which concerns processes and is not simulated. */
 const MAY_USE_FILES = ['storage/disk/disk.ts', 'storage/lock/system.ts'];
+
+/** What any file may import from `node:fs`. `writeSync` needs a descriptor, such as that of standard output. */
+const READS_FILES =
+  /^(type \w+|constants|createReadStream|writeSync|(access|close|exists|[fl]?stat|read|readdir|readFile|realpath)(Sync)?)$/;
+/** The files that import more, and why. All others write through one of the first two, which sync. */
+const MAY_WRITE_FILES = {
+  'storage/disk/disk.ts': 'the disk of nodes and archivers',
+  'cli/files/durable-files.ts': 'the files of commands',
+  'cli/files/output-file.ts': 'streams a file, which durable-files.ts names',
+  'offline/directory.ts': 'changes owners, and removes staging directories',
+  'storage/lock/system.ts': 'a lock ends with its process',
+  'base/process-markers.ts': 'a marker ends with its process',
+  'base/temporary-files.ts': 'temporary files',
+  'base/busy-files.ts': 'removes temporary files',
+  'library/cluster.ts': 'a temporary cluster',
+  'library/child-node.ts': 'the logs of a temporary cluster',
+  'cli/commands/cli/history.ts': 'shell history is best effort',
+  'cli/terminal/signals.ts': 'opens devices',
+  'config/text-files.ts': 'opens files to read them',
+};
 
 /** The entry points of a node process. */
 const NODE_ENTRIES = ['cli/node-program.ts'];
@@ -176,6 +198,22 @@ describe('tidy', () => {
           .map((used) => `${name} → ${used}`),
       );
     expect(imports).toEqual([]);
+  });
+
+  it('writes files only through the code that syncs them', () => {
+    const writers = files.filter(({ code }) => {
+      const uses = [...code.matchAll(/(?:import \{([^}]*)\} from )?'(?:node:)?fs(?:\/promises)?'/g)];
+      const names = uses.flatMap(([, list = 'everything']) => list.match(/\w[\w ]*\w/g) ?? []);
+      return names.some((name) => !READS_FILES.test(name));
+    });
+    expect(writers.map(({ name }) => name).sort()).toEqual(Object.keys(MAY_WRITE_FILES).sort());
+  });
+
+  it('gets the system error codes that Node.js cannot name from systemErrorCode()', () => {
+    const named = [...getSystemErrorMap().values()].map(([name]) => name);
+    const unnamed = Object.keys(constants.errno).filter((name) => !named.includes(name));
+    for (const { name, code } of files)
+      if (unnamed.some((each) => code.includes(`'${each}'`))) expect(code, name).toContain('systemErrorCode(');
   });
 
   it('has no import cycle between files', () => {

@@ -27,11 +27,11 @@ interface AuthFile {
   readonly warnings: readonly string[];
 }
 
-/** @throws RaftkvError AUTH_FILE_INVALID */
-export function readAuthFile(path: string): AuthFile {
+/** @param text validated in place of the file's content @throws RaftkvError AUTH_FILE_INVALID */
+export function readAuthFile(path: string, text: string = readText(path)): AuthFile {
   const credentials: Credential[] = [];
   const warnings: string[] = [];
-  for (const [i, line] of readLines(path).entries()) {
+  for (const [i, line] of text.split(LINE_END).entries()) {
     if (line.trim() === '') continue;
     const colon = line.indexOf(':');
     const [user, password] = [line.slice(0, colon), line.slice(colon + 1)];
@@ -55,9 +55,9 @@ export function readAuthFile(path: string): AuthFile {
   return { credentials, warnings: [...warnings, ...filePermissionWarnings('authFile', path)] };
 }
 
-function readLines(path: string): string[] {
+function readText(path: string): string {
   try {
-    return readTextFile(path).split(LINE_END);
+    return readTextFile(path);
   } catch (cause) {
     throw authFileError(path, `cannot be read: ${describeFileError(cause, path)}`, cause);
   }

@@ -4,6 +4,7 @@ import {
   existsSync,
   fchownSync,
   fstatSync,
+  fsyncSync,
   lstatSync,
   openSync,
   promises,
@@ -13,7 +14,7 @@ import {
 import { dirname, join } from 'node:path';
 import { systemClock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
-import { explainFileError } from '../base/file-errors.ts';
+import { explainFileError, systemErrorCode } from '../base/file-errors.ts';
 import type { Logger } from '../base/logger.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { type Disk, type DiskFile, fileDisk } from '../storage/disk/disk.ts';
@@ -152,7 +153,9 @@ function chownRootFiles(path: string, uid: number, gid: number): void {
     const stats = fstatSync(descriptor);
     const opened = `/proc/self/fd/${descriptor}`;
     if (stats.isDirectory()) for (const name of readdirSync(opened)) chownRootFiles(join(opened, name), uid, gid);
-    if (stats.uid === 0 && (stats.isDirectory() || stats.nlink === 1)) fchownSync(descriptor, uid, gid);
+    if (stats.uid !== 0 || !(stats.isDirectory() || stats.nlink === 1)) return;
+    fchownSync(descriptor, uid, gid);
+    if (stats.isDirectory() || stats.isFile()) fsyncSync(descriptor);
   } finally {
     closeSync(descriptor);
   }
@@ -166,8 +169,7 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
   try {
     return await lockForTool(directory);
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? error.code : undefined;
-    if (code === 'EROFS' || code === 'EACCES' || code === 'EPERM') return null;
+    if (['EROFS', 'EACCES', 'EPERM'].includes(systemErrorCode(error))) return null;
     throw error;
   }
 }
@@ -258,6 +260,7 @@ export async function completeReplacement(disk: Disk, directory: string): Promis
   const hadData = (await disk.list(replacement)).includes(REPLACED_DIRECTORY);
   if (hadData) await moveDurably(disk, replaced, aside);
   await removeDirectory(replacement);
+  await disk.syncDirectory(directory);
   return hadData ? aside : null;
 }
 

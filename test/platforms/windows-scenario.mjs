@@ -185,6 +185,17 @@ const steps = {
     await until('the data to be removed', () => !existsSync(dirname(configFile)));
   },
 
+  async 'creates and replaces configuration files and keys'() {
+    await raftkv('init', '--hosts', 'a', '--out', 'other.json');
+    await assert.rejects(raftkv('init', '--hosts', 'a', '--out', 'other.json'), { stderr: /FILE_IN_THE_WAY/ });
+    const certs = ['certs', '--config', 'other.json', '--out', 'new/certs'];
+    await raftkv(...certs);
+    const key = readFileSync('new/certs/ca.key', 'utf8');
+    await raftkv(...certs, '--new-authority');
+    assert.notEqual(readFileSync('new/certs/ca.key', 'utf8'), key);
+    assert.equal(readdirSync('new/certs').length, 8);
+  },
+
   async 'refuses to create production bundles'() {
     await assert.rejects(raftkv('init', '--production', '--hosts', 'a,b,c'), { stderr: /PLATFORM_UNSUPPORTED/ });
   },

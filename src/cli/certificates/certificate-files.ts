@@ -1,12 +1,12 @@
 import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
-import { existsSync, mkdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import { nodeUri, operatorUri } from '../../base/node-names.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
 import { withTlsFileError } from '../../config/tls-files.ts';
-import { replaceFile } from '../files/replace-file.ts';
+import { ensureDirectory, type FileToWrite, finishCreating, replaceFiles } from '../files/durable-files.ts';
 import { print } from '../terminal/output.ts';
 import {
   type CertificateRequest,
@@ -28,8 +28,7 @@ const CLOCK_SKEW_MS = 3600 * 1000;
 /** The CA is valid this many times longer than its certificates, because rotating a CA is harder than renewing. */
 export const CA_LIFETIME_FACTOR = 10;
 const CA_NAME_BYTES = 4;
-const DIRECTORY_MODE = 0o700;
-export const KEY_MODE = 0o600;
+const KEY_MODE = 0o600;
 export const CERT_MODE = 0o644;
 /** Added to every node certificate, so that clients on the node's own machine can connect. */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
@@ -37,11 +36,13 @@ const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 /** Writes a new CA and all certificates, and returns their base file names. @throws RaftkvError CERTIFICATES_EXIST */
 export async function createCertificates(config: Config, directory: string, options: Lifetime): Promise<string[]> {
   const names = ['ca', ...certificateRequestsFor(config).keys()];
-  for (const file of names.flatMap((name) => [`${name}.crt`, `${name}.key`])) requireAbsent(join(directory, file));
+  const paths = names.flatMap((name) => pathsOf(directory, name));
+  if (await finishCreating(paths)) return names;
+  for (const path of paths) requireAbsent(path);
 
   const pairs = await makeCertificates(config, validityPeriodOf(options));
-  mkdirSync(directory, { recursive: true, mode: DIRECTORY_MODE });
-  for (const [name, pair] of pairs) writeKeyPair(directory, name, pair);
+  await ensureDirectory(directory);
+  await replaceFiles([...pairs].flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
   return names;
 }
 
@@ -50,24 +51,36 @@ export function validityPeriodOf({ days }: Lifetime): Validity {
   return { notBefore: new Date(now - CLOCK_SKEW_MS), notAfter: new Date(now + days * DAY_MS) };
 }
 
-export function writeKeyPair(directory: string, name: string, { cert, key }: KeyPair): void {
-  replaceFile(join(directory, `${name}.key`), key, KEY_MODE);
-  replaceFile(join(directory, `${name}.crt`), cert, CERT_MODE);
+function pathsOf(directory: string, name: string): [cert: string, key: string] {
+  return [join(directory, `${name}.crt`), join(directory, `${name}.key`)];
+}
+
+/** Returns the key's file, and then the certificate's. */
+export function keyPairFiles(directory: string, name: string, { cert, key }: KeyPair): FileToWrite[] {
+  const [certFile, keyFile] = pathsOf(directory, name);
+  return [
+    { path: keyFile, content: key, mode: KEY_MODE },
+    { path: certFile, content: cert, mode: CERT_MODE },
+  ];
 }
 
 export async function issueMissing(config: Config, directory: string, options: Lifetime): Promise<void> {
   const { authority } = readCa(directory);
-  const missing = [...certificateRequestsFor(config)].filter(([name]) => !existsSync(join(directory, `${name}.crt`)));
+  const requests = [...certificateRequestsFor(config)];
+  for (const [name] of requests) await finishCreating(pathsOf(directory, name));
+  const missing = requests.filter(([name]) => !existsSync(join(directory, `${name}.crt`)));
   for (const [name] of missing) requireAbsent(join(directory, `${name}.key`));
   for (const [name, request] of missing)
-    writeKeyPair(directory, name, await issueKeyPair(authority, request, validityPeriodOf(options)));
+    await replaceFiles(
+      keyPairFiles(directory, name, await issueKeyPair(authority, request, validityPeriodOf(options))),
+    );
   const outcome = missing.length === 0 ? 'Nothing was missing' : `Created ${missing.map(([name]) => name).join(', ')}`;
   print(`${outcome} in ${directory}, signed by the existing CA.\n${caExpiryWarning(authority, options)}`);
 }
 
 /** Reads the CA files. `trusted` is every CA in `ca.crt`, as PEM; `authority` is the one that matches `ca.key`. */
 export function readCa(directory: string): { readonly authority: KeyPair; readonly trusted: readonly string[] } {
-  const [certFile, keyFile] = [join(directory, 'ca.crt'), join(directory, 'ca.key')];
+  const [certFile, keyFile] = pathsOf(directory, 'ca');
   if (!existsSync(certFile) || !existsSync(keyFile)) {
     throw new RaftkvError(
       'TLS_INVALID',

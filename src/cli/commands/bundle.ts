@@ -2,12 +2,14 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isSameHost, mayBeSameHost } from '../../base/addresses.ts';
+import { readAuthFile } from '../../config/auth-file.ts';
 import { validateConfigObject } from '../../config/load.ts';
+import { readPermissionsFile } from '../../config/permissions-file.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import type { Login } from '../admin/admin-client.ts';
 import { issueMissing } from '../certificates/certificate-files.ts';
+import { replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
 import { FIRST_PORTS, formatConfig, PORT_KINDS, type Ports } from '../files/new-config.ts';
-import { replaceFile } from '../files/replace-file.ts';
 import {
   CERTS_DIRECTORY,
   listenHostFor,
@@ -44,7 +46,7 @@ export async function bundleCommand(options: BundleOptions): Promise<void> {
   // Rejects symbolic links before the originals change.
   listBundlePaths(operator.path);
   const nextSteps = await applyChange(operator, options);
-  print(`Wrote ${writeBundles(options.config).join(', ')}.\n${nextSteps}`);
+  print(`Wrote ${(await writeBundles(options.config)).join(', ')}.\n${nextSteps}`);
 }
 
 /** Returns what the operator has to do next. */
@@ -63,8 +65,13 @@ async function applyChange(operator: OperatorDirectory, options: BundleOptions):
 async function addNode(operator: OperatorDirectory, host: string): Promise<string> {
   const { cluster, nodes: existing } = operator.config;
   const listed = existing.find((node) => node.host === host);
-  if (listed !== undefined)
+  if (listed !== undefined) {
+    const paths = listBundlePaths(operator.path);
+    const hasBundle = paths.includes(`machines/${host}/etc/certs/node-${listed.id}.key`);
+    // An interrupted run has saved the node, but not all bundles.
+    if (!hasBundle || paths.some((path) => path.endsWith(STAGED_SUFFIX))) return describeAddedNode(listed);
     throw new UsageError(`${host} already has node ${listed.id}; to set it up again, run ./push.sh --start ${host}`);
+  }
   const certs = join(operator.path, CERTS_DIRECTORY);
   // A removed node's id is not reused, because its machine still has a valid certificate for that id. Only the lowest
   // id can bootstrap a cluster, so the new node needs no --join.
@@ -73,7 +80,11 @@ async function addNode(operator: OperatorDirectory, host: string): Promise<strin
   const nodes = [...existing, nodeOn(host, id, portsOf(existing[0] ?? FIRST_PORTS))];
   const { config } = validateConfigObject({ cluster, nodes });
   await issueMissing(config, certs, { days: CERTIFICATE_DAYS_DEFAULT });
-  saveNodes(operator, nodes);
+  await saveNodes(operator, nodes);
+  return describeAddedNode({ id, host });
+}
+
+function describeAddedNode({ id, host }: Pick<NodeConfig, 'id' | 'host'>): string {
   return `${host} is node ${id}. Start it, and make it a member:
 
   ./push.sh --package TARBALL --start ${host}
@@ -86,22 +97,23 @@ function portsOf(node: Ports): Ports {
   return { ...FIRST_PORTS, ...Object.fromEntries(kinds.map((kind) => [kind, node[kind]])) };
 }
 
-function removeNode(operator: OperatorDirectory, host: string): string {
+async function removeNode(operator: OperatorDirectory, host: string): Promise<string> {
   const { config, manifest } = operator;
   if (host === manifest.archiver)
     throw new UsageError(`${host} has the archive, so do not erase it; first run: raftkv bundle --archiver NEW_HOST`);
   const nodes = config.nodes.filter((node) => node.host !== host);
-  if (nodes.length === config.nodes.length)
+  // After an interrupted run, only the bundle is left to remove.
+  if (nodes.length === config.nodes.length && !listBundlePaths(operator.path).includes(`machines/${host}/`))
     throw new UsageError(`no node is on ${host}; the hosts are ${nodes.map((node) => node.host).join(', ')}`);
   if (nodes.length === 0) throw new UsageError(`${host} has the only node; add another one first`);
-  saveNodes(operator, nodes);
+  await saveNodes(operator, nodes);
   return `${host} gets no more pushes, so revoked passwords stay valid there. If \`raftkv member list\`
 still shows it, run \`raftkv member remove\` first.
 Then run ./push.sh, and copy the directories in clients again.
 `;
 }
 
-function moveArchiver(operator: OperatorDirectory, host: string): string {
+async function moveArchiver(operator: OperatorDirectory, host: string): Promise<string> {
   const { path, config, settings, manifest } = operator;
   const previous = manifest.archiver;
   if (isSameHost(host, previous)) return `${host} already has the archiver.\n`;
@@ -109,9 +121,9 @@ function moveArchiver(operator: OperatorDirectory, host: string): string {
   // Any other address was chosen by the operator.
   if (archive['metricsListenHost'] === listenHostFor(previous)) {
     const moved = { ...archive, metricsListenHost: listenHostFor(host) };
-    saveNodes({ ...operator, settings: { ...settings, archive: moved } }, config.nodes);
+    await saveNodes({ ...operator, settings: { ...settings, archive: moved } }, config.nodes);
   }
-  replaceFile(join(path, MANIFEST_FILE), jsonText({ ...manifest, archiver: host }), PRIVATE_FILE_MODE);
+  await save(join(path, MANIFEST_FILE), jsonText({ ...manifest, archiver: host }));
   if (mayBeSameHost(host, previous))
     return `If ${previous} and ${host} are one machine, just run ./push.sh. Otherwise, also move the archive.\n`;
   const directory = archive['dir'] ?? UNIT_ARCHIVE.dir;
@@ -125,35 +137,32 @@ function moveArchiver(operator: OperatorDirectory, host: string): string {
 `;
 }
 
-function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly NodeConfig[]): void {
-  replaceFile(configFile, formatConfig({ ...settings, nodes: undefined }, nodes), PRIVATE_FILE_MODE);
+function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly NodeConfig[]): Promise<void> {
+  return save(configFile, formatConfig({ ...settings, nodes: undefined }, nodes));
 }
 
-function addPassword(operator: OperatorDirectory, user: string): string {
+const save = (path: string, content: string) => replaceFiles([{ path, content, mode: PRIVATE_FILE_MODE }]);
+
+async function addPassword(operator: OperatorDirectory, user: string): Promise<string> {
   const isNew = !operator.logins.some((login) => login.user === user);
-  saveLogins(operator, [...operator.logins, generateLogin(user)]);
+  await saveLogins(operator, [...operator.logins, generateLogin(user)]);
   return isNew
     ? `${user} is a new user. Grant it access in ${PERMISSIONS_FILE}, and run ./push.sh.\n`
     : `Run ./push.sh, give the user's clients their new directory, and then use --drop-old-passwords.\n`;
 }
 
-function dropOldPasswords(operator: OperatorDirectory, user: string): string {
+async function dropOldPasswords(operator: OperatorDirectory, user: string): Promise<string> {
   const { logins } = operator;
   const newest = newestLogins(logins).find((login) => login.user === user);
   if (newest === undefined) throw new UsageError(`${USERS_FILE} has no user ${user}`);
   // The newest password takes the place of the oldest, so that the operator remains the first user.
-  saveLogins(operator, [...new Set(logins.map((login) => (login.user === user ? newest : login)))]);
+  await saveLogins(operator, [...new Set(logins.map((login) => (login.user === user ? newest : login)))]);
   return 'Run ./push.sh to revoke the old passwords.\n';
 }
 
-/** Puts the previous logins back if the new ones are invalid, as with a reserved name or too many users. */
-function saveLogins({ path, configFile, logins: previous }: OperatorDirectory, logins: readonly Login[]): void {
-  const file = join(path, USERS_FILE);
-  replaceFile(file, formatLogins(logins), PRIVATE_FILE_MODE);
-  try {
-    readOperatorDirectory(configFile);
-  } catch (error) {
-    replaceFile(file, formatLogins(previous), PRIVATE_FILE_MODE);
-    throw error;
-  }
+/** Writes nothing if the logins are invalid, as with a reserved name or too many users. */
+function saveLogins({ path, config }: OperatorDirectory, logins: readonly Login[]): Promise<void> {
+  const [file, text] = [join(path, USERS_FILE), formatLogins(logins)];
+  readPermissionsFile(join(path, PERMISSIONS_FILE), readAuthFile(file, text).credentials, config);
+  return save(file, text);
 }

@@ -14,14 +14,13 @@ import {
   certificateRequestsFor,
   createCertificates,
   issueMissing,
-  KEY_MODE,
+  keyPairFiles,
   newAuthority,
   readCa,
   validityPeriodOf,
-  writeKeyPair,
 } from '../certificates/certificate-files.ts';
+import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
-import { replaceFile } from '../files/replace-file.ts';
 import { print } from '../terminal/output.ts';
 
 /**
@@ -62,7 +61,7 @@ async function renew(config: Config, directory: string, options: CertsOptions): 
   const pairs: [name: string, pair: KeyPair][] = [];
   for (const [name, request] of certificateRequestsFor(config))
     pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
-  for (const [name, pair] of pairs) writeKeyPair(directory, name, pair);
+  await replaceFiles(pairs.flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
   print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
 Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
@@ -73,8 +72,8 @@ async function addNewCa(config: Config, directory: string, options: CertsOptions
   const { cert, key } = await newAuthority(config.cluster, validityPeriodOf(options));
   // Write `ca.crt` first, so that it always contains the CA that matches `ca.key`. The new CA comes first in the file
   // for applications that read only one certificate.
-  replaceFile(join(directory, 'ca.crt'), [cert, ...trusted].join(''), CERT_MODE);
-  replaceFile(join(directory, 'ca.key'), key, KEY_MODE);
+  const files = keyPairFiles(directory, 'ca', { cert: [cert, ...trusted].join(''), key });
+  for (const file of files.toReversed()) await replaceFiles([file]);
   print(`${join(directory, 'ca.crt')} now contains a new CA and the old one. Next:
 
   1. Copy it to every node and every client, and wait until each node has logged "reloaded certificate and authority".
@@ -83,7 +82,7 @@ async function addNewCa(config: Config, directory: string, options: CertsOptions
 `);
 }
 
-function dropOldAuthority(config: Config, directory: string): void {
+async function dropOldAuthority(config: Config, directory: string): Promise<void> {
   const { authority, trusted } = readCa(directory);
   const { publicKey } = new X509Certificate(authority.cert);
   const files = [...certificateRequestsFor(config).keys()]
@@ -96,7 +95,7 @@ function dropOldAuthority(config: Config, directory: string): void {
     const remedy = 'Run `raftkv certs --renew`, and copy the certificates to the nodes first.';
     throw new RaftkvError('TLS_INVALID', `${old} is signed by a CA that would be dropped`, remedy);
   }
-  replaceFile(join(directory, 'ca.crt'), authority.cert, CERT_MODE);
+  await replaceFiles([{ path: join(directory, 'ca.crt'), content: authority.cert, mode: CERT_MODE }]);
   print(`${join(directory, 'ca.crt')} now contains one CA; ${trusted.length - 1} dropped.
 Copy it to every node and every client.
 Then restart the nodes one at a time, because established connections are not checked again.

@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -7,6 +6,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import { CLUSTER_NAME } from '../terminal/options.ts';
+import { createFile, ensureDirectory } from './durable-files.ts';
 
 /** The configuration of a new cluster, for `raftkv init`, `raftkv spawn` and `raftkv certs`. */
 
@@ -45,20 +45,20 @@ export const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as
  */
 export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS): Promise<void> {
   const nodes = await allocateLocalNodes(NODES_DEFAULT, firstPorts, []);
-  mkdirSync(dirname(resolve(file)), { recursive: true, mode: 0o700 });
+  await ensureDirectory(dirname(file));
   // This file is only used on this machine, so an absolute path is fine.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
   // Projects get the same ports. With the same name too, a client would take another project's cluster for a restore.
   const cluster = `${CLUSTER_NAME}-${randomUUID().slice(0, 6)}`;
-  writeFileSync(file, formatConfig({ $schema, cluster, dataDir: '.' }, nodes), { flag: 'wx' });
+  await createFile(file, formatConfig({ $schema, cluster, dataDir: '.' }, nodes));
 }
 
 /** Adds a .gitignore to a default-named data or archive directory. One that the user named may contain other files. */
-export function ignoreInGit(dataDir: string): void {
+export async function ignoreInGit(dataDir: string): Promise<void> {
   if (![DATA_DIR, ARCHIVE_DIR].includes(basename(dataDir).replace(/-\d+$/, ''))) return;
   try {
-    mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-    writeFileSync(join(dataDir, '.gitignore'), '*\n', { flag: 'wx' });
+    await ensureDirectory(dataDir);
+    await createFile(join(dataDir, '.gitignore'), '*\n');
   } catch {
     // Either the file exists, or the nodes are about to report what is wrong with the directory.
   }

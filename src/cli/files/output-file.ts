@@ -1,21 +1,12 @@
-import {
-  accessSync,
-  constants,
-  createWriteStream,
-  linkSync,
-  lstatSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-} from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+import { accessSync, constants, createWriteStream, lstatSync, mkdtempSync, rmSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { removeTree } from '../../base/busy-files.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable } from '../../base/printable.ts';
-import { fileDisk } from '../../storage/disk/disk.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
+import { addName, syncParents } from './durable-files.ts';
 
 /** Backups and exports get their name only once they are complete, and never replace another file. */
 
@@ -49,14 +40,18 @@ export async function publishFile<Result>(file: string, write: (tempFile: string
   const unwatch = beforeInterruption(removeDirectory);
   try {
     const result = await write(tempFile);
-    addName(tempFile, file);
-    await fileDisk.syncDirectory(dirname(resolve(file)));
+    await addName(tempFile, file).catch((error) => {
+      requireNewFile(file);
+      throw error;
+    });
+    removeDirectory();
+    await syncParents([file]);
     return result;
   } catch (error) {
+    removeDirectory();
     throw explainFileError(error, file) ?? error;
   } finally {
     unwatch();
-    removeDirectory();
   }
 }
 
@@ -64,15 +59,4 @@ export async function publishFile<Result>(file: string, write: (tempFile: string
 export function writeChunks(tempFile: string, chunks: Iterable<Buffer> | AsyncIterable<Buffer>): Promise<void> {
   rmSync(tempFile, { force: true });
   return pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: FILE_MODE, flush: true }));
-}
-
-function addName(tempFile: string, file: string): void {
-  try {
-    // Unlike a rename, this fails if the name is taken.
-    linkSync(tempFile, file);
-  } catch {
-    // Some file systems, such as FAT and object store mounts, have no hard links.
-    requireNewFile(file);
-    renameSync(tempFile, file);
-  }
 }

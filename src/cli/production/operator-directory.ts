@@ -28,7 +28,6 @@ export const PERMISSIONS_FILE = 'permissions.json';
 export const CERTS_DIRECTORY = 'certs';
 export const MANIFEST_FILE = 'bundle.json';
 export const PRIVATE_FILE_MODE = 0o600;
-export const PRIVATE_DIRECTORY_MODE = 0o700;
 
 /** The values that the units in deploy/systemd use. */
 export const UNIT_ARCHIVE = { dir: '/var/lib/raftkv-archive', metricsPort: 16_211 };

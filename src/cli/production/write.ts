@@ -1,26 +1,21 @@
 import { X509Certificate } from 'node:crypto';
-import { lstatSync, mkdirSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
+import { lstatSync, readdirSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import { readNodeTls, readOperatorTls } from '../../config/tls-files.ts';
-import { replaceFile } from '../files/replace-file.ts';
+import { ensureDirectory, type FileToWrite, remove, replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
 import { printError } from '../terminal/output.ts';
 import { clientBundles, type FileTree, isGeneratedPath, machineBundles } from './contents.ts';
-import {
-  type OperatorDirectory,
-  PRIVATE_DIRECTORY_MODE,
-  PRIVATE_FILE_MODE,
-  readOperatorDirectory,
-} from './operator-directory.ts';
+import { type OperatorDirectory, PRIVATE_FILE_MODE, readOperatorDirectory } from './operator-directory.ts';
 
 /**
  * Regenerates `machines` and `clients` next to the configuration file, and returns the bundles' relative paths. Writes
  * nothing if a node would reject one of the files.
  * @throws RaftkvError TLS_INVALID, FILE_IN_THE_WAY, or any error of `readOperatorDirectory`
  */
-export function writeBundles(configFile: string): string[] {
+export async function writeBundles(configFile: string): Promise<string[]> {
   const operator = readOperatorDirectory(configFile);
   const { path, config, tls, warnings } = operator;
   for (const node of config.nodes) validateCertificate(operator, node);
@@ -28,8 +23,8 @@ export function writeBundles(configFile: string): string[] {
   for (const warning of warnings) printError(warning);
   const groups = { machines: machineBundles(operator), clients: clientBundles(operator) };
   const existing = listBundlePaths(path);
-  const written = new Set(writeTree(path, '', groups));
-  for (const name of existing) if (!written.has(name)) removeObsolete(path, name);
+  const written = await writeTree(path, groups);
+  for (const name of existing) if (!written.has(name)) await removeObsolete(path, name);
   return Object.entries(groups).flatMap(([group, bundles]) => Object.keys(bundles).map((name) => join(group, name)));
 }
 
@@ -64,20 +59,26 @@ export function listBundlePaths(root: string): string[] {
  * Replaces the files one by one instead of recreating the directory, because an application may be reading them.
  * Returns the paths, in the format of `listBundlePaths`.
  */
-function writeTree(root: string, directory: string, tree: FileTree): string[] {
-  mkdirSync(join(root, directory), { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
-  const paths = Object.entries(tree).flatMap(([name, content]) => {
-    if (typeof content !== 'string') return writeTree(root, `${directory}${name}/`, content);
-    replaceFile(join(root, directory, name), content, PRIVATE_FILE_MODE);
-    return `${directory}${name}`;
-  });
-  return [...paths, directory];
+async function writeTree(root: string, tree: FileTree): Promise<Set<string>> {
+  const names = new Set<string>();
+  const files: FileToWrite[] = [];
+  const collect = async (directory: string, children: FileTree): Promise<void> => {
+    for (const [child, content] of Object.entries(children)) {
+      const isFile = typeof content === 'string';
+      const name = `${directory}${child}${isFile ? '' : '/'}`;
+      names.add(name);
+      if (isFile) files.push({ path: join(root, name), content, mode: PRIVATE_FILE_MODE });
+      else await ensureDirectory(join(root, name)).then(() => collect(name, content));
+    }
+  };
+  await collect('', tree);
+  await replaceFiles(files);
+  return names;
 }
 
-function removeObsolete(root: string, name: string): void {
+async function removeObsolete(root: string, name: string): Promise<void> {
   const path = join(root, name);
-  if (!isGeneratedPath(name))
+  if (!isGeneratedPath(name) && !name.endsWith(STAGED_SUFFIX))
     printError(`Warning: ${name} is not part of a bundle; move it, or it may be distributed.`);
-  else if (!name.endsWith('/')) rmSync(path);
-  else if (readdirSync(path).length === 0) rmdirSync(path);
+  else if (!name.endsWith('/') || readdirSync(path).length === 0) await remove(path);
 }

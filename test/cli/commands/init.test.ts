@@ -144,17 +144,17 @@ describe('the configuration of a local cluster', () => {
 });
 
 describe('the .gitignore of a data directory', () => {
-  it('is created in raftkv-data, and never replaced', () => {
+  it('is created in raftkv-data, and never replaced', async () => {
     const file = join(folder, 'raftkv-data', '.gitignore');
-    ignoreInGit(join(folder, 'raftkv-data'));
+    await ignoreInGit(join(folder, 'raftkv-data'));
     expect(readFileSync(file, 'utf8')).toBe('*\n');
     writeFileSync(file, 'mine');
-    ignoreInGit(join(folder, 'raftkv-data'));
+    await ignoreInGit(join(folder, 'raftkv-data'));
     expect(readFileSync(file, 'utf8')).toBe('mine');
   });
 
-  it('is not created in a user-named directory', () => {
-    ignoreInGit(folder);
+  it('is not created in a user-named directory', async () => {
+    await ignoreInGit(folder);
     expect(readdirSync(folder)).toEqual([]);
   });
 });

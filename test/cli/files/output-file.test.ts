@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { publishFile, writeChunks } from '../../../src/cli/files/output-file.ts';
 import { platformHas } from '../../support/platform.ts';
+import { systemError } from '../../support/system-error.ts';
 
 describe.each(['with', 'without'])('an output file on a file system %s hard links', (kind) => {
   let directory: string;
@@ -14,9 +15,7 @@ describe.each(['with', 'without'])('an output file on a file system %s hard link
     directory = mkdtempSync(join(tmpdir(), 'raftkv-output-'));
     file = join(directory, 'out');
     if (kind === 'with') return;
-    vi.spyOn(fs, 'linkSync').mockImplementation(() => {
-      throw Object.assign(new Error('operation not permitted'), { code: 'EPERM' });
-    });
+    vi.spyOn(fs.promises, 'link').mockRejectedValue(systemError('EPERM', 'link', file));
     syncBuiltinESMExports();
   });
 
@@ -32,7 +31,7 @@ describe.each(['with', 'without'])('an output file on a file system %s hard link
       await writeChunks(tempFile, [Buffer.from('ours')]);
       expect(readdirSync(directory)).not.toContain('out');
     });
-    if (kind === 'without') expect(fs.linkSync).toHaveBeenCalled();
+    if (kind === 'without') expect(fs.promises.link).toHaveBeenCalled();
     expect(readdirSync(directory)).toEqual(['out']);
     expect(readFileSync(file, 'utf8')).toBe('ours');
     if (platformHas('file modes')) expect(statSync(file).mode & 0o777).toBe(0o600);

@@ -1,10 +1,11 @@
-import { existsSync, readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSameHost } from '../../../base/addresses.ts';
 import { shellQuote } from '../../../base/shell.ts';
 import { isSamePath } from '../../../base/user-input.ts';
 import { loadConfig, validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
+import { createFile } from '../../files/durable-files.ts';
 import {
   ARCHIVE_DIR,
   allocateLocalNodes,
@@ -97,7 +98,7 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
     { cluster, nodes },
     { cluster: '--cluster', nodes: hosts === undefined ? '--nodes' : '--hosts' },
   );
-  writeFileSync(out, formatConfig(settings, nodes), { flag: 'wx' });
+  await createFile(out, formatConfig(settings, nodes));
   for (const warning of loadConfig({ file: out, environment: {} }).warnings) printError(warning);
   if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);

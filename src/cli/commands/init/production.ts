@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { packageFile, readVersion } from '../../../base/package.ts';
@@ -7,6 +7,7 @@ import { shellQuote } from '../../../base/shell.ts';
 import { validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS } from '../../../config/schema.ts';
 import { createCertificates } from '../../certificates/certificate-files.ts';
+import { createDirectory, replaceFiles } from '../../files/durable-files.ts';
 import {
   EXAMPLE_SETTINGS,
   FIRST_HTTP_PORT,
@@ -20,7 +21,6 @@ import {
   MANIFEST_FILE,
   nodeOn,
   PERMISSIONS_FILE,
-  PRIVATE_DIRECTORY_MODE,
   PRIVATE_FILE_MODE,
   requireFileModes,
   resolveMachine,
@@ -63,22 +63,19 @@ export async function initProductionCommand(options: ProductionOptions): Promise
   const nodes = hosts.map((host, i) => nodeOn(host, i + 1, ports));
   const settings = productionSettings(cluster, archiver);
   const { config } = validateConfigObject({ ...settings, nodes }, { cluster: '--cluster', nodes: '--hosts' });
-  createDirectory(out);
-  try {
-    const write = (name: string, text: string, mode = PRIVATE_FILE_MODE) =>
-      writeFileSync(join(out, name), text, { mode });
-    write('.gitignore', '*\n');
-    write(CONFIG_FILE, formatConfig(settings, nodes));
-    write(USERS_FILE, formatLogins(Object.keys(USERS).map(generateLogin)));
-    write(PERMISSIONS_FILE, jsonText({ users: USERS }));
-    write(MANIFEST_FILE, jsonText({ id: randomUUID(), archiver }));
-    write('push.sh', readFileSync(packageFile('deploy/systemd/push.sh'), 'utf8'), SCRIPT_MODE);
-    await createCertificates(config, join(out, CERTS_DIRECTORY), { days: CERTIFICATE_DAYS_DEFAULT });
-    writeBundles(join(out, CONFIG_FILE));
-  } catch (error) {
-    rmSync(out, { recursive: true });
-    throw error;
-  }
+  requireNewDirectory(out);
+  await createDirectory(out, async (staged) => {
+    const write = (name: string, content: string, mode = PRIVATE_FILE_MODE) =>
+      replaceFiles([{ path: join(staged, name), content, mode }]);
+    await write('.gitignore', '*\n');
+    await write(CONFIG_FILE, formatConfig(settings, nodes));
+    await write(USERS_FILE, formatLogins(Object.keys(USERS).map(generateLogin)));
+    await write(PERMISSIONS_FILE, jsonText({ users: USERS }));
+    await write(MANIFEST_FILE, jsonText({ id: randomUUID(), archiver }));
+    await write('push.sh', readFileSync(packageFile('deploy/systemd/push.sh'), 'utf8'), SCRIPT_MODE);
+    await createCertificates(config, join(staged, CERTS_DIRECTORY), { days: CERTIFICATE_DAYS_DEFAULT });
+    await writeBundles(join(staged, CONFIG_FILE));
+  });
   print(describeNextSteps(out, hosts, archiver));
 }
 
@@ -96,7 +93,7 @@ function productionSettings(cluster: string, archiver: string) {
   };
 }
 
-function createDirectory(path: string): void {
+function requireNewDirectory(path: string): void {
   const parent = dirname(resolve(path));
   if ([MANIFEST_FILE, CONFIG_FILE].every((name) => existsSync(join(parent, name)))) {
     const remedy = 'To change this cluster, use `raftkv bundle`. Create a new one outside this directory.';
@@ -106,8 +103,6 @@ function createDirectory(path: string): void {
     const remedy = 'To change an existing cluster, use `raftkv bundle`. For a new one, choose a directory with --out.';
     throw new RaftkvError('FILE_IN_THE_WAY', `${path} already exists; nothing was written`, remedy);
   }
-  mkdirSync(dirname(path), { recursive: true });
-  mkdirSync(path, { mode: PRIVATE_DIRECTORY_MODE });
 }
 
 function describeNextSteps(out: string, hosts: readonly string[], archiver: string): string {

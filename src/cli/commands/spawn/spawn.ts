@@ -55,8 +55,8 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     throw new RaftkvError('CONFIG_INVALID', `${options.config}: archive.dir is missing`, remedy);
   }
   await requireClusterStopped(config, systemClock, logger);
-  ignoreInGit(config.dataDir);
-  if (config.archive?.dir !== undefined) ignoreInGit(config.archive.dir);
+  await ignoreInGit(config.dataDir);
+  if (config.archive?.dir !== undefined) await ignoreInGit(config.archive.dir);
 
   if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
   let stopping = false;
