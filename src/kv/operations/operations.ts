@@ -68,12 +68,19 @@ export interface OpTraits {
   readonly isAllowedInTransaction: boolean;
   /** The minimum cluster level at which the operation may appear in the log (docs/internals/formats.md). */
   readonly level: number;
+  /** What the operation does to the size of its item, as far as quotas count it (server/access/growth.ts). */
+  readonly growth: 'none' | 'replaces' | 'extends' | 'removes' | 'byMetaFlags';
+  /** What it requires of its item, if a conflict takes precedence over a quota (server/access/failed-condition.ts). */
+  readonly condition: 'none' | 'missing' | 'exists' | 'cas' | 'casOrMissing' | 'byMetaFlags';
 }
+
+/** Each operation on an item states its own quota rules, because it could bypass quotas with inherited ones. */
+type SharedTraits = Omit<OpTraits, 'growth' | 'condition'>;
 
 /** The cluster level from which the log records authors, and client sessions belong to them. */
 export const AUTHOR_LEVEL = 6;
 
-const STORAGE_TRAITS: OpTraits = {
+const STORAGE_TRAITS: SharedTraits = {
   hasKey: true,
   storesValue: true,
   hasExptime: true,
@@ -83,42 +90,42 @@ const STORAGE_TRAITS: OpTraits = {
   level: FIRST_LEVEL,
 };
 /** Not allowed in transactions, where a thousand appends to a large value would stall every node for seconds. */
-const CONCAT_TRAITS: OpTraits = { ...STORAGE_TRAITS, isAllowedInTransaction: false };
-const KEY_ONLY_TRAITS: OpTraits = { ...STORAGE_TRAITS, storesValue: false, hasExptime: false };
-const TOUCH_TRAITS: OpTraits = { ...STORAGE_TRAITS, storesValue: false };
-const READ_TRAITS: OpTraits = { ...KEY_ONLY_TRAITS, isAllowedInTransaction: false };
-const KEYLESS_TRAITS: OpTraits = { ...READ_TRAITS, hasKey: false };
-const META_TRAITS: OpTraits = { ...TOUCH_TRAITS, hasMetaBlock: true, isAllowedInTransaction: false };
+const CONCAT_TRAITS: SharedTraits = { ...STORAGE_TRAITS, isAllowedInTransaction: false };
+const KEY_ONLY_TRAITS: SharedTraits = { ...STORAGE_TRAITS, storesValue: false, hasExptime: false };
+const TOUCH_TRAITS: SharedTraits = { ...STORAGE_TRAITS, storesValue: false };
+const READ_TRAITS: SharedTraits = { ...KEY_ONLY_TRAITS, isAllowedInTransaction: false };
+const KEYLESS_TRAITS: OpTraits = { ...READ_TRAITS, hasKey: false, growth: 'none', condition: 'none' };
+const META_TRAITS: SharedTraits = { ...TOUCH_TRAITS, hasMetaBlock: true, isAllowedInTransaction: false };
 const SESSION_TRAITS: OpTraits = { ...KEYLESS_TRAITS, level: 5 };
 
 const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
-  [Op.set]: STORAGE_TRAITS,
-  [Op.add]: STORAGE_TRAITS,
-  [Op.replace]: STORAGE_TRAITS,
-  [Op.append]: CONCAT_TRAITS,
-  [Op.prepend]: CONCAT_TRAITS,
-  [Op.cas]: STORAGE_TRAITS,
-  [Op.delete]: KEY_ONLY_TRAITS,
-  [Op.incr]: KEY_ONLY_TRAITS,
-  [Op.decr]: KEY_ONLY_TRAITS,
-  [Op.touch]: TOUCH_TRAITS,
-  [Op.getAndTouch]: { ...TOUCH_TRAITS, isAllowedInTransaction: false },
+  [Op.set]: { ...STORAGE_TRAITS, growth: 'replaces', condition: 'none' },
+  [Op.add]: { ...STORAGE_TRAITS, growth: 'replaces', condition: 'missing' },
+  [Op.replace]: { ...STORAGE_TRAITS, growth: 'replaces', condition: 'exists' },
+  [Op.append]: { ...CONCAT_TRAITS, growth: 'extends', condition: 'none' },
+  [Op.prepend]: { ...CONCAT_TRAITS, growth: 'extends', condition: 'none' },
+  [Op.cas]: { ...STORAGE_TRAITS, growth: 'replaces', condition: 'cas' },
+  [Op.delete]: { ...KEY_ONLY_TRAITS, growth: 'removes', condition: 'none' },
+  [Op.incr]: { ...KEY_ONLY_TRAITS, growth: 'none', condition: 'none' },
+  [Op.decr]: { ...KEY_ONLY_TRAITS, growth: 'none', condition: 'none' },
+  [Op.touch]: { ...TOUCH_TRAITS, growth: 'none', condition: 'none' },
+  [Op.getAndTouch]: { ...TOUCH_TRAITS, isAllowedInTransaction: false, growth: 'none', condition: 'none' },
   [Op.flushAll]: KEYLESS_TRAITS,
-  [Op.metaGet]: META_TRAITS,
-  [Op.metaSet]: META_TRAITS,
-  [Op.metaDelete]: META_TRAITS,
-  [Op.metaArithmetic]: META_TRAITS,
-  [Op.get]: { ...READ_TRAITS, level: 5 },
+  [Op.metaGet]: { ...META_TRAITS, growth: 'byMetaFlags', condition: 'none' },
+  [Op.metaSet]: { ...META_TRAITS, growth: 'byMetaFlags', condition: 'byMetaFlags' },
+  [Op.metaDelete]: { ...META_TRAITS, growth: 'none', condition: 'none' },
+  [Op.metaArithmetic]: { ...META_TRAITS, growth: 'byMetaFlags', condition: 'none' },
+  [Op.get]: { ...READ_TRAITS, level: 5, growth: 'none', condition: 'none' },
   [Op.beginSession]: SESSION_TRAITS,
   [Op.resumeSession]: SESSION_TRAITS,
   [Op.endSession]: SESSION_TRAITS,
   [Op.inSession]: SESSION_TRAITS,
   [Op.transaction]: { ...KEYLESS_TRAITS, level: 5 },
-  [Op.check]: { ...KEY_ONLY_TRAITS, isAllowedStandalone: false, level: 5 },
+  [Op.check]: { ...KEY_ONLY_TRAITS, isAllowedStandalone: false, level: 5, growth: 'none', condition: 'casOrMissing' },
   [Op.part]: { ...KEYLESS_TRAITS, level: 5 },
-  [Op.put]: { ...STORAGE_TRAITS, level: 6 },
-  [Op.putKeepTtl]: { ...STORAGE_TRAITS, level: 6 },
-  [Op.casKeepTtl]: { ...STORAGE_TRAITS, level: 6 },
+  [Op.put]: { ...STORAGE_TRAITS, level: 6, growth: 'replaces', condition: 'none' },
+  [Op.putKeepTtl]: { ...STORAGE_TRAITS, level: 6, growth: 'replaces', condition: 'none' },
+  [Op.casKeepTtl]: { ...STORAGE_TRAITS, level: 6, growth: 'replaces', condition: 'cas' },
   [Op.author]: { ...KEYLESS_TRAITS, isAllowedStandalone: false, level: AUTHOR_LEVEL },
 };
 

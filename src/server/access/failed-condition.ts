@@ -1,7 +1,7 @@
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { type Cas, Op, type ResultCode } from '../../kv/operations/operations.ts';
+import { type Cas, Op, opTraits, type ResultCode } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { type Command, commandSpecOf } from '../../requests/commands.ts';
 import type { MetaFlags } from '../../requests/meta-flags.ts';
@@ -25,7 +25,8 @@ const command = new CommandReader();
 /** Whether the condition of a single write is false in `view`. */
 export function hasFalseCondition(op: Op, request: Request, key: Buffer, view: Replica['view']): boolean {
   const item = liveItem(view, key, request.keyStart, request.keyEnd);
-  if (op !== Op.metaSet) return isFalse(op, casFromHalves(request.argHigh, request.argLow), item);
+  if (opTraits(op).condition !== 'byMetaFlags')
+    return isFalse(op, casFromHalves(request.argHigh, request.argLow), item);
   const { meta } = request;
   if (meta.mode === 'A' || meta.mode === 'P' || meta.has('I')) return false;
   if (meta.mode !== 'E' && meta.has('C')) return isFalse(Op.cas, casFromHalves(meta.cas.high, meta.cas.low), item);
@@ -44,8 +45,9 @@ export function failingProposer(proposer: Proposer): Proposer {
 export function resultOfReplaced(code: ResultCode, command: Command | undefined, meta?: MetaFlags): ResultCode {
   if ((code !== 'exists' && code !== 'notFound') || command === undefined) return code;
   const { op } = commandSpecOf(command);
-  const isMetaWithoutCas = op === Op.metaSet && (meta?.mode === 'E' || !meta?.has('C'));
-  return op === Op.add || op === Op.replace || isMetaWithoutCas ? 'notStored' : code;
+  const condition = op === null ? 'none' : opTraits(op).condition;
+  const isMetaWithoutCas = condition === 'byMetaFlags' && (meta?.mode === 'E' || !meta?.has('C'));
+  return condition === 'missing' || condition === 'exists' || isMetaWithoutCas ? 'notStored' : code;
 }
 
 /**
@@ -73,8 +75,17 @@ function liveItem({ store, timeMs }: Replica['view'], bytes: Buffer, start: numb
 function isFalse(op: Op, cas: Cas, item: StoredItem | undefined): boolean {
   // A client can give an item any CAS value, with the meta flag `E`.
   if (item?.cas === NO_CAS) return false;
-  if (op === Op.add) return item !== undefined;
-  if (op === Op.replace) return item === undefined;
-  if (op === Op.check) return (item?.cas ?? NO_CAS) !== cas;
-  return (op === Op.cas || op === Op.casKeepTtl) && item?.cas !== cas;
+  switch (opTraits(op).condition) {
+    case 'missing':
+      return item !== undefined;
+    case 'exists':
+      return item === undefined;
+    case 'cas':
+      return item?.cas !== cas;
+    case 'casOrMissing':
+      return (item?.cas ?? NO_CAS) !== cas;
+    case 'byMetaFlags':
+    case 'none':
+      return false;
+  }
 }

@@ -4,7 +4,7 @@ import { accountedBytesOf, type Store, storeGrowthBytes } from '../../kv/items/s
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { Op, opTraits } from '../../kv/operations/operations.ts';
+import { Op, type OpTraits, opTraits } from '../../kv/operations/operations.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Quota } from './quotas.ts';
 
@@ -30,23 +30,44 @@ export interface Growth {
 
 /** Whether a request for a single key can create or enlarge its item. */
 export function mayGrow(op: Op, request: Request): boolean {
-  if (op === Op.metaGet || op === Op.metaArithmetic) return request.meta.has('N');
-  return op === Op.metaSet || opTraits(op).storesValue;
+  const { growth } = opTraits(op);
+  if (growth === 'byMetaFlags') return op === Op.metaSet || request.meta.has('N');
+  return growth !== 'none' && growth !== 'removes';
 }
 
 /** @param request one for which `mayGrow` is true */
 export function requestGrowthBytes(op: Op, request: Request, input: Buffer, item: StoredItem | undefined): number {
+  const { growth } = opTraits(op);
   const { meta } = request;
   const keyLength = request.keyEnd - request.keyStart;
-  if (op === Op.metaGet || op === Op.metaArithmetic) {
-    if (item !== undefined) return 0;
-    const value = op === Op.metaGet ? '' : String(casFromHalves(meta.initialValue.high, meta.initialValue.low));
-    return storeGrowthBytes(keyLength, item, value.length);
-  }
   const valueLength = request.valueEnd - request.valueStart;
   if (item !== undefined && isCounterChange(op, input, request.valueStart, valueLength)) return 0;
-  const isConcat = op === Op.metaSet ? meta.mode === 'A' || meta.mode === 'P' : op === Op.append || op === Op.prepend;
-  return isConcat && item !== undefined ? valueLength : storeGrowthBytes(keyLength, item, valueLength);
+  if (growth !== 'byMetaFlags') return growthBytes(growth, keyLength, item, valueLength);
+  if (op === Op.metaSet)
+    return growthBytes(meta.mode === 'A' || meta.mode === 'P' ? 'extends' : 'replaces', keyLength, item, valueLength);
+  if (item !== undefined) return 0;
+  const value = op === Op.metaGet ? '' : String(casFromHalves(meta.initialValue.high, meta.initialValue.low));
+  return storeGrowthBytes(keyLength, item, value.length);
+}
+
+function growthBytes(
+  rule: OpTraits['growth'],
+  keyLength: number,
+  item: StoredItem | undefined,
+  valueLength: number,
+): number {
+  switch (rule) {
+    case 'none':
+      return 0;
+    case 'replaces':
+      return storeGrowthBytes(keyLength, item, valueLength);
+    // Without the flags, assume the most.
+    case 'byMetaFlags':
+    case 'extends':
+      return item === undefined ? storeGrowthBytes(keyLength, item, valueLength) : valueLength;
+    case 'removes':
+      return item === undefined ? 0 : -accountedBytesOf(item);
+  }
 }
 
 const command = new CommandReader();
@@ -74,16 +95,15 @@ export function transactionGrowth(encoded: Buffer, quotas: PrefixIndex<Quota>, s
 }
 
 function requiresCas(reader: CommandReader): boolean {
-  const { op } = reader;
-  return (op === Op.check || op === Op.cas || op === Op.casKeepTtl) && reader.cas() !== 0;
+  const { condition } = opTraits(reader.op);
+  return (condition === 'cas' || condition === 'casOrMissing') && reader.cas() !== 0;
 }
 
 function commandGrowthBytes(reader: CommandReader, encoded: Buffer, item: StoredItem | undefined): number {
   const { op, keyLength, valueStart, valueLength, exptimeSeconds } = reader;
   // `raftkv undo` deletes with a `cas` whose item has already expired.
-  if (op === Op.delete || (op === Op.cas && exptimeSeconds < 0))
-    return item === undefined ? 0 : -accountedBytesOf(item);
-  const bytes = opTraits(op).storesValue ? storeGrowthBytes(keyLength, item, valueLength) : 0;
+  const rule = op === Op.cas && exptimeSeconds < 0 ? 'removes' : opTraits(op).growth;
+  const bytes = growthBytes(rule, keyLength, item, valueLength);
   return item !== undefined && isCounterChange(op, encoded, valueStart, valueLength) ? Math.min(bytes, 0) : bytes;
 }
 
