@@ -9,6 +9,8 @@ import { printable } from './printable.ts';
 
 /** The cluster level in effect until a log entry raises it. */
 export const FIRST_LEVEL = 4;
+/** The cluster level from which a client can pipeline all its calls, because transactions have sums and guards. */
+export const PIPELINING_LEVEL = 8;
 
 interface VersionSupport {
   /** The range of peer protocol versions that the binary supports. */
@@ -22,7 +24,11 @@ interface VersionSupport {
 }
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
-export const supportedVersions: VersionSupport = { protocolMin: 5, protocolMax: 7, logLevels: [FIRST_LEVEL, 5, 6, 7] };
+export const supportedVersions: VersionSupport = {
+  protocolMin: 5,
+  protocolMax: 8,
+  logLevels: [FIRST_LEVEL, 5, 6, 7, 8],
+};
 
 /** The remedy for data written by a newer version of raftkv. */
 export const NEWER_DATA_REMEDY = 'Start the release of raftkv that wrote it, or a newer one.';

@@ -67,6 +67,8 @@ const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.casKeepTtl]: 'cas',
   [Op.incr]: 'incr',
   [Op.decr]: 'decr',
+  [Op.sumUp]: 'incr',
+  [Op.sumDown]: 'decr',
   [Op.delete]: 'delete',
   [Op.metaDelete]: 'delete',
   [Op.metaSet]: 'byFlags',
@@ -82,6 +84,7 @@ const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.inSession]: null,
   [Op.transaction]: null,
   [Op.check]: null,
+  [Op.guard]: null,
   [Op.part]: null,
   [Op.author]: null,
 };

@@ -3,7 +3,13 @@ import { accountedBytesOf, isTooLarge, storeGrowthBytes } from './items/store.ts
 import type { StoredItem } from './items/stored-item.ts';
 import { nextCas } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
+import type { CommandReader } from './operations/command-reader.ts';
 import { type ClassicOp, exptimeToExpiryMs, Op, type ResultCode } from './operations/operations.ts';
+
+/** The value of the counter that a `sumUp` or `sumDown` creates. */
+export function initialCountOf(sum: CommandReader): string {
+  return sum.op === Op.sumUp ? `${sum.cas()}` : '0';
+}
 
 /**
  * Executes the classic (non-meta) memcached commands that act on a single item. Holds no replicated state.
@@ -51,6 +57,13 @@ export class ClassicCommands extends ItemCommands {
       case Op.incr:
       case Op.decr:
         return this.#prepareArithmetic(op, item, limits);
+      case Op.sumUp:
+      case Op.sumDown:
+        if (item !== undefined) return this.#prepareArithmetic(op === Op.sumUp ? Op.incr : Op.decr, item, limits);
+        this.text = initialCountOf(this.command);
+        if (!this.#expiresImmediately())
+          this.preparedGrowthBytes = storeGrowthBytes(this.command.keyLength, item, this.text.length);
+        return null;
       case Op.touch:
       case Op.getAndTouch:
         if (item === undefined) return 'notFound';
@@ -60,6 +73,9 @@ export class ClassicCommands extends ItemCommands {
         return item === undefined ? 'notFound' : null;
       case Op.check:
         return this.#checkCas(item);
+      // Its transaction checks it, so that the value is hashed in only one of the two passes.
+      case Op.guard:
+        return null;
     }
   }
 
@@ -74,7 +90,11 @@ export class ClassicCommands extends ItemCommands {
       case Op.putKeepTtl:
       case Op.casKeepTtl:
         return this.#set(item, payload);
+      case Op.sumUp:
+      case Op.sumDown:
+        return item === undefined ? this.#createCounter(payload) : this.perform(Op.incr, item, payload);
       case Op.check:
+      case Op.guard:
         return 'ok';
     }
     // `prepare` rejects all remaining operations when the item is missing.
@@ -164,6 +184,16 @@ export class ClassicCommands extends ItemCommands {
     if (text.length <= item.valueLength) return null;
     this.preparedGrowthBytes = text.length - item.valueLength;
     return isTooLarge(item.keyLength + text.length, limits) ? 'tooLarge' : null;
+  }
+
+  #createCounter(payload: Buffer): ResultCode {
+    const { keyStart, valueStart } = this.command;
+    const cas = nextCas(this.state);
+    this.state.totalItems++;
+    if (this.#expiresAtMs <= this.nowMs) return 'number';
+    const value = this.value.setToText(this.text);
+    this.item = this.store.insert(payload, keyStart, valueStart, value, 0, this.#expiresAtMs, cas, this.nowMs);
+    return 'number';
   }
 
   #touch(item: StoredItem, code: 'touched' | 'value'): ResultCode {

@@ -89,11 +89,13 @@ export class CommandExecutor {
     const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, writeNumber, timeMs, author);
     if (cached !== null) return this.#replayCachedResult(cached);
     this.#hooks.beforeCommand?.(this.#command, payload);
+    const isGuarded = op === Op.transaction && payload[this.#command.valueStart] === Op.guard;
     let code: ResultCode;
     if (op === Op.transaction) code = this.#setResult(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();
     else code = this.#executeOnItem(op, payload, limits);
-    if (sessionId > 0) clientSessions.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
+    if (isGuarded && code !== 'committed') clientSessions.halt(sessionId, nextCas(this.#state));
+    else if (sessionId > 0) clientSessions.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
     return code;
   }
 

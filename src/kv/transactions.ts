@@ -1,4 +1,5 @@
 import type { ClassicCommands } from './classic-commands.ts';
+import { checkGuard } from './guard.ts';
 import { type MachineState, nextCas, removeIfExpired, runExpiryAndCompactionStep } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
@@ -73,11 +74,12 @@ export class Transactions {
   /** @param writtenKeys the keys written by the earlier commands of the transaction */
   #validateCommand(payload: Buffer, limits: BatchHeader, writtenKeys: Set<string>): ResultCode | null {
     const op = this.#command.op as ClassicOp;
-    if (op !== Op.check) {
+    if (op !== Op.check && op !== Op.guard) {
       const { size } = writtenKeys;
       if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
     const rejection = this.#classicCommands.prepare(op, this.#findLiveItem(payload), limits);
+    if (op === Op.guard) return checkGuard(this.#command, payload, this.#findLiveItem(payload));
     // Deleting a missing item does not fail the transaction.
     return op === Op.delete && rejection === 'notFound' ? null : rejection;
   }

@@ -1,3 +1,4 @@
+import { VALUE_DIGEST_PATTERN } from '../base/value-digest.ts';
 import type { SessionRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request } from '../requests/request.ts';
@@ -162,6 +163,8 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'watch')) return this.#parseWatch(buffer, consumed);
         if (tokens.is(0, buffer, 'begin')) return this.#parseWithoutArguments(Command.begin, consumed);
         if (tokens.is(0, buffer, 'check')) return this.#parseCheck(buffer, consumed);
+        if (tokens.is(0, buffer, 'guard')) return this.#parseGuard(buffer, consumed);
+        if (tokens.is(0, buffer, 'sumup')) return this.#parseSum(Command.sumUp, buffer, consumed);
         if (tokens.is(0, buffer, 'abort')) return this.#parseWithoutArguments(Command.abort, consumed);
         if (tokens.is(0, buffer, 'slabs')) return this.#parseSlabs(buffer, consumed);
         break;
@@ -176,6 +179,7 @@ export class RequestParser extends TextRequest {
           return this.#parseStorageCommand(Command.replace, buffer, start, next, end);
         if (tokens.is(0, buffer, 'prepend'))
           return this.#parseStorageCommand(Command.prepend, buffer, start, next, end);
+        if (tokens.is(0, buffer, 'sumdown')) return this.#parseSum(Command.sumDown, buffer, consumed);
         if (tokens.is(0, buffer, 'version')) return this.replyWith(VERSION, consumed);
         if (tokens.is(0, buffer, 'session')) return this.#parseSession(buffer, consumed);
         break;
@@ -290,6 +294,23 @@ export class RequestParser extends TextRequest {
   /** A command without arguments. */
   #parseWithoutArguments(command: Command, consumed: number): number {
     return this.tokens.count === 1 ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
+  }
+
+  /** `sumup <key> <amount> <exptime>`, and the same for `sumdown` */
+  #parseSum(command: Command, buffer: Buffer, consumed: number): number {
+    const isValid = this.tokens.count === 4 && this.readKey() && this.readArg(buffer, 2) && this.readExptime(buffer, 3);
+    return isValid ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
+  }
+
+  /** `guard <key> [<flags> <digest>]` */
+  #parseGuard(buffer: Buffer, consumed: number): number {
+    const { tokens } = this;
+    const hasDigest = tokens.count === 4;
+    this.valueStart = hasDigest ? tokens.start(3) : 0;
+    this.valueEnd = hasDigest ? tokens.end(3) : 0;
+    const digest = buffer.toString('latin1', this.valueStart, this.valueEnd);
+    const isValid = hasDigest ? this.readArg(buffer, 2) && VALUE_DIGEST_PATTERN.test(digest) : tokens.count === 2;
+    return isValid && this.readKey() ? this.complete(Command.guard, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** `check <key> <unique>` */

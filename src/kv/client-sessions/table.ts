@@ -154,6 +154,18 @@ export class ClientSessions {
     this.#sessions.get(id)?.results.push(code, text);
   }
 
+  /**
+   * Called instead of `cacheResult`. Takes back the write's number, so that no later write is applied until the client
+   * has resumed the session, and has either abandoned this write or repeated it successfully. The epoch ends too,
+   * because the connection would take another write with this number for a retry, which is exempt from quotas.
+   */
+  halt(id: number, freshEpoch: number): void {
+    const session = this.#sessions.get(id);
+    if (session === undefined) return;
+    session.last--;
+    session.epoch = freshEpoch;
+  }
+
   /** Adds a session, unless its id is taken. Returns whether it did. */
   add({ id, owner, epoch, last, lastUsedMs, results }: ClientSession): boolean {
     if (this.#sessions.has(id)) return false;

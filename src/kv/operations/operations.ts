@@ -1,4 +1,4 @@
-import { FIRST_LEVEL } from '../../base/versions.ts';
+import { FIRST_LEVEL, PIPELINING_LEVEL } from '../../base/versions.ts';
 
 /** The input and output types of the state machine: operations, items and results. */
 
@@ -38,6 +38,11 @@ export const Op = {
   casKeepTtl: 27,
   /** Not a command, but a marker that names the user who sent the commands after it (batch.ts). */
   author: 28,
+  /** Like `incr` and `decr`, but a missing counter starts at 0. The exptime applies only to a new counter. */
+  sumUp: 29,
+  sumDown: 30,
+  /** Like `check`, but compares the item's flags and value (guard.ts). */
+  guard: 31,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 /** The operations of the meta commands, which carry a block of extra arguments (meta.ts). */
@@ -69,7 +74,7 @@ export interface OpTraits {
   /** The minimum cluster level at which the operation may appear in the log (docs/internals/formats.md). */
   readonly level: number;
   /** What the operation does to the size of its item, as far as quotas count it (server/access/growth.ts). */
-  readonly growth: 'none' | 'replaces' | 'extends' | 'removes' | 'byMetaFlags';
+  readonly growth: 'none' | 'replaces' | 'extends' | 'createsCounter' | 'removes' | 'byMetaFlags';
   /** What it requires of its item, if a conflict takes precedence over a quota (server/access/failed-condition.ts). */
   readonly condition: 'none' | 'missing' | 'exists' | 'cas' | 'casOrMissing' | 'byMetaFlags';
 }
@@ -96,6 +101,7 @@ const TOUCH_TRAITS: SharedTraits = { ...STORAGE_TRAITS, storesValue: false };
 const READ_TRAITS: SharedTraits = { ...KEY_ONLY_TRAITS, isAllowedInTransaction: false };
 const KEYLESS_TRAITS: OpTraits = { ...READ_TRAITS, hasKey: false, growth: 'none', condition: 'none' };
 const META_TRAITS: SharedTraits = { ...TOUCH_TRAITS, hasMetaBlock: true, isAllowedInTransaction: false };
+const SUM_TRAITS: SharedTraits = { ...TOUCH_TRAITS, isAllowedStandalone: false, level: PIPELINING_LEVEL };
 const SESSION_TRAITS: OpTraits = { ...KEYLESS_TRAITS, level: 5 };
 
 const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
@@ -127,6 +133,10 @@ const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
   [Op.putKeepTtl]: { ...STORAGE_TRAITS, level: 6, growth: 'replaces', condition: 'none' },
   [Op.casKeepTtl]: { ...STORAGE_TRAITS, level: 6, growth: 'replaces', condition: 'cas' },
   [Op.author]: { ...KEYLESS_TRAITS, isAllowedStandalone: false, level: AUTHOR_LEVEL },
+  [Op.sumUp]: { ...SUM_TRAITS, growth: 'createsCounter', condition: 'none' },
+  [Op.sumDown]: { ...SUM_TRAITS, growth: 'createsCounter', condition: 'none' },
+  // A false condition would be replaced by a `cas`, which does not halt the session.
+  [Op.guard]: { ...SUM_TRAITS, hasExptime: false, growth: 'none', condition: 'none' },
 };
 
 export function opTraits(op: Op): OpTraits {

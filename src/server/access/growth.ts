@@ -1,4 +1,5 @@
 import { UINT64_DIGITS_MAX } from '../../kv/arithmetic.ts';
+import { initialCountOf } from '../../kv/classic-commands.ts';
 import type { PrefixIndex } from '../../kv/items/prefix-index.ts';
 import { accountedBytesOf, type Store, storeGrowthBytes } from '../../kv/items/store.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
@@ -65,6 +66,8 @@ function growthBytes(
     case 'byMetaFlags':
     case 'extends':
       return item === undefined ? storeGrowthBytes(keyLength, item, valueLength) : valueLength;
+    case 'createsCounter':
+      return item === undefined ? storeGrowthBytes(keyLength, item, valueLength) : 0;
     case 'removes':
       return item === undefined ? 0 : -accountedBytesOf(item);
   }
@@ -103,7 +106,8 @@ function commandGrowthBytes(reader: CommandReader, encoded: Buffer, item: Stored
   const { op, keyLength, valueStart, valueLength, exptimeSeconds } = reader;
   // `raftkv undo` deletes with a `cas` whose item has already expired.
   const rule = op === Op.cas && exptimeSeconds < 0 ? 'removes' : opTraits(op).growth;
-  const bytes = growthBytes(rule, keyLength, item, valueLength);
+  const newLength = rule === 'createsCounter' ? initialCountOf(reader).length : valueLength;
+  const bytes = growthBytes(rule, keyLength, item, newLength);
   return item !== undefined && isCounterChange(op, encoded, valueStart, valueLength) ? Math.min(bytes, 0) : bytes;
 }
 

@@ -14,6 +14,14 @@ import type { LevelCheck } from './level-check.ts';
 
 /** Enough for a few small commands. */
 const CAPACITY_BYTES_INITIAL = 256;
+const NEEDS_TRANSACTION: ReadonlySet<Command> = new Set([
+  Command.commit,
+  Command.abort,
+  Command.check,
+  Command.guard,
+  Command.sumUp,
+  Command.sumDown,
+]);
 
 type TransactionClient = Client & { readonly levelCheck: LevelCheck };
 type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
@@ -60,7 +68,7 @@ export class ConnectionTransaction {
   tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | 'mustWait' | null {
     const { command } = parser;
     if (this.#encoded === null) {
-      if (command === Command.commit || command === Command.abort || command === Command.check) return 'noTransaction';
+      if (NEEDS_TRANSACTION.has(command)) return 'noTransaction';
       if (command !== Command.begin) return null;
       this.#isSupported ||= this.#host.replica.mayPropose(Op.transaction);
       return this.#isSupported ? this.#begin() : null;
@@ -139,7 +147,7 @@ export class ConnectionTransaction {
     const verdict = admit(parser.command, parser, input, this.#client, this.#host);
     if ((typeof verdict === 'object' && verdict.kind !== 'failed') || verdict === 'levelUnknown') return verdict;
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
-    if (op === null) return 'notInTransaction';
+    if (op === null || (op === Op.guard && commands.count > 0)) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return 'transactionTooLarge';
     const heldBytes = this.heldBytes;

@@ -72,9 +72,9 @@ export class ClusterNotices {
   refresh(): void {
     const { cluster = '', replica, members } = this.#sources;
     const { index = 0, addresses = [] } = members?.() ?? {};
-    const line = Buffer.from(
-      `CLUSTER name=${cluster} id=${clusterTagOf(replica)} index=${index} members=${addresses.join(',')}\r\n`,
-    );
+    const identity = `name=${cluster} id=${clusterTagOf(replica)}`;
+    const { level } = replica.status();
+    const line = Buffer.from(`CLUSTER ${identity} index=${index} members=${addresses.join(',')} level=${level}\r\n`);
     if (line.equals(this.#current)) return;
     this.#current = line;
     this.#notify([...this.#listeners]);

@@ -42,6 +42,7 @@ export function buildWriteCommand(op: Op, parser: Request, input: Buffer): Write
   scratchCommand.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
   if (storesValue)
     scratchCommand.setStorageFields(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
+  else if (op === Op.guard) scratchCommand.setStorageFields(0, 0, parser.valueStart, parser.valueEnd);
   else if (hasExptime) scratchCommand.exptimeSeconds = parser.exptimeSeconds;
   return scratchCommand.setArg(parser.argHigh, parser.argLow);
 }
