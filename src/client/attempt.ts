@@ -1,7 +1,7 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { IncrOptions, Item, SetOptions, TransactionContext, UpdateOptions, WriteOptions } from './api.ts';
+import type { IncrOptions, Item, SetOptions, TransactionContext, WriteOptions } from './api.ts';
 import {
   checkDelta,
   checkOptions,
@@ -13,14 +13,17 @@ import {
   WRITE_OPTION_RULES,
 } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
-import { buildWrite, parseJson, storeCommand, type Write } from './items.ts';
-import type { KeyUse, Reservation } from './nodes/failover.ts';
-import { addToCounter, commitWithSums, type Sum } from './sums.ts';
+import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write } from './items.ts';
+import type { Place } from './key-queue.ts';
+import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
 
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
   readError: unknown;
-  #commands: Commands;
+  /** The counters that an earlier commit of the transaction has found missing. See `sums.ts`. */
+  missingCounters: readonly string[];
+  readonly #commands: Commands;
+  readonly #sumEncoder: SumEncoder;
   readonly #clock: Clock;
   readonly #readPromises = new Map<string, Promise<Item | null>>();
   /** The results of the completed reads; null for a missing item. */
@@ -34,8 +37,6 @@ export class TransactionAttempt {
   /** The operations that have not succeeded yet. */
   #unfinishedCount = 0;
   #hasEnded = false;
-  /** Without a reservation, later calls do not wait for a resend, so a missing counter is a conflict. */
-  #isReserved = false;
 
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
   readonly transaction: TransactionContext = {
@@ -50,7 +51,9 @@ export class TransactionAttempt {
     delete: (key) => this.write(key, () => null),
   };
 
-  constructor(commands: Commands, clock: Clock) {
+  constructor(commands: Commands, sumEncoder: SumEncoder, clock: Clock, missingCounters: readonly string[]) {
+    this.missingCounters = missingCounters;
+    this.#sumEncoder = sumEncoder;
     this.#commands = commands;
     this.#clock = clock;
   }
@@ -74,55 +77,63 @@ export class TransactionAttempt {
     this.#hasEnded = true;
   }
 
-  /**
-   * Reserves the keys if the commit cannot be a single request that is sent now: it may have to create a counter, or
-   * wait for an operation that the application did not await.
-   * @param isFirstRun a later run does not rely on earlier sums, because they may have found the counter missing too
-   */
-  reserveIfNeeded(isFirstRun: boolean): Reservation | undefined {
-    if (this.#sums.size === 0 && this.#unfinishedCount === 0) return undefined;
-    const uses = new Map<string, KeyUse>();
-    for (const key of this.#readResults.keys()) uses.set(key, 'read');
-    for (const [key, { delta }] of this.#sums) uses.set(key, delta < 0n ? 'decrease' : 'increase');
-    for (const key of [...this.#bufferedWrites.keys(), ...this.#lastOperationByKey.keys()]) uses.set(key, 'write');
-    if (isFirstRun && this.#unfinishedCount === 0 && this.#commands.followsSums(uses)) return undefined;
-    this.#isReserved = true;
-    return this.#commands.reserve(uses);
+  /** False if the commit needs the cluster level, or an operation that the application did not await. */
+  get isReady(): boolean {
+    return this.#unfinishedCount === 0 && (this.#sums.size === 0 || this.#sumEncoder.knowsLevel);
   }
 
-  /** Waits until the commit may be sent. Rejects if an `add` or `incr` failed. */
-  async awaitReservation({ ready }: Reservation): Promise<void> {
+  /** The keys that the commit may use, with the key prefix. */
+  get storedKeys(): string[] {
+    const uses = [this.#readResults, this.#sums, this.#bufferedWrites, this.#lastOperationByKey];
+    return uses.flatMap((map) => [...map.keys()]).map((key) => this.#commands.toPrefixedKey(key));
+  }
+
+  /** Rejects if an `add` or `incr` failed. */
+  async becomeReady(): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
-    await ready.catch((error: unknown) => {
+    if (this.#sums.size === 0) return;
+    await this.#sumEncoder.learnLevel().catch((error: unknown) => {
       this.readError = error;
       throw error;
     });
-    this.#commands = this.#commands.forReservedKeys();
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
-  commit(): Promise<boolean> {
-    if (this.#sums.size === 0) return this.#commit(this.#bufferedWrites);
-    const others = this.#encodeCommands(this.#bufferedWrites);
-    return commitWithSums(this.#commands, others, this.#sums, this.#clock, this.#isReserved);
+  commit(place: Place | undefined): Promise<boolean> {
+    const commands = place === undefined ? this.#commands : this.#commands.via(place.send);
+    return this.#sums.size === 0 ? this.#commit(commands, this.#bufferedWrites) : this.#commitWithSums(commands);
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
   validateReads(): Promise<boolean> {
-    return this.#commit(new Map());
+    return this.#commit(this.#commands, new Map());
   }
 
-  async #commit(writes: ReadonlyMap<string, Write | null>): Promise<boolean> {
+  async #commit(commands: Commands, writes: ReadonlyMap<string, Write | null>): Promise<boolean> {
     const keys = new Set([...this.#readResults.keys(), ...writes.keys()]);
     if (keys.size <= 1 && writes.size === 0) return true;
     const [key = ''] = keys;
     const item = this.#readResults.get(key);
     if (keys.size > 1 || item === undefined)
-      return this.#commands.commit(this.#encodeCommands(writes), writes.size === 0 ? 'check' : 'once');
+      return commands.commit(this.#encodeCommands(writes), writes.size === 0 ? 'check' : 'once');
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
-    if (write) return this.#commands.store(key, write, item?.unique ?? null);
-    return item === null ? (await this.#commands.getItem(key)) === null : this.#commands.delete(key, item.unique);
+    if (write) return commands.store(key, write, item?.unique ?? null);
+    return item === null ? (await commands.getItem(key)) === null : commands.delete(key, item.unique);
+  }
+
+  async #commitWithSums(commands: Commands): Promise<boolean> {
+    const others = this.#encodeCommands(this.#bufferedWrites);
+    const additions = [...this.#sums].map(([key, sum]) => ({
+      key,
+      parts: this.#sumEncoder.encode(commands.toPrefixedKey(key), sum, this.missingCounters.includes(key)),
+    }));
+    // The sums go last: after a stale read, the function must run again even if a counter is not a number.
+    const outcome = await commands.tryCommit([...others, ...additions]);
+    if (outcome.isCommitted || outcome.failedIndex < others.length) return outcome.isCommitted;
+    const found = await this.#commands.getMany(this.#sums.keys());
+    this.missingCounters = [...this.#sums.keys()].filter((key) => !found.has(key));
+    return false;
   }
 
   /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */
@@ -239,7 +250,7 @@ export class TransactionAttempt {
     const result = this.#lastOperationByKey.get(key)?.then(operation) ?? operation();
     this.#lastOperationByKey.set(key, result);
     this.#unfinishedCount++;
-    // `awaitReservation` reports the error if the application does not await the result.
+    // `becomeReady` reports the error if the application does not await the result.
     result.then(
       () => this.#unfinishedCount--,
       () => {},
@@ -253,20 +264,6 @@ export class TransactionAttempt {
     const remedy = "Await everything that the transaction's function starts.";
     throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);
   }
-}
-
-/**
- * Returns a write that replaces the value of `item`, and keeps its flags and TTL unless the options set them.
- *
- * The flags cannot change without a new cas unique, so those that were read are current. The expiration time can
- * (`touch`), and is read only in whole seconds, so it is just the fallback for clusters that cannot keep it.
- */
-export function buildReplacementWrite(item: Item | null, value: Uint8Array, options: UpdateOptions): Write {
-  const { flags = item?.flags ?? 0, ttlSeconds } = options;
-  if (item === null || ttlSeconds !== undefined) return { value, flags, ttlSeconds: ttlSeconds ?? 0, keepTtl: 'no' };
-  // An item in its last second may report 0, which as an exptime means no expiry.
-  const secondsLeft = item.ttlSeconds === null ? 0 : Math.max(1, item.ttlSeconds);
-  return { value, flags, ttlSeconds: secondsLeft, keepTtl: 'preferred' };
 }
 
 function parseCounter(key: string, value: Uint8Array | undefined): bigint {

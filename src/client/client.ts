@@ -9,6 +9,7 @@ import { createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
 import { parseJson } from './items.ts';
+import { KeyQueue } from './key-queue.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { Listings } from './listing.ts';
 import type { ClientSettings } from './nodes/connection.ts';
@@ -16,6 +17,7 @@ import { createSender } from './nodes/failover.ts';
 import { createNodePool } from './nodes/pool.ts';
 import { resolveOptions } from './options.ts';
 import { Streams } from './streams.ts';
+import { SumEncoder } from './sums.ts';
 import { Transactions } from './transaction.ts';
 import { markOriginal } from './wrappers.ts';
 
@@ -45,9 +47,10 @@ export function assembleClient(
   // Listings have their own connection: a node may first have to sort its keys, which would delay other reads.
   const listSender = createSender({ ...settings, hasSession: false }, pool);
   const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), listSender.close()]));
-  const commands = new Commands(sender, keyPrefix, lifecycle.closed, clock);
+  const queue = new KeyQueue(sender, settings, lifecycle.closed);
+  const commands = new Commands(queue.send, keyPrefix, lifecycle.closed, clock);
   const run = createCallRunner(lifecycle, keyPrefix);
-  const transactions = new Transactions(commands, settings, lifecycle.closed);
+  const transactions = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, lifecycle.closed);
   const streams = new Streams(pool, keyPrefix, lifecycle.closing);
   const client: RaftkvClient = {
     keyPrefix,
@@ -60,7 +63,7 @@ export function assembleClient(
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
   markOriginal(client, {
-    incrIfValid: (key, by, validate) => run('incr', key, () => commands.incrIfValid(key, by, validate)),
+    incrIfValid: (key, by, validate) => run('incr', key, () => transactions.incrIfValid(key, by, validate)),
     createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
@@ -70,6 +73,8 @@ export function assembleClient(
 
 function itemMethods(run: RunCall, commands: Commands) {
   return {
+    get: (key) => run('get', key, () => commands.get(key)),
+    getJson: (key) => run('getJson', key, async () => parseJson(key, await commands.get(key))),
     getItem: (key) => run('getItem', key, () => commands.getItem(key)),
     getMany: (keys) => run('getMany', undefined, () => commands.getMany(keys)),
     set: (key, value, options) => run('set', key, () => commands.set(key, value, options)),
@@ -91,8 +96,6 @@ function base64Methods(run: RunCall, commands: Commands): Base64Items {
 
 function transactionMethods(run: RunCall, transactions: Transactions) {
   return {
-    get: (key) => run('get', key, () => transactions.get(key)),
-    getJson: (key) => run('getJson', key, async () => parseJson(key, await transactions.get(key))),
     transact: (work, options) => run('transact', undefined, () => transactions.transact(work, options)),
     update: (key, change, options) => run('update', key, () => transactions.update(key, change, options)),
     updateJson: (key, change, options) => run('updateJson', key, () => transactions.updateJson(key, change, options)),

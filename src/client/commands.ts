@@ -29,7 +29,8 @@ import {
   type Write,
 } from './items.ts';
 import { decodeListedKey, toBase64 } from './listing.ts';
-import type { GracefulSender, KeyUse, RequestEffect, Reservation } from './nodes/failover.ts';
+import type { SendOptions } from './nodes/call.ts';
+import type { RequestEffect, Send } from './nodes/failover.ts';
 import { ClientClosed, refusedError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import type { NewItem } from './wrappers.ts';
@@ -47,8 +48,6 @@ type CommitOutcome =
   | { readonly isCommitted: true; readonly unique: string }
   | { readonly isCommitted: false; readonly failedIndex: number };
 
-type Sender = Pick<GracefulSender, 'send' | 'reserve' | 'followsSums'>;
-
 /** Keeps the command line of a `get` below 128 KiB. */
 const KEYS_PER_GET_MAX = 500;
 /** Ends the response to a transaction. Outside a session, one line per command precedes it. */
@@ -63,64 +62,30 @@ const KEEP_TTL_UNSUPPORTED = [upgradeRequired('keep the TTL'), BAD_LINE];
 
 /** All keys that are passed to or returned from this class are the application's, without the key prefix. */
 export class Commands {
-  readonly #sender: Sender;
+  readonly #sendRequest: Send;
   readonly #keyPrefix: string;
   readonly #closedSignal: AbortSignal;
   readonly #clock: Clock;
-  #gateCount = 0;
 
-  constructor(sender: Sender, keyPrefix: string, closed: AbortSignal, clock: Clock) {
-    this.#sender = sender;
+  constructor(send: Send, keyPrefix: string, closed: AbortSignal, clock: Clock) {
+    this.#sendRequest = send;
     this.#keyPrefix = keyPrefix;
     this.#closedSignal = closed;
     this.#clock = clock;
   }
 
-  /** Keeps a call's place on its keys until it is released. Meanwhile, the call uses `forReservedKeys()`. */
-  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
-    return this.#sender.reserve(this.#withKeyPrefix(uses));
+  /** Returns commands that are sent in another way, for example from a place in the `KeyQueue`. */
+  via(send: Send): Commands {
+    return new Commands(send, this.#keyPrefix, this.#closedSignal, this.#clock);
   }
 
-  /** See `KeyOrder.followsSums`. */
-  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
-    return this.#sender.followsSums(this.#withKeyPrefix(uses));
+  withOptions(options: SendOptions): Commands {
+    return this.via((keys, bytes, effect, shape) => this.#sendRequest(keys, bytes, effect, shape, options));
   }
 
-  #withKeyPrefix(uses: ReadonlyMap<string, KeyUse>): ReadonlyMap<string, KeyUse> {
-    if (this.#keyPrefix === '') return uses;
-    return new Map(Array.from(uses, ([key, use]) => [this.#keyPrefix + key, use]));
-  }
-
-  /** Returns commands that wait for no earlier call, and so not for the caller's own reservation either. */
-  forReservedKeys(): Commands {
-    return this.#sendingWith((_keys, ...request) => this.#sender.send([], ...request));
-  }
-
-  /** Returns commands that `signal` cancels while they wait for earlier calls, also for those on `extraKeys`. */
-  cancelledBy(signal: AbortSignal, ...extraKeys: string[]): Commands {
-    return this.#sendingWith((keys, bytes, effect, shape) =>
-      this.#sender.send([...keys, ...extraKeys], bytes, effect, shape, signal),
-    );
-  }
-
-  /** See `ClientInternals.incrIfValid`. The increment waits for a key that is reserved until the value is validated. */
-  incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint> {
-    // A lone surrogate, so that no item has this key.
-    const gate = `\ud800${++this.#gateCount}`;
-    const { release } = this.#sender.reserve(new Map([[gate, 'write']]));
-    const invalid = new AbortController();
-    const validation = this.forReservedKeys().get(key).then(validate);
-    void validation.catch((error: unknown) => invalid.abort(error)).then(release);
-    return this.cancelledBy(invalid.signal, gate).incr(key, by);
-  }
-
-  #sendingWith(send: Sender['send']): Commands {
-    const sender: Sender = {
-      send,
-      reserve: (uses) => this.#sender.reserve(uses),
-      followsSums: (uses) => this.#sender.followsSums(uses),
-    };
-    return new Commands(sender, this.#keyPrefix, this.#closedSignal, this.#clock);
+  /** Returns commands that wait for no earlier call. */
+  unordered(): Commands {
+    return this.via((_keys, ...request) => this.#sendRequest([], ...request));
   }
 
   /** Validates the key of a write or transaction, and returns it with the key prefix. */
@@ -223,7 +188,7 @@ export class Commands {
     const delta = checkDelta(by);
     const change = delta < 0n ? `J0 D${-delta} MD` : `J${delta} D${delta} MI`;
     const exptime = ttlToExptime(options.ttlSeconds ?? 0, this.#clock);
-    const { line, values } = await this.#send('sum', [stored], `ma ${stored} N${exptime} ${change} v`);
+    const { line, values } = await this.#send('once', [stored], `ma ${stored} N${exptime} ${change} v`);
     const value = values.get('');
     if (value === undefined) throw unexpectedReplyError(line);
     return BigInt(value.toString());
@@ -263,7 +228,7 @@ export class Commands {
     for (const command of commands) parts.push(...command.parts);
     parts.push('commit');
     const request = joinWithCrlf(parts);
-    const { line } = await this.#sender.send(keys, request, effect, {
+    const { line } = await this.#sendRequest(keys, request, effect, {
       lastLine: COMMIT_LAST_LINE_PATTERN,
       numberAt: request.length - 'commit\r\n'.length,
     });
@@ -276,7 +241,7 @@ export class Commands {
 
   #send(effect: RequestEffect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
-    return this.#sender.send(storedKeys, joinWithCrlf(parts), effect);
+    return this.#sendRequest(storedKeys, joinWithCrlf(parts), effect);
   }
 }
 

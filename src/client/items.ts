@@ -1,7 +1,7 @@
 /** Encodes writes for the text protocol, and decodes the items in responses. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Item, SetOptions } from './api.ts';
+import type { Item, SetOptions, UpdateOptions } from './api.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
 const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 3600;
@@ -28,6 +28,20 @@ export interface Write {
 
 export function buildWrite(value: Uint8Array, { flags = 0, ttlSeconds = 0, keepTtl }: SetOptions): Write {
   return { value, flags, ttlSeconds, keepTtl: keepTtl ? 'required' : 'no' };
+}
+
+/**
+ * Returns a write that replaces the value of `item`, and keeps its flags and TTL unless the options set them.
+ *
+ * The flags cannot change without a new cas unique, so those that were read are current. The expiration time can
+ * (`touch`), and is read only in whole seconds, so it is just the fallback for clusters that cannot keep it.
+ */
+export function buildReplacementWrite(item: Item | null, value: Uint8Array, options: UpdateOptions): Write {
+  const { flags = item?.flags ?? 0, ttlSeconds } = options;
+  if (item === null || ttlSeconds !== undefined) return { value, flags, ttlSeconds: ttlSeconds ?? 0, keepTtl: 'no' };
+  // An item in its last second may report 0, which as an exptime means no expiry.
+  const secondsLeft = item.ttlSeconds === null ? 0 : Math.max(1, item.ttlSeconds);
+  return { value, flags, ttlSeconds: secondsLeft, keepTtl: 'preferred' };
 }
 
 /**

@@ -5,7 +5,7 @@
  * 2. `client.ts` assembles the client of `api.ts` from `commands.ts`, `transaction.ts`, `listing.ts` and `streams.ts`.
  *    Every call passes through `calls.ts`, and `lifecycle.ts` handles shutdown.
  *
- * `nodes/key-order.ts` alone decides the order of calls. `update-queue.ts` and `key-turns.ts` only save work.
+ * `key-queue.ts` orders calls, and `nodes/key-order.ts` orders their requests. `key-turns.ts` only saves work.
  *
  * The modules `coordination/` and `adapters/` are built on `Client`, and on `wrappers.ts` for what that type lacks.
  */

@@ -5,6 +5,7 @@
  * The retries of one client take turns, and those of different clients are spread out by backoff.
  */
 
+import { AsyncResource } from 'node:async_hooks';
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { TransactionContext, TransactionOptions, UpdateOptions } from './api.ts';
 import {
@@ -21,9 +22,10 @@ import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
+import type { KeyQueue, Place } from './key-queue.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
-import type { Reservation } from './nodes/failover.ts';
-import { type Change, UpdateQueue } from './update-queue.ts';
+import type { Change } from './queued-call.ts';
+import type { SumEncoder } from './sums.ts';
 
 type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
 
@@ -39,10 +41,12 @@ export class Transactions {
   readonly #settings: RetrySettings;
   readonly #closedSignal: AbortSignal;
   readonly #turns: KeyTurns;
-  /** Has an entry for each key with a pending `update`. */
-  readonly #updateQueues = new Map<string, UpdateQueue>();
+  readonly #queue: KeyQueue;
+  readonly #sumEncoder: SumEncoder;
 
-  constructor(commands: Commands, settings: RetrySettings, closed: AbortSignal) {
+  constructor(commands: Commands, queue: KeyQueue, sums: SumEncoder, settings: RetrySettings, closed: AbortSignal) {
+    this.#queue = queue;
+    this.#sumEncoder = sums;
     this.#commands = commands;
     this.#settings = settings;
     this.#closedSignal = closed;
@@ -81,21 +85,22 @@ export class Transactions {
     });
   }
 
-  /** A `get` that directly follows an update joins its batch. Otherwise, alternating calls would each need a write. */
-  get(key: string): Promise<string | null> {
-    const queue = this.#updateQueues.get(key);
-    return queue?.isLastOnKey ? queue.add((text) => ({ result: text }), {}) : this.#commands.get(key);
+  /** See `ClientInternals.incrIfValid`. */
+  async incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint> {
+    const place = this.#queue.reserve([this.#commands.toPrefixedKey(key)]);
+    try {
+      validate(await this.#commands.unordered().get(key));
+      return await this.#commands.via(place.send).incr(key, by);
+    } finally {
+      place.release();
+    }
   }
 
-  #enqueueUpdate<Result>(key: string, options: UpdateOptions, change: Change<Result>): Promise<Result> {
-    // The read accepts more keys than the write.
-    this.#commands.toPrefixedKey(key);
-    const queue =
-      this.#updateQueues.get(key) ??
-      new UpdateQueue(key, this.#commands, this.#settings, this.#closedSignal, () => this.#updateQueues.delete(key));
-    this.#updateQueues.set(key, queue);
-    // Copied, because the application may change the object before the update runs.
-    return queue.add(change, { ttlSeconds: options.ttlSeconds, flags: options.flags });
+  /** Copies the options, because the application may change the object before the update runs. */
+  #enqueueUpdate<Result>(key: string, { ttlSeconds, flags }: UpdateOptions, change: Change<Result>): Promise<Result> {
+    const callerContext = new AsyncResource('raftkv.update');
+    const changeInContext: Change<Result> = (text) => callerContext.runInAsyncScope(change, undefined, text);
+    return this.#queue.update(this.#commands.toPrefixedKey(key), changeInContext, { ttlSeconds, flags });
   }
 
   async #retryOnConflict<Result>(work: Work<Result>, signal: AbortSignal | undefined): Promise<Result> {
@@ -103,14 +108,15 @@ export class Transactions {
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
     let earlyRunCount = 0;
-    const commands = signal === undefined ? this.#commands : this.#commands.cancelledBy(signal);
+    let attempt: TransactionAttempt | undefined;
+    const commands = signal === undefined ? this.#commands : this.#commands.withOptions({ signal });
     try {
       for (;;) {
         signal?.throwIfAborted();
         this.#closedSignal.throwIfAborted();
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
-        const attempt = new TransactionAttempt(commands, clock);
+        attempt = new TransactionAttempt(commands, this.#sumEncoder, clock, attempt?.missingCounters ?? []);
         const outcome = await this.#runAttempt(attempt, work, signal, turn);
         if (outcome !== 'conflict') {
           if (turn !== undefined) this.#turns.finish(turn, attempt.readSet, turn.backoff.recordCommit());
@@ -150,16 +156,18 @@ export class Transactions {
     turn: Turn | undefined,
   ): Promise<{ readonly result: Result } | 'conflict'> {
     let result: Result;
-    let reservation: Reservation | undefined;
+    let place: Place | undefined;
     try {
       result = await unlessAborted(Promise.resolve(work(attempt.transaction)), signal, this.#closedSignal);
       attempt.end();
-      reservation = attempt.reserveIfNeeded(turn === undefined);
-      if (reservation !== undefined) await unlessAborted(attempt.awaitReservation(reservation), signal);
+      if (!attempt.isReady) {
+        place = this.#queue.reserve(attempt.storedKeys, signal);
+        await unlessAborted(attempt.becomeReady(), signal);
+      }
       signal?.throwIfAborted();
     } catch (error) {
       attempt.end();
-      reservation?.release();
+      place?.release();
       if (error === attempt.readError || error === this.#closedSignal.reason) throw error;
       markApplicationError(error);
       // The function may have failed only because its reads were inconsistent. In that case it runs again.
@@ -169,9 +177,9 @@ export class Transactions {
     try {
       // Without this, a steady stream of new transactions could starve those that wait.
       const mustYield = !turn?.hasStarted && this.#turns.wouldOvertake(attempt.readSet);
-      return !mustYield && (await attempt.commit()) ? { result } : 'conflict';
+      return !mustYield && (await attempt.commit(place)) ? { result } : 'conflict';
     } finally {
-      reservation?.release();
+      place?.release();
     }
   }
 

@@ -10,9 +10,25 @@ export type RequestEffect =
   | 'read'
   /** A transaction that changes nothing. It is sent as a write, but is as safe to resend as a read. */
   | 'check'
-  | 'once'
-  /** Like `once`, for a write that removes no counter of an earlier sum. See `KeyOrder.followsSums`. */
-  | 'sum';
+  | 'once';
+
+export interface SendOptions {
+  /** Cancels the request until it is sent. */
+  readonly signal?: AbortSignal | undefined;
+  /** What is left of the client's `timeoutMs`. */
+  readonly timeoutMs?: number;
+  /** Lets the request skip the session's queue, unless there are earlier calls for its keys. */
+  readonly isUrgent?: boolean;
+  /**
+   * Shared by requests that are sent together, in a session. If one that `isGuarded` does not commit, those after it
+   * have no effect, and reject with `WITHDRAWN`.
+   */
+  readonly pipeline?: symbol | undefined;
+  readonly isGuarded?: boolean;
+}
+
+/** Never reaches the application. */
+export const WITHDRAWN: unique symbol = Symbol('withdrawn');
 
 /** The framing of a multi-line request or response. */
 export interface ResponseShape {
@@ -60,9 +76,7 @@ interface Caller {
 export class Call implements OrderedCall<Call>, SequencedCall {
   readonly isRead: boolean;
   readonly changesData: boolean;
-  readonly mayDelete: boolean;
-  /** A reservation only has a place in the `KeyOrder`. It is never sent, and so fails as a read does. */
-  readonly isReservation: boolean;
+  readonly options: SendOptions;
   readonly result: Promise<Reply>;
   // Owned by `KeyOrder`.
   epoch: number = READ_CONNECTION_EPOCH;
@@ -70,19 +84,20 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   blockedKeyCount = 0;
   // Owned by `SessionWindow`.
   number = 0;
+  // Owned by `PendingCalls`.
+  skipsQueue = false;
   readonly #bytes: Buffer;
   readonly #shape: ResponseShape;
   #state: DeliveryState = 'unsent';
   #channel: Channel<Call> | null = null;
   #caller: Caller | null = null;
 
-  constructor(bytes: Buffer, effect: RequestEffect | 'reservation', shape: ResponseShape) {
+  constructor(bytes: Buffer, effect: RequestEffect, shape: ResponseShape, options: SendOptions = {}) {
     this.#bytes = bytes;
     this.#shape = shape;
-    this.isRead = effect === 'read' || effect === 'reservation';
-    this.changesData = effect === 'once' || effect === 'sum';
-    this.mayDelete = effect === 'once';
-    this.isReservation = effect === 'reservation';
+    this.options = options;
+    this.isRead = effect === 'read';
+    this.changesData = effect === 'once';
     this.result = new Promise((resolve, reject) => {
       this.#caller = { resolve, reject };
     });
@@ -119,6 +134,11 @@ export class Call implements OrderedCall<Call>, SequencedCall {
 
   get needsAttempt(): boolean {
     return this.isPending && !this.isBlocked && (this.#state === 'unsent' || this.#state === 'lost');
+  }
+
+  /** Whether the response to the attempt in flight is the outcome of all attempts. */
+  get hasOneLiveAttempt(): boolean {
+    return this.#state === 'in-flight';
   }
 
   get mayHaveExecuted(): boolean {

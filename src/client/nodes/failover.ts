@@ -21,18 +21,18 @@
  */
 import { onAbort } from '../../base/abort.ts';
 import type { ErrorReason, RaftkvError } from '../../base/errors.ts';
-import { Call, type RequestEffect, type ResponseShape } from './call.ts';
+import { Call, type RequestEffect, type ResponseShape, type SendOptions } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
 import { Channels } from './channels.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
-import type { KeyUse } from './key-order.ts';
 import {
   accessRefusedError,
   classifyReply,
   describeReply,
   isNodeFailure,
+  isRejectedCommit,
   notDoneError,
   permissionDeniedError,
   reasonOfReply,
@@ -44,7 +44,7 @@ import type { Reply } from './reply-reader.ts';
 import { SessionWindow } from './session-window.ts';
 import { Shutdown } from './shutdown.ts';
 
-export type { KeyUse, RequestEffect };
+export type { RequestEffect };
 
 interface SenderSettings extends ClientSettings {
   /** Whether to open a session, in which each write takes effect exactly once. Opening it costs one write. */
@@ -57,7 +57,6 @@ export interface Sender {
   /**
    * Sends a request that touches `keys`. It takes effect after all earlier requests for the same keys. Without a
    * session, that order can be lost if a node dies while one of them is in flight.
-   * @param signal cancels the request while it waits for those
    * @throws RaftkvError NOT_DONE, OUTCOME_UNKNOWN, REQUEST_REFUSED, QUOTA_EXCEEDED, ACCESS_REFUSED
    */
   send(
@@ -65,26 +64,19 @@ export interface Sender {
     bytes: Buffer,
     effect: RequestEffect,
     shape?: ResponseShape,
-    signal?: AbortSignal,
+    options?: SendOptions,
   ): Promise<Reply>;
   close(): void;
 }
 
-/** The place of a call that needs several requests in the order of its keys. It sends them without keys. */
-export interface Reservation {
-  /** Resolves when the earlier calls for its keys have settled. @throws RaftkvError NOT_DONE */
-  readonly ready: Promise<unknown>;
-  /** Whether it still has its place, and no later call has been made for its first key. */
-  isLast(): boolean;
-  /** Lets the later calls proceed. May be called at any time, and repeatedly. */
-  release(): void;
-}
+export type Send = Sender['send'];
 
-/** A sender that supports reservations and graceful shutdown. */
+/** A sender that reports its state, and supports graceful shutdown. */
 export interface GracefulSender extends Sender {
-  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation;
-  /** See `KeyOrder.followsSums`. */
-  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean;
+  /** See `NodePool.level`. */
+  readonly level: number;
+  readonly hasSession: boolean;
+  readonly pendingCount: number;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -95,7 +87,7 @@ export interface GracefulSender extends Sender {
 }
 
 const SINGLE_LINE_RESPONSE: ResponseShape = {};
-const NO_BYTES = Buffer.alloc(0);
+const NO_OPTIONS: SendOptions = {};
 
 export function createSender(settings: SenderSettings, pool = createNodePool(settings)): GracefulSender {
   return new FailoverSender(settings, pool);
@@ -103,6 +95,7 @@ export function createSender(settings: SenderSettings, pool = createNodePool(set
 
 class FailoverSender implements GracefulSender {
   readonly #settings: SenderSettings;
+  readonly #pool: NodePool;
   readonly #window = new SessionWindow<Call>();
   readonly #calls: PendingCalls;
   readonly #channels: Channels<Call>;
@@ -113,6 +106,7 @@ class FailoverSender implements GracefulSender {
 
   constructor(settings: SenderSettings, pool: NodePool) {
     this.#settings = settings;
+    this.#pool = pool;
     this.#calls = new PendingCalls(settings, this.#window, (call) => this.#handleCallTimeout(call));
     this.#channels = new Channels<Call>(pool, {
       onConnected: (channel) => this.#handleConnected(channel),
@@ -136,10 +130,10 @@ class FailoverSender implements GracefulSender {
     bytes: Buffer,
     effect: RequestEffect,
     shape = SINGLE_LINE_RESPONSE,
-    signal?: AbortSignal,
+    options = NO_OPTIONS,
   ): Promise<Reply> {
     if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed'));
-    const call = new Call(bytes, effect, shape);
+    const call = new Call(bytes, effect, shape, options);
     this.#calls.add(call, keys);
     try {
       this.#dispatcher.dispatch([call]);
@@ -147,29 +141,26 @@ class FailoverSender implements GracefulSender {
       // Opening a socket throws if the TLS options are invalid.
       this.#calls.reject(call, error);
     }
-    if (signal === undefined || !call.isBlocked) return call.result;
+    const { signal } = options;
+    if (signal === undefined || call.mayHaveExecuted) return call.result;
     const stopListening = onAbort(signal, () => {
-      if (!call.isBlocked) return;
+      if (call.mayHaveExecuted || call.isNumbered) return;
       this.#calls.reject(call, signal.reason);
       this.#dispatcher.dispatch();
     });
     return call.result.finally(stopListening);
   }
 
-  reserve(uses: ReadonlyMap<string, KeyUse>): Reservation {
-    const call = new Call(NO_BYTES, 'reservation', SINGLE_LINE_RESPONSE);
-    this.#calls.reserve(call, uses);
-    // It may time out before its owner gets to await it.
-    call.result.catch(() => {});
-    const release = () => {
-      this.#calls.resolve(call);
-      this.#dispatcher.dispatch();
-    };
-    return { ready: call.result, isLast: () => call.groups[0]?.next === null, release };
+  get level(): number {
+    return this.#pool.level;
   }
 
-  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
-    return this.#calls.followsSums(uses);
+  get hasSession(): boolean {
+    return this.#window.hasSession;
+  }
+
+  get pendingCount(): number {
+    return this.#calls.size;
   }
 
   async drain(): Promise<void> {
@@ -234,6 +225,12 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleCallReply(channel: Channel<Call>, call: Call, reply: Reply): void {
+    if (call.options.isGuarded && isRejectedCommit(reply.line)) {
+      // The cluster does not remember this outcome, so a later attempt may still commit.
+      if (call.channel !== channel) return;
+      // If an earlier attempt was applied, or this write was abandoned, later writes may have been applied too.
+      if (call.hasOneLiveAttempt && this.#window.has(call)) this.#handleHalt(channel, call);
+    }
     const kind = classifyReply(reply.line);
     if (kind === 'success') {
       this.#handleSuccess(channel, call, reply);
@@ -265,6 +262,13 @@ class FailoverSender implements GracefulSender {
         kind satisfies never;
     }
     this.#dispatcher.dispatch([call]);
+  }
+
+  /** The write has not consumed its sequence number, so the cluster has rejected all writes after it. */
+  #handleHalt(channel: Channel<Call>, guarded: Call): void {
+    this.#calls.withdrawAfter(guarded);
+    this.#window.markSettled(guarded);
+    this.#handshake.resynchronize(channel);
   }
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */

@@ -31,6 +31,8 @@ export interface ClusterIdentity {
 export interface ClusterNotice extends ClusterIdentity {
   /** Orders the notices of one cluster id. */
   readonly index: number;
+  /** The cluster level; 0 if the node is older than 0.6.0. */
+  readonly level: number;
   readonly members: readonly NodeAddress[];
 }
 
@@ -42,8 +44,9 @@ export function isClusterNotice(line: string): boolean {
 export function parseClusterNotice(line: string): ClusterNotice {
   const words = line.split(' ');
   const field = (name: string) => words.find((word) => word.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
+  const number = (name: string) => Number(field(name)) || 0;
   const members = field('members').split(',').flatMap(parseMember);
-  return { name: field('name'), id: field('id'), index: Number(field('index')) || 0, members };
+  return { name: field('name'), id: field('id'), index: number('index'), level: number('level'), members };
 }
 
 function parseMember(text: string): NodeAddress[] {

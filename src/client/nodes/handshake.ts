@@ -116,6 +116,8 @@ export class Handshake {
   #abandonSession(reason: string): HandshakeResult {
     this.#calls.startWriteEpoch();
     for (const call of this.#window.reset()) if (call.isInDoubt) this.#calls.fail(call, reason);
+    // There may be no next session, and without one, a failed guard would not stop the requests after it.
+    for (const call of this.#calls) if (call.options.pipeline !== undefined) this.#calls.withdraw(call);
     return { kind: 'session-lost' };
   }
 

@@ -1,8 +1,6 @@
 /** A call that has a place in a `KeyOrder`. Only the order changes these fields. */
 export interface OrderedCall<Call> {
   readonly isRead: boolean;
-  /** Whether it is a write that may remove a counter. */
-  readonly mayDelete: boolean;
   /** `READ_CONNECTION_EPOCH`, or the write epoch at the time of the call. */
   epoch: number;
   /** One group per key, until the call leaves the order. */
@@ -18,8 +16,6 @@ interface KeyCallGroup<Call> {
   /** Calls that have not left, and how many of them are writes. */
   pendingCallCount: number;
   pendingWriteCount: number;
-  /** Whether the key's last write so far is a sum, after which the counter exists. */
-  endsWithSum: boolean;
   /** Whether an earlier group for this key must finish first. */
   isBlocked: boolean;
   /** The calls that may not be sent yet, in order; null if there never were any. */
@@ -33,14 +29,6 @@ const EMPTY_ARRAY: never[] = [];
 export const READ_CONNECTION_EPOCH = 0;
 
 /**
- * How a reservation uses a key, as its epoch there. Uses that commute share an epoch, so that a hot counter is not
- * changed by one call at a time. NaN equals no epoch, not even itself, so a `write` waits for every earlier call.
- */
-const RESERVATION_EPOCHS = { read: READ_CONNECTION_EPOCH, increase: -1, decrease: -2, write: Number.NaN };
-
-export type KeyUse = keyof typeof RESERVATION_EPOCHS;
-
-/**
  * Keeps the calls for each key in the order in which the application made them, although they use several connections.
  * Calls in the same epoch can be pipelined, because a node preserves the order of a connection or session. A read joins
  * the epoch of a pending write to its key. A call waits only for earlier calls for its keys that are in another epoch,
@@ -48,9 +36,6 @@ export type KeyUse = keyof typeof RESERVATION_EPOCHS;
  *
  *   get a, get a          set a, get a, set a, get a
  *   epoch READS           write epoch: these wait for the first two reads, and are then pipelined
- *
- * A call that needs several requests, such as `update`, enters as a *reservation*, and leaves when it has settled. It
- * sends its requests only once the earlier calls have left, and later calls wait for it.
  */
 export class KeyOrder<Call extends OrderedCall<Call>> {
   /** The last group of each key that has pending calls. */
@@ -60,35 +45,17 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
   enter(call: Call, keys: readonly string[], writeEpoch: number): void {
     const followsWrite = keys.some((key) => {
       const last = this.#lastGroupByKey.get(key);
-      return last !== undefined && last.pendingWriteCount > 0 && last.epoch === writeEpoch;
+      // After a blocked group, a new epoch would make a cycle of reads on several keys cost a round trip per call.
+      return last?.epoch === writeEpoch && (last.pendingWriteCount > 0 || last.isBlocked);
     });
     call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
-    // A write that removes no counter leaves `endsWithSum` as it is, as a read does.
-    call.groups = keys.map((key) => this.#joinGroup(call, key, call.epoch, call.mayDelete ? 'write' : 'read'));
-    queueIfBlocked(call);
+    call.groups = keys.map((key) => this.#joinGroup(call, key));
+    if (call.blockedKeyCount > 0)
+      for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
   }
 
-  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
-    call.groups = Array.from(uses, ([key, use]) => this.#joinGroup(call, key, RESERVATION_EPOCHS[use], use));
-    queueIfBlocked(call);
-  }
-
-  /**
-   * Whether a reservation would have to wait, and all its counters have earlier sums. Those create the counters, so the
-   * commit needs only one request, and can be pipelined instead. Otherwise a busy counter that is increased, decreased
-   * and read in turn would take a round trip per call.
-   */
-  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
-    let mustWait = false;
-    for (const [key, use] of uses) {
-      const last = this.#lastGroupByKey.get(key);
-      const isSum = use === 'increase' || use === 'decrease';
-      if (isSum && !last?.endsWithSum) return false;
-      // A commit that may delete another commit's counter needs a reservation too.
-      if (use === 'write' && last?.endsWithSum) return false;
-      mustWait ||= last !== undefined && (last.epoch !== RESERVATION_EPOCHS[use] || hasWaitingCalls(last));
-    }
-    return mustWait;
+  hasCallsFor(keys: readonly string[]): boolean {
+    return keys.some((key) => this.#lastGroupByKey.has(key));
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
@@ -107,7 +74,8 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     return moved === EMPTY_ARRAY ? EMPTY_ARRAY : this.#collectUnblockedCalls(moved);
   }
 
-  #joinGroup(call: Call, key: string, epoch: number, use: KeyUse): KeyCallGroup<Call> {
+  #joinGroup(call: Call, key: string): KeyCallGroup<Call> {
+    const { epoch } = call;
     const last = this.#lastGroupByKey.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
@@ -116,7 +84,6 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
         epoch,
         pendingCallCount: 0,
         pendingWriteCount: 0,
-        endsWithSum: last?.endsWithSum ?? false,
         isBlocked: last !== undefined,
         blockedCalls: null,
         next: null,
@@ -126,8 +93,7 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     }
     group.pendingCallCount++;
     if (!call.isRead) group.pendingWriteCount++;
-    if (use !== 'read') group.endsWithSum = use !== 'write';
-    if (hasWaitingCalls(group)) call.blockedKeyCount++;
+    if (group.isBlocked || (group.blockedCalls !== null && group.blockedCalls.size > 0)) call.blockedKeyCount++;
     return group;
   }
 
@@ -161,13 +127,4 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     }
     return ready;
   }
-}
-
-function hasWaitingCalls<Call>({ isBlocked, blockedCalls }: KeyCallGroup<Call>): boolean {
-  return isBlocked || (blockedCalls !== null && blockedCalls.size > 0);
-}
-
-function queueIfBlocked<Call extends OrderedCall<Call>>(call: Call): void {
-  if (call.blockedKeyCount === 0) return;
-  for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
 }

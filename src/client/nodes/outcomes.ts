@@ -122,6 +122,11 @@ export function classifyReply(line: string): ReplyKind {
   return reasonOfReply(line) === 'DISK_FULL' ? 'disk-full' : 'refused';
 }
 
+/** Whether the response to a transaction says that it did not commit, for a reason that resending would not change. */
+export function isRejectedCommit(line: string): boolean {
+  return !line.startsWith('COMMITTED') && !isNodeFailure(line) && !OUT_OF_SEQUENCE.includes(line);
+}
+
 /** Whether the response shows that this node can't serve requests, although another one might. */
 export function isNodeFailure(line: string): boolean {
   const kind = classifyReply(line);

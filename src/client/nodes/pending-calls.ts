@@ -3,17 +3,16 @@
  * request. A call that becomes sendable is only recorded, for the dispatcher to take once the event has been handled.
  */
 import type { RaftkvError } from '../../base/errors.ts';
-import type { Call } from './call.ts';
+import { type Call, WITHDRAWN } from './call.ts';
 import type { Channel } from './channel.ts';
 import type { ClientSettings } from './connection.ts';
-import { KeyOrder, type KeyUse, READ_CONNECTION_EPOCH } from './key-order.ts';
+import { KeyOrder, READ_CONNECTION_EPOCH } from './key-order.ts';
 import { notDoneError, outcomeUnknownError } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import { type AttemptFailure, chooseRecovery } from './retry-policy.ts';
 import type { SessionWindow } from './session-window.ts';
 
 const NO_CALLS: readonly Call[] = [];
-const NO_REPLY: Reply = { line: '', values: new Map() };
 
 export class PendingCalls {
   readonly #settings: ClientSettings;
@@ -44,19 +43,11 @@ export class PendingCalls {
   }
 
   add(call: Call, keys: readonly string[]): void {
-    this.#startTimeout(call);
+    const { timeoutMs = this.#settings.timeoutMs, isUrgent = false } = call.options;
+    const cancelTimeout = this.#settings.clock.after(timeoutMs, () => this.#reportTimeout(call));
+    this.#calls.set(call, cancelTimeout);
+    call.skipsQueue = isUrgent && !this.#keyOrder.hasCallsFor(keys);
     this.#keyOrder.enter(call, keys, this.#writeEpoch);
-  }
-
-  /** A reservation is pending only until its keys are free. It then keeps them until it is passed to `resolve`. */
-  reserve(call: Call, uses: ReadonlyMap<string, KeyUse>): void {
-    this.#keyOrder.reserve(call, uses);
-    if (call.isBlocked) this.#startTimeout(call);
-    else call.resolve(NO_REPLY);
-  }
-
-  followsSums(uses: ReadonlyMap<string, KeyUse>): boolean {
-    return this.#keyOrder.followsSums(uses);
   }
 
   /** Makes new writes wait for pending ones they could overtake: in a new session, or on a new node without one. */
@@ -97,12 +88,27 @@ export class PendingCalls {
     for (const call of this.#window.values()) if (call.isRead) call.endAttempt('voided');
   }
 
+  /** Withdraws the rest of the pipeline of a guarded write that has left a gap in the session's sequence. */
+  withdrawAfter(guarded: Call): void {
+    const sent = [...this.#window.values()];
+    const unsent = [...this].filter((call) => !this.#window.has(call));
+    for (const call of [...sent.slice(sent.indexOf(guarded) + 1), ...unsent])
+      if (call.options.pipeline === guarded.options.pipeline) this.withdraw(call);
+  }
+
+  /** Returns a call to its pipeline's owner. None of its attempts may have taken effect, or be able to. */
+  withdraw(call: Call): void {
+    call.endAttempt('fenced');
+    this.#window.markSettled(call);
+    this.reject(call, WITHDRAWN);
+  }
+
   /** Drops the oldest writes that the application has given up on. Returns the sequence number to resume from. */
   dropAbandonedWrites(): number {
     return this.#window.findResumeSequence((call) => this.#calls.has(call));
   }
 
-  resolve(call: Call, reply = NO_REPLY): void {
+  resolve(call: Call, reply: Reply): void {
     this.#remove(call);
     call.resolve(reply);
   }
@@ -126,12 +132,6 @@ export class PendingCalls {
     this.#unblockedCalls.length = 0;
   }
 
-  #startTimeout(call: Call): void {
-    const { clock, timeoutMs } = this.#settings;
-    const cancelTimeout = clock.after(timeoutMs, () => this.#reportTimeout(call));
-    this.#calls.set(call, cancelTimeout);
-  }
-
   /** If the application was suspended, the response may have arrived long ago, so read the sockets first. */
   #reportTimeout(call: Call): void {
     const report = () => {
@@ -142,22 +142,13 @@ export class PendingCalls {
   }
 
   #remove(call: Call): void {
-    this.#stopTimeout(call);
+    this.#calls.get(call)?.();
+    this.#calls.delete(call);
     this.#window.withdraw(call);
     this.#releaseKeys(call);
   }
 
-  #stopTimeout(call: Call): void {
-    this.#calls.get(call)?.();
-    this.#calls.delete(call);
-  }
-
   #releaseKeys(call: Call): void {
-    for (const next of this.#keyOrder.leave(call)) {
-      if (next.isReservation) {
-        this.#stopTimeout(next);
-        next.resolve(NO_REPLY);
-      } else this.#unblockedCalls.push(next);
-    }
+    for (const next of this.#keyOrder.leave(call)) this.#unblockedCalls.push(next);
   }
 }

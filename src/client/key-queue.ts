@@ -1,0 +1,203 @@
+/**
+ * Orders the calls that cannot be sent yet, and the later calls on their keys. All others bypass it.
+ *
+ * Each key has a *lane*. A request that is first in all its lanes goes to the sender, which keeps the order from there
+ * on. An update that is first starts a *round* (`update-round.ts`) with the calls that wait only for that round.
+ *
+ * - A call takes effect only after every earlier call on its keys has taken effect or failed.
+ * - A call stays in the queue after a round only if none of its attempts can take effect.
+ */
+import { pause } from '../base/abort.ts';
+import type { UpdateOptions } from './api.ts';
+import { ConflictBackoff, type RetrySettings } from './backoff.ts';
+import type { GracefulSender, Send } from './nodes/failover.ts';
+import type { Reply } from './nodes/reply-reader.ts';
+import { type Change, QueuedCall, type Request, type Update } from './queued-call.ts';
+import { UpdateRounds, type WriteOutcome } from './update-round.ts';
+
+/** The place of a call whose request is not known yet. */
+export interface Place {
+  /** May be called once. */
+  readonly send: Send;
+  /** Gives the place up, unless it has been used. */
+  release(): void;
+}
+
+interface Link {
+  readonly call: QueuedCall;
+  next: Link | undefined;
+}
+
+interface Lane {
+  /** A linked list. Settled calls are removed when they reach the front. */
+  first: Link | undefined;
+  last: Link;
+  isInRound: boolean;
+  /** Whether updates wait for a backoff or cooldown. */
+  isPaused: boolean;
+  backoff?: ConflictBackoff;
+}
+
+/** The functions of a round run without yielding to the event loop. */
+const ROUND_UPDATES_MAX = 256;
+
+export class KeyQueue {
+  readonly #sender: GracefulSender;
+  readonly #settings: RetrySettings;
+  readonly #closedSignal: AbortSignal;
+  readonly #rounds: UpdateRounds;
+  readonly #lanes = new Map<string, Lane>();
+
+  constructor(sender: GracefulSender, settings: RetrySettings, closed: AbortSignal) {
+    this.#sender = sender;
+    this.#settings = settings;
+    this.#closedSignal = closed;
+    this.#rounds = new UpdateRounds(sender, closed, settings.clock);
+  }
+
+  readonly send: Send = (keys, bytes, effect, shape, options) => {
+    const mustWait = this.#lanes.size > 0 && keys.some((key) => this.#lanes.has(key));
+    return (mustWait ? this.reserve(keys, options?.signal) : this.#sender).send(keys, bytes, effect, shape, options);
+  };
+
+  reserve(keys: readonly string[], signal?: AbortSignal): Place {
+    const { clock, timeoutMs } = this.#settings;
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    let resolve: Request['resolve'] = () => {};
+    let reject = (_error: unknown) => {};
+    const result = new Promise<Reply>((...callbacks) => ([resolve, reject] = callbacks));
+    // The place may time out before it is used.
+    result.catch(() => {});
+    const call = this.#add([...new Set(keys)], { kind: 'placeholder' }, reject);
+    if (signal !== undefined) call.abortOn(signal);
+    return {
+      send: (usedKeys, bytes, effect, shape) => {
+        const send = (pipeline?: symbol) => {
+          const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonicMs()));
+          return this.#sender.send(usedKeys, bytes, effect, shape, { signal, timeoutMs: leftMs, pipeline });
+        };
+        call.work = { kind: 'request', bytes, effect, send, resolve };
+        if (this.#isFirst(call)) this.#advance(call.keys);
+        return result;
+      },
+      release() {
+        if (call.work.kind === 'placeholder') call.interrupt('released');
+      },
+    };
+  }
+
+  update<Result>(key: string, run: Change<Result>, options: UpdateOptions): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const change: Update['change'] = (text) => {
+        const { result, value } = run(text);
+        return { result: () => resolve(result), value };
+      };
+      const call = this.#add(
+        [key],
+        { kind: 'update', key, change, options, mayShareWrite: true, mayUseGuard: true },
+        reject,
+      );
+      if (this.#isFirst(call)) this.#startRound(key);
+    });
+  }
+
+  #add(keys: string[], work: Exclude<QueuedCall['work'], Request>, reject: (error: unknown) => void): QueuedCall {
+    const call = new QueuedCall(keys, work, this.#settings, reject, () => this.#advance(keys));
+    for (const key of keys) {
+      const link = { call, next: undefined };
+      const lane = this.#lanes.get(key);
+      if (lane === undefined) {
+        this.#lanes.set(key, { first: link, last: link, isInRound: false, isPaused: false });
+      } else {
+        lane.first ??= link;
+        lane.last.next = link;
+        lane.last = link;
+      }
+    }
+    return call;
+  }
+
+  /** Returns the first unsettled call of a lane that is not in a round. Removes a lane that is no longer needed. */
+  #frontOf(key: string): Link | undefined {
+    const lane = this.#lanes.get(key);
+    if (lane === undefined || lane.isInRound) return undefined;
+    lane.first = skipSettled(lane.first);
+    if (lane.first === undefined && !lane.isPaused) this.#lanes.delete(key);
+    return lane.first;
+  }
+
+  #isFirst(call: QueuedCall): boolean {
+    return call.keys.every((key) => this.#frontOf(key)?.call === call);
+  }
+
+  /** Starts whatever can start on these keys, and on the other keys of the requests that it sends. */
+  #advance(keys: Iterable<string>): void {
+    const visited = [...keys];
+    for (const key of visited) {
+      const call = this.#frontOf(key)?.call;
+      if (call?.work.kind !== 'request' || !this.#isFirst(call)) continue;
+      const { resolve, send } = call.work;
+      call.settle(() => resolve(send()));
+      visited.push(...call.keys);
+    }
+    for (const key of visited) this.#startRound(key);
+  }
+
+  #startRound(key: string): void {
+    if (this.#frontOf(key)?.call.work.kind !== 'update' || this.#lanes.get(key)?.isPaused) return;
+    void this.#runRound(this.#collectRound(key));
+  }
+
+  /** Follows calls on several keys into their other lanes. Keys that no call connects get rounds of their own. */
+  #collectRound(firstKey: string): QueuedCall[] {
+    const round: QueuedCall[] = [];
+    const cursors = new Map<string, Link | undefined>();
+    const nextOn = (key: string) => (cursors.has(key) ? cursors.get(key) : this.#frontOf(key));
+    const seen = new Set<QueuedCall>();
+    const visited = [firstKey];
+    let updateCount = 0;
+    for (const key of visited) {
+      const call = nextOn(key)?.call;
+      if (call === undefined || call.work.kind === 'placeholder') continue;
+      if (call.work.kind === 'update' && (this.#lanes.get(key)?.isPaused || ++updateCount > ROUND_UPDATES_MAX))
+        continue;
+      const isNext = call.keys.every((each) => nextOn(each)?.call === call);
+      if (isNext || !seen.has(call)) visited.push(...call.keys);
+      seen.add(call);
+      if (!isNext) continue;
+      round.push(call);
+      for (const each of call.keys) cursors.set(each, skipSettled(nextOn(each)?.next));
+    }
+    return round;
+  }
+
+  async #runRound(round: readonly QueuedCall[]): Promise<void> {
+    const { clock } = this.#settings;
+    const startMs = clock.monotonicMs();
+    const keys = new Set(round.flatMap((call) => call.keys));
+    const lanes = [...keys].flatMap((key) => this.#lanes.get(key) ?? []);
+    for (const lane of lanes) lane.isInRound = true;
+    for (const [key, outcome] of await this.#rounds.run(round))
+      void this.#backOff(key, outcome, clock.monotonicMs() - startMs);
+    for (const lane of lanes) lane.isInRound = false;
+    this.#advance(keys);
+  }
+
+  async #backOff(key: string, outcome: WriteOutcome, attemptMs: number): Promise<void> {
+    const lane = this.#lanes.get(key);
+    if (lane === undefined) return;
+    lane.backoff ??= new ConflictBackoff(this.#settings);
+    const delayMs = outcome === 'conflict' ? lane.backoff.recordConflict(attemptMs) : lane.backoff.recordCommit();
+    if (delayMs === 0) return;
+    lane.isPaused = true;
+    await pause(delayMs, this.#closedSignal, this.#settings.clock);
+    lane.isPaused = false;
+    this.#advance([key]);
+  }
+}
+
+function skipSettled(first: Link | undefined): Link | undefined {
+  let link = first;
+  while (link?.call.isSettled) link = link.next;
+  return link;
+}

@@ -1,0 +1,42 @@
+/**
+ * Guesses what a write of `commands.ts` does to items. It decodes the request, so that the many calls that are never
+ * queued need not describe themselves. A wrong guess costs a retry.
+ */
+import type { Item } from './api.ts';
+import { addToCounter } from './sums.ts';
+
+/** Changes the keys that are in `items`. Conditions on other keys are assumed to hold. */
+export function predict(request: Buffer, items: Map<string, Item | null>): void {
+  const changes = new Map<string, Item | null>();
+  for (let at = 0; at < request.length; ) {
+    const valueAt = request.indexOf('\r\n', at) + 2;
+    const [command = '', key = '', ...fields] = request.toString('utf8', at, valueAt - 2).split(' ');
+    const value = ['set', 'add', 'cas'].includes(command)
+      ? request.subarray(valueAt, valueAt + Number(fields[2]))
+      : null;
+    at = value === null ? valueAt : valueAt + value.length + 2;
+    const item = items.get(key);
+    if (item === undefined) continue;
+    const requiredUnique = { add: '0', cas: fields[3], check: fields[0], md: fields[0]?.slice(1) }[command];
+    if (requiredUnique !== undefined && requiredUnique !== (item?.unique ?? '0')) return;
+    if (value !== null) changes.set(key, predictedItem(value, Number(fields[0])));
+    else if (command === 'delete' || command === 'md') changes.set(key, null);
+    else if (command === 'ma') changes.set(key, afterAdding(item, fields[3] === 'MD', fields[2]?.slice(1)));
+    else if (command.startsWith('sum')) changes.set(key, afterAdding(item, command === 'sumdown', fields[0]));
+  }
+  for (const [key, item] of changes) items.set(key, item);
+}
+
+/** Nobody can know its cas unique yet, so every `cas` of it fails. */
+export function predictedItem(value: Uint8Array, flags: number): Item {
+  return { value: Buffer.from(value.buffer, value.byteOffset, value.length), flags, unique: '', ttlSeconds: null };
+}
+
+/** As on the server, a number that gets shorter is padded with spaces. */
+function afterAdding(item: Item | null, isDecrease: boolean, amount = '0'): Item | null {
+  const text = item?.value.toString() ?? '0';
+  const [, digits] = /^(\d{1,20})(\s|$)/.exec(text) ?? [];
+  if (digits === undefined) return item;
+  const total = addToCounter(BigInt(digits), isDecrease ? -BigInt(amount) : BigInt(amount));
+  return predictedItem(Buffer.from(`${total}`.padEnd(text.length)), item?.flags ?? 0);
+}

@@ -1,0 +1,119 @@
+/** The calls that wait in the `KeyQueue`. Each has its own deadline, whichever round or batch it joins. */
+import { onAbort } from '../base/abort.ts';
+import type { UpdateOptions } from './api.ts';
+import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
+import type { RequestEffect } from './nodes/failover.ts';
+import { notDoneError } from './nodes/outcomes.ts';
+import type { Reply } from './nodes/reply-reader.ts';
+
+/** Returns the caller's result and the value to store. Null stands for no item. */
+export type Change<Result> = (text: string | null) => { readonly result: Result; readonly value: Uint8Array | null };
+
+/** Keeps the order of a call whose request is not known yet. */
+interface Placeholder {
+  readonly kind: 'placeholder';
+}
+
+export interface Request {
+  readonly kind: 'request';
+  readonly bytes: Buffer;
+  readonly effect: RequestEffect;
+  /** See `SendOptions` for `pipeline`. */
+  send(pipeline?: symbol): Promise<Reply>;
+  resolve(reply: Reply | Promise<Reply>): void;
+}
+
+export interface Update {
+  readonly kind: 'update';
+  readonly key: string;
+  /** Runs the application's function. The result is a function that resolves the call. */
+  readonly change: Change<() => void>;
+  readonly options: UpdateOptions;
+  /** False after a shared write was refused, to find out whose value was the cause. */
+  mayShareWrite: boolean;
+  /** False after a failure. Otherwise a key that keeps losing would keep halting the writes of all other keys. */
+  mayUseGuard: boolean;
+}
+
+export class QueuedCall {
+  /** Distinct, and with the key prefix. */
+  readonly keys: readonly string[];
+  work: Placeholder | Request | Update;
+  readonly #settings: RetrySettings;
+  readonly #reject: (error: unknown) => void;
+  readonly #onGivenUp: () => void;
+  /** A `running` call may take effect, so a timeout or abort applies only once it is `waiting` again. */
+  #state: 'waiting' | 'running' | 'settled' = 'waiting';
+  #interruption: { readonly error: unknown } | null = null;
+  #hasConflicted = false;
+  #cancelTimeout: () => void;
+  #stopListening = () => {};
+
+  constructor(
+    keys: readonly string[],
+    work: Placeholder | Update,
+    settings: RetrySettings,
+    reject: (error: unknown) => void,
+    onGivenUp: () => void,
+  ) {
+    const { clock, timeoutMs } = settings;
+    this.keys = keys;
+    this.work = work;
+    this.#settings = settings;
+    this.#reject = reject;
+    this.#onGivenUp = onGivenUp;
+    this.#cancelTimeout = clock.after(timeoutMs, () =>
+      this.interrupt(
+        notDoneError(`no answer within ${timeoutMs} ms; earlier calls for the same key are still pending`),
+      ),
+    );
+  }
+
+  get isSettled(): boolean {
+    return this.#state === 'settled';
+  }
+
+  abortOn(signal: AbortSignal): void {
+    this.#stopListening = onAbort(signal, () => this.interrupt(signal.reason));
+  }
+
+  interrupt(error: unknown): void {
+    this.#interruption = { error };
+    if (this.#state !== 'waiting') return;
+    this.fail(error);
+    this.#onGivenUp();
+  }
+
+  startRunning(): void {
+    if (this.#state === 'waiting') this.#state = 'running';
+  }
+
+  /** Declares that the call has had no effect, unless it is settled. */
+  resumeWaiting(): void {
+    if (this.#state !== 'running') return;
+    this.#state = 'waiting';
+    if (this.#interruption !== null) this.interrupt(this.#interruption.error);
+  }
+
+  /** An update has `timeoutMs` again from its first conflict. */
+  recordConflict(): void {
+    if (this.#hasConflicted) return;
+    const { clock, timeoutMs } = this.#settings;
+    this.#hasConflicted = true;
+    this.#interruption = null;
+    this.#cancelTimeout();
+    this.#cancelTimeout = clock.after(timeoutMs, () => this.interrupt(conflictTimeoutError(timeoutMs)));
+  }
+
+  /** @param deliver passes the outcome to the caller */
+  settle(deliver: () => void): void {
+    this.#state = 'settled';
+    this.#cancelTimeout();
+    this.#stopListening();
+    deliver();
+  }
+
+  fail(error: unknown): void {
+    this.settle(() => this.#reject(error));
+  }
+}

@@ -1,0 +1,138 @@
+/** Consecutive `update` and `get` calls on one key, which share one write but have the outcomes of separate calls. */
+import { RaftkvError } from '../base/errors.ts';
+import type { Item, UpdateOptions } from './api.ts';
+import { markApplicationError } from './calls.ts';
+import { buildReplacementWrite, type Write } from './items.ts';
+import { notDoneError } from './nodes/outcomes.ts';
+import type { QueuedCall, Request, Update } from './queued-call.ts';
+
+/** What a call has done. It holds only if the write of its batch succeeds. */
+interface Member {
+  readonly call: QueuedCall;
+  /** False for a read, and for a function that threw. */
+  readonly hasWritten: boolean;
+  readonly deliver: () => void;
+}
+
+/** Fits the lowest `limits.itemBytesMax` with any key. The client does not know the actual limit. */
+const ALWAYS_VALID_BYTES = 512;
+/** A much longer TTL may end after the last time that the protocol can express. */
+const ALWAYS_VALID_TTL_SECONDS = 366 * 24 * 3600;
+
+export class UpdateBatch {
+  readonly key: string;
+  /** The item before the batch, as it was read or predicted. */
+  readonly item: Item | null;
+  /** Null deletes the item, and undefined leaves it as it is. */
+  write: Write | null | undefined;
+  readonly #members: Member[] = [];
+
+  constructor(key: string, item: Item | null) {
+    this.key = key;
+    this.item = item;
+  }
+
+  get #value(): Buffer | null {
+    const current = this.write === undefined ? this.item : this.write;
+    return current && Buffer.from(current.value);
+  }
+
+  /** Runs the function on its predecessor's value. Returns false if one write cannot stand for both. */
+  addUpdate(call: QueuedCall, { change, options }: Update): boolean {
+    try {
+      const { result, value } = change(this.#value?.toString() ?? null);
+      const next = value && this.#buildWrite(value, options);
+      if (this.write && !canSupersede(next, this.write)) return false;
+      this.write = next;
+      this.#members.push({ call, hasWritten: true, deliver: result });
+    } catch (error) {
+      markApplicationError(error);
+      this.#members.push({ call, hasWritten: false, deliver: () => call.fail(error) });
+    }
+    return true;
+  }
+
+  /** Returns false unless the request reads only the value. Any other needs the write to have taken place. */
+  addRead(call: QueuedCall, { bytes, effect, resolve }: Request): boolean {
+    if (effect !== 'read' || bytes.toString() !== `get ${this.key}\r\n`) return false;
+    const value = this.#value;
+    const values = new Map(value === null ? [] : [[this.key, value]]);
+    this.#members.push({ call, hasWritten: false, deliver: () => resolve({ line: 'END', values }) });
+    return true;
+  }
+
+  onCommitted(): void {
+    for (const { call, deliver } of this.#members) call.settle(deliver);
+  }
+
+  onConflict(): void {
+    for (const { call } of this.#members) {
+      if (call.work.kind !== 'update') continue;
+      call.work.mayUseGuard = false;
+      call.recordConflict();
+    }
+  }
+
+  /**
+   * Reads stay in the queue, and so do updates that may not be the cause.
+   * @param round whose later updates may be refused for the same reason
+   */
+  onFailed(error: unknown, isGuarded: boolean, round: readonly QueuedCall[]): void {
+    const isShared = this.#members.filter(({ call }) => call.work.kind === 'update').length > 1;
+    for (const { call, hasWritten } of this.#members) {
+      const { work } = call;
+      if (work.kind !== 'update') continue;
+      // A node refuses a write before it checks the guard, so the value may come from a wrong prediction.
+      if (isRefusal(error) && (isShared || isGuarded)) {
+        work.mayShareWrite = false;
+        work.mayUseGuard &&= isShared;
+      } else if (hasWritten) {
+        call.fail(error);
+        if (isRefusal(error)) this.#refuseLikewise(round.slice(round.indexOf(call)), error);
+      } else if (isGuarded) {
+        // The function may have seen a value that was never stored, but cannot run again after later calls.
+        call.fail(notDoneError('the value that the function rejected could not be confirmed'));
+      }
+    }
+  }
+
+  /** At a full quota, each update would otherwise take a round to fail, and the reads between them would time out. */
+  #refuseLikewise(calls: readonly QueuedCall[], error: unknown): void {
+    for (const call of calls) {
+      const { work } = call;
+      if (call.isSettled || !call.keys.includes(this.key) || (work.kind === 'request' && work.effect !== 'once'))
+        continue;
+      const next = new UpdateBatch(this.key, this.item);
+      if (work.kind === 'update') next.addUpdate(call, work);
+      if (!next.write || !this.write || !needsAtLeast(next.write, this.write)) return;
+      call.fail(error);
+    }
+  }
+
+  #buildWrite(value: Uint8Array, options: UpdateOptions): Write {
+    const earlier = this.write;
+    if (!earlier) return buildReplacementWrite(earlier === null ? null : this.item, value, options);
+    const { flags = earlier.flags, ttlSeconds } = options;
+    return ttlSeconds === undefined ? { ...earlier, value, flags } : { value, flags, ttlSeconds, keepTtl: 'no' };
+  }
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof RaftkvError && ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'].includes(error.code);
+}
+
+/** Whether a node that accepts `next` would have accepted `earlier`, which is then acknowledged without being sent. */
+function canSupersede(next: Write | null, earlier: Write): boolean {
+  return (
+    next !== null &&
+    earlier.value.length <= Math.max(next.value.length, ALWAYS_VALID_BYTES) &&
+    earlier.ttlSeconds <= Math.max(next.ttlSeconds, ALWAYS_VALID_TTL_SECONDS)
+  );
+}
+
+/** Whether a node would have refused `next` in the place of `refused`. Quotas exempt the change of a counter. */
+function needsAtLeast(next: Write, refused: Write): boolean {
+  const isExempt = ({ keepTtl, value }: Write) => keepTtl !== 'no' && /^\d{1,20}$/.test(Buffer.from(value).toString());
+  const isAsLarge = next.value.length >= refused.value.length && next.ttlSeconds >= refused.ttlSeconds;
+  return isAsLarge && (isExempt(refused) || !isExempt(next));
+}
