@@ -19,7 +19,8 @@ import { resolveOptions } from './options.ts';
 import { Streams } from './streams.ts';
 import { SumEncoder } from './sums.ts';
 import { Transactions } from './transaction.ts';
-import { markOriginal } from './wrappers.ts';
+import { UpkeepSender } from './upkeep-sender.ts';
+import { asRenewal, markOriginal } from './wrappers.ts';
 
 /** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
 export type Base64Items = Pick<RaftkvClient, 'getItem' | 'delete'>;
@@ -43,12 +44,16 @@ export function assembleClient(
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
   const pool = createNodePool(settings);
-  const sender = createSender({ ...settings, hasSession: true }, pool);
+  const createSessionSender = () => createSender({ ...settings, hasSession: true }, pool);
+  const sender = createSessionSender();
+  const upkeepSender = new UpkeepSender(sender, createSessionSender, clock);
   // Listings have their own connection: a node may first have to sort its keys, which would delay other reads.
   const listSender = createSender({ ...settings, hasSession: false }, pool);
-  const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), listSender.close()]));
+  const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), upkeepSender.close(), listSender.close()]));
   const queue = new KeyQueue(sender, settings, lifecycle.closed);
   const commands = new Commands(queue.send, keyPrefix, lifecycle.closed, clock);
+  const upkeep = commands.via(upkeepSender.send);
+  const urgent = commands.withOptions({ isUrgent: true });
   const run = createCallRunner(lifecycle, keyPrefix);
   const transactions = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, lifecycle.closed);
   const streams = new Streams(pool, keyPrefix, lifecycle.closing);
@@ -56,7 +61,7 @@ export function assembleClient(
     keyPrefix,
     closeSignal: lifecycle.closing,
     ...eventMethods,
-    ...itemMethods(run, commands),
+    ...itemMethods(run, commands, upkeep),
     ...transactionMethods(run, transactions),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),
     ...streamMethods(run, streams),
@@ -64,14 +69,15 @@ export function assembleClient(
   };
   markOriginal(client, {
     incrIfValid: (key, by, validate) => run('incr', key, () => transactions.incrIfValid(key, by, validate)),
-    createItem: (key, item) => run(item.command, key, () => commands.createItem(key, item)),
+    createItem: (key, item) => run(item.command, key, () => urgent.createItem(key, item)),
+    upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
   });
   return { client, base64Items: base64Methods(run, commands) };
 }
 
-function itemMethods(run: RunCall, commands: Commands) {
+function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
   return {
     get: (key) => run('get', key, () => commands.get(key)),
     getJson: (key) => run('getJson', key, async () => parseJson(key, await commands.get(key))),
@@ -80,7 +86,11 @@ function itemMethods(run: RunCall, commands: Commands) {
     set: (key, value, options) => run('set', key, () => commands.set(key, value, options)),
     setJson: (key, value, options) => run('setJson', key, () => commands.set(key, toJson(key, value), options)),
     add: (key, value, options) => run('add', key, () => commands.add(key, value, options)),
-    cas: (key, value, unique, options) => run('cas', key, () => commands.cas(key, value, unique, options)),
+    cas: (key, value, unique, options) =>
+      run('cas', key, () => {
+        const rewrite = () => commands.cas(key, value, unique, options);
+        return asRenewal(options)?.(() => upkeep.touch(key, options?.ttlSeconds, unique), rewrite) ?? rewrite();
+      }),
     delete: (key, unique) => run('delete', key, () => commands.delete(key, unique)),
     incr: (key, by, options) => run('incr', key, () => commands.incr(key, by, options)),
     touch: (key, ttlSeconds, unique) => run('touch', key, () => commands.touch(key, ttlSeconds, unique)),

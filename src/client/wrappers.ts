@@ -13,8 +13,13 @@ import { isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
-const INTERNALS = Symbol.for('raftkv.ClientInternals.2');
+const INTERNALS = Symbol.for('raftkv.ClientInternals.3');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
+/** Marks the options of a `cas` that only renews an item. A wrapper passes it on even if it copies the options. */
+const RENEWAL = Symbol.for('raftkv.Renewal');
+
+/** Takes the place of such a `cas` once it has reached the client. */
+type Renewal = (touch: () => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
 
 /** The item of a lock or hold. */
 export interface NewItem {
@@ -27,6 +32,8 @@ export interface NewItem {
 
 /** What locks, holds and counters need beyond the public methods. */
 interface ClientInternals {
+  /** These wait for none of the application's calls. See `upkeep-sender.ts`. */
+  readonly upkeep: Pick<RaftkvClient, 'getItem' | 'getMany' | 'touch'>;
   /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
   createItem(key: string, item: NewItem): Promise<string | null>;
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
@@ -49,6 +56,15 @@ export function markOriginal(client: RaftkvClient, internals: ClientInternals): 
 /** Undefined for a wrapper, and for a client from an older copy of the package. */
 export function internalsOf(client: Client): ClientInternals | undefined {
   return isOriginal(client) ? Reflect.get(client, INTERNALS) : undefined;
+}
+
+/** Reads held items without waiting for the application's calls, unless the client is a wrapper. */
+export function upkeepReaderOf(client: Client): Pick<Client, 'getItem' | 'getMany'> {
+  return internalsOf(client)?.upkeep ?? client;
+}
+
+export function asRenewal(casOptions: unknown): Renewal | undefined {
+  return Reflect.get(Object(casOptions), RENEWAL);
 }
 
 function isOriginal(client: Client): client is RaftkvClient {
@@ -133,7 +149,11 @@ export async function incrIfValid(
 }
 
 /** Returns the item's cas unique, or null unless it has this value. */
-export async function readUniqueOf(client: Client, key: string, value: Buffer): Promise<string | null> {
+export async function readUniqueOf(
+  client: Pick<Client, 'getItem'>,
+  key: string,
+  value: Buffer,
+): Promise<string | null> {
   const item = await client.getItem(key);
   return item?.value.equals(value) ? item.unique : null;
 }
@@ -168,10 +188,26 @@ export async function extendItem(
   return (await client.cas(key, item.value, item.unique, options)) ? 'rewritten' : 'changed';
 }
 
-/** Like `extendItem`, but returns the item's cas unique afterwards, or null if it has changed. */
-export async function renewItem(...args: Parameters<typeof extendItem>): Promise<string | null> {
-  const [client, key, { unique, value }] = args;
-  const outcome = await extendItem(...args);
-  if (outcome === 'rewritten') return readUniqueOf(client, key, value);
-  return outcome === 'touched' ? unique : null;
+/**
+ * Like `extendItem`, for an item that is lost unless this happens in time. Returns the item's cas unique afterwards, or
+ * null if it has changed. A wrapper sees a `cas`, which the client behind it turns back into a `touch`.
+ */
+export async function renewItem(
+  client: Client,
+  key: string,
+  { value, unique, flags }: Omit<Item, 'ttlSeconds'>,
+  ttlSeconds: number,
+): Promise<string | null> {
+  let isTouched: boolean | undefined;
+  const renewal: Renewal = async (touch, rewrite) => {
+    isTouched = await touch().catch(ignoreTransactionsUnsupported);
+    return isTouched ?? rewrite();
+  };
+  const cas = (mark = {}) => client.cas(key, value, unique, { flags, ttlSeconds, ...mark });
+  const upkeep = internalsOf(client)?.upkeep;
+  const isRenewed = await (upkeep
+    ? renewal(() => upkeep.touch(key, ttlSeconds, unique), cas)
+    : cas({ [RENEWAL]: renewal }));
+  if (!isRenewed) return null;
+  return isTouched ? unique : readUniqueOf(client, key, value);
 }

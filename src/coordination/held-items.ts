@@ -9,7 +9,7 @@ import { type Clock, repeat } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { closeSignalOf, internalsOf } from '../client/wrappers.ts';
+import { closeSignalOf, internalsOf, upkeepReaderOf } from '../client/wrappers.ts';
 import { watchItem } from './item-watch.ts';
 
 /** A lock that is released sooner costs no subscription. */
@@ -79,7 +79,7 @@ export class HeldItems {
   async #poll(items: readonly HeldItem[]): Promise<void> {
     if (items.length === 0) return;
     try {
-      const values = await this.#client.getMany(items.map(({ key }) => key));
+      const values = await upkeepReaderOf(this.#client).getMany(items.map(({ key }) => key));
       for (const held of items)
         if (this.#items.has(held) && values.get(held.key) !== held.value.toString())
           held.onChanged(!values.has(held.key));

@@ -9,7 +9,7 @@
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { createErrorReporter, createItem, renewItem } from '../client/wrappers.ts';
+import { createErrorReporter, createItem, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
@@ -106,7 +106,7 @@ class HoldLease {
     }
     // Repeats if the item changes or expires between the read and the write.
     while (this.#lastWrittenCas === null && this.#cleanups !== null) {
-      const item = await client.getItem(this.#key);
+      const item = await upkeepReaderOf(client).getItem(this.#key);
       if (this.#cleanups === null) return;
       if (item === null) return this.#write('add');
       if (!item.value.equals(this.#value)) return this.#markOverwritten();
