@@ -143,11 +143,11 @@ export async function work(store, queue, options, handler) {
 async function runPartition(worker, partition, unassigned) {
   const { store, queue, ttlSeconds, onError } = worker;
   const lockKey = `job-locks:${keyPart(queue)}:${partition}`;
-  await lead(store, lockKey, { ttlSeconds, signal: unassigned }, async ({ token, signal }) => {
+  await lead(store, lockKey, { ttlSeconds, signal: unassigned }, async ({ transact, signal }) => {
     while (!signal.aborted) {
       try {
         for await (const key of dueKeys(worker, `${todoPrefix(queue)}${partition}:`, signal))
-          await runJob(worker, { key: lockKey, token }, key);
+          await runJob(worker, transact, key);
       } catch (error) {
         if (!signal.aborted) onError(error);
         await pause(ERROR_PAUSE_MS, signal);
@@ -192,21 +192,13 @@ async function* dueKeys(worker, prefix, signal) {
 }
 
 /**
- * Reads a job, or returns null if it is gone or the lock is lost. This is the fence: the commit checks both items
- * again, so a worker that was frozen in the middle of a job cannot complete it.
- */
-async function readIfOwner(transaction, lock, key) {
-  const [held, value] = await Promise.all([transaction.getItem(lock.key), transaction.get(key)]);
-  return held?.unique === String(lock.token) && value !== null ? decode(value) : null;
-}
-
-/**
  * Counts an attempt and schedules the next one before the job runs. A job that crashes its worker would otherwise
  * repeat forever. Returns null if the job must not run.
  */
-function recordAttempt(worker, lock, key) {
-  return worker.store.transact(async (transaction) => {
-    const job = await readIfOwner(transaction, lock, key);
+function recordAttempt(worker, transact, key) {
+  return transact(async (transaction) => {
+    const value = await transaction.get(key);
+    const job = value === null ? null : decode(value);
     if (job === null || waitMsOf(worker, job) > 0) return null;
     if (job.attempts >= worker.attemptsMax) {
       transaction.delete(key);
@@ -221,15 +213,21 @@ function recordAttempt(worker, lock, key) {
   });
 }
 
-async function runJob(worker, lock, key) {
-  const recorded = await recordAttempt(worker, lock, key);
+/**
+ * `transact` is the leadership's, which commits only while the partition's lock is held. A worker that was frozen in the
+ * middle of a job therefore cannot complete it.
+ */
+async function runJob(worker, transact, key) {
+  const recorded = await recordAttempt(worker, transact, key);
   if (recorded === null) return;
   const job = { id: idOf(key), attempt: recorded.attempts, signal: AbortSignal.timeout(worker.timeoutMs) };
   const complete = async (transaction) => {
-    if ((await readIfOwner(transaction, lock, key)) === null) return;
+    if ((await transaction.get(key)) === null) return;
     transaction.delete(key);
     await worker.handler(transaction, { ...job, data: JSON.parse(recorded.json) });
   };
   // A failure needs no write, because the retry is already scheduled.
-  await worker.store.transact(complete, { signal: job.signal }).catch((error) => worker.onError(error, job));
+  await transact(complete, { signal: job.signal }).catch((error) => {
+    if (error?.code !== 'LOCK_LOST') worker.onError(error, job);
+  });
 }

@@ -6,7 +6,7 @@ import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createErrorReporter } from '../client/wrappers.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
-import { awaitRelease, type Lock, type WaitOptions } from './lock.ts';
+import { awaitRelease, type FencedLock, type WaitOptions } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
 export interface LeadOptions extends WaitOptions {
@@ -22,7 +22,7 @@ export interface Leadership {
   readonly signal: AbortSignal;
 }
 
-type LeaderCallback = (leadership: Leadership) => Promise<void>;
+type LeaderCallback = (leadership: Leadership & Pick<FencedLock, 'transact'>) => Promise<void>;
 
 /** A full store or quota rejects writes only until items expire. */
 const TRANSIENT_CODES: readonly ErrorCode[] = ['NOT_DONE', 'OUTCOME_UNKNOWN', 'REQUEST_REFUSED', 'QUOTA_EXCEEDED'];
@@ -38,7 +38,7 @@ export function runForLeadership(
   const report = createErrorReporter(client);
   return withAnySignal([options.signal, closeSignal], async (stopped) => {
     while (!stopped.aborted) {
-      let lock: Lock;
+      let lock: FencedLock;
       try {
         lock = await waitForLock(context, key, { ...options, signal: stopped });
         report(null);
@@ -55,7 +55,7 @@ export function runForLeadership(
 }
 
 async function runWhileLeader(
-  lock: Lock,
+  lock: FencedLock,
   work: LeaderCallback,
   stopped: AbortSignal,
   clock: Clock,
@@ -63,7 +63,7 @@ async function runWhileLeader(
   const lost = lock.signal;
   const signal = AbortSignal.any([lost, stopped]);
   try {
-    await work({ token: lock.token, signal });
+    await work({ token: lock.token, signal, transact: lock.transact });
     return lost.aborted ? 'lost' : 'finished';
   } catch (error) {
     // Work is expected to fail when its signal is aborted.

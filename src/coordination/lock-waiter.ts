@@ -11,7 +11,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
-import { type Lock, LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
+import { type FencedLock, LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
 import * as tickets from './tickets.ts';
 import { TurnQueue } from './turn-queue.ts';
@@ -25,7 +25,7 @@ export interface WaitContext extends Context {
 }
 
 /** @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted */
-export async function waitForLock(context: WaitContext, key: string, options: LockRequest): Promise<Lock> {
+export async function waitForLock(context: WaitContext, key: string, options: LockRequest): Promise<FencedLock> {
   options.signal?.throwIfAborted();
   // A wrapper may escape keys itself.
   if (typeof key !== 'string' || internalsOf(context.client)) checkKey(key, clientPrefixOf(context.client));
@@ -61,7 +61,7 @@ class Contender {
     });
   }
 
-  acquire(options: LockRequest): Promise<Lock> {
+  acquire(options: LockRequest): Promise<FencedLock> {
     return withAnySignal(
       [options.signal, this.#context.closeSignal, this.#failureController.signal],
       async (signal) => {
@@ -80,7 +80,7 @@ class Contender {
     );
   }
 
-  #keepTurnWhileHeld(lease: LockLease): Lock {
+  #keepTurnWhileHeld(lease: LockLease): FencedLock {
     // A leader may hold its lock for days, and need not follow the queue meanwhile.
     if (!this.#localCallQueue.hasWaiters) this.#stopWatching();
     let hasTurn = true;

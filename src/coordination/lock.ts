@@ -7,8 +7,10 @@ import { pause, unlessAborted } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
+import type { Client, RaftkvClient } from '../client/api.ts';
+import { checkFunction } from '../client/arguments.ts';
 import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
-import { createItem, deleteIfValue, readUniqueOf, renewItem } from '../client/wrappers.ts';
+import { createItem, deleteIfValue, readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import { awaitHandoff, readQueue } from './tickets.ts';
@@ -37,6 +39,17 @@ export interface Lock {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** What a lock or leadership that was taken through `Store` offers beyond its base type. */
+export interface Fenced<Store extends Client = RaftkvClient> {
+  /**
+   * Like the client's `transact`, but the cluster commits only while this lock is still held.
+   * @throws RaftkvError LOCK_LOST, in which case nothing was changed
+   */
+  readonly transact: Store['transact'];
+}
+
+export type FencedLock = Lock & Fenced<Client>;
+
 export interface LockOptions {
   /** How long the lock lasts if its holder dies. */
   readonly ttlSeconds: number;
@@ -63,7 +76,7 @@ const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 type Attempt = LockLease | 'taken' | 'expired';
 
 /** Implements `tryLock`. */
-export async function takeLock(context: Context, key: string, request: LockRequest): Promise<Lock | null> {
+export async function takeLock(context: Context, key: string, request: LockRequest): Promise<FencedLock | null> {
   const first = await takeLease(context, key, request);
   // Returning null would make the caller skip work that nobody else is doing.
   const lease = first === 'expired' ? await takeLease(context, key, request) : first;
@@ -129,9 +142,10 @@ async function createLease(
   return 'expired';
 }
 
-export function lockOf(lease: LockLease, release: () => Promise<void>): Lock {
+export function lockOf(lease: LockLease, release: () => Promise<void>): FencedLock {
   return {
     token: lease.token,
+    transact: lease.transact,
     get signal() {
       return lease.signal;
     },
@@ -183,6 +197,17 @@ export class LockLease {
     return this.#state === 'held';
   }
 
+  /** The commit checks the lock's item, as it checks any item that the transaction has read. */
+  readonly transact: Client['transact'] = async (work, options) => {
+    checkFunction('work', work);
+    return this.#context.client.transact(async (transaction) => {
+      const item = this.isHeld() ? await transaction.getItem(this.#key) : null;
+      if (item?.value.equals(this.#item.value)) return work(transaction);
+      if (this.#state === 'held') this.#markLost(ITEM_CHANGED);
+      throw this.signal.reason ?? this.#lostError('it was released');
+    }, options);
+  };
+
   /** Returns whether it freed the lock. A renewal in flight is conditional, and so cannot bring the item back. */
   async release(): Promise<boolean> {
     const wasHeld = this.isHeld();
@@ -209,7 +234,7 @@ export class LockLease {
     try {
       const renewed = await renewItem(client, this.#key, this.#item, this.#item.ttlSeconds);
       // An earlier rewrite may have taken effect although it reported an error.
-      const unique = renewed ?? (await readUniqueOf(client, this.#key, this.#item.value));
+      const unique = renewed ?? (await readUniqueOf(upkeepReaderOf(client), this.#key, this.#item.value));
       this.#renewalError = undefined;
       if (this.#state !== 'held') return;
       if (unique === null) return this.#markLost(ITEM_CHANGED);
@@ -248,9 +273,13 @@ export class LockLease {
 
   #markLost(reason: string): void {
     this.#end('lost');
-    const message = `the lock ${previewValue(this.#key)} is lost: ${reason}`;
-    this.#lostController.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
+    this.#lostController.abort(this.#lostError(reason));
     this.onLost();
+  }
+
+  #lostError(reason: string): RaftkvError {
+    const message = `the lock ${previewValue(this.#key)} is lost: ${reason}`;
+    return new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError);
   }
 
   #end(state: 'released' | 'lost'): void {

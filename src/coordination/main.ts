@@ -20,10 +20,10 @@ import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
-import { type Lock, type LockOptions, takeLock, type WaitOptions } from './lock.ts';
+import { type Fenced, type Lock, type LockOptions, takeLock, type WaitOptions } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
-export type { Counter, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
+export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
 /** The value is sent to every candidate, and a leader without a subscription polls it. */
 const LEADER_VALUE_BYTES_MAX = 1024;
@@ -48,7 +48,11 @@ function contextOf(client: Client): WaitContext {
 }
 
 /** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
-export async function tryLock(client: Client, key: string, options: WaitOptions): Promise<Lock | null> {
+export async function tryLock<Store extends Client>(
+  client: Store,
+  key: string,
+  options: WaitOptions,
+): Promise<(Lock & Fenced<Store>) | null> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   return takeLock(contextOf(client), key, options);
@@ -58,7 +62,11 @@ export async function tryLock(client: Client, key: string, options: WaitOptions)
  * Waits for the lock `key`, and keeps it until it is released.
  * @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted first
  */
-export async function lock(client: Client, key: string, options: WaitOptions): Promise<Lock> {
+export async function lock<Store extends Client>(
+  client: Store,
+  key: string,
+  options: WaitOptions,
+): Promise<Lock & Fenced<Store>> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   return waitForLock(contextOf(client), key, { ttlSeconds: options.ttlSeconds, signal: options.signal });
@@ -70,11 +78,11 @@ export async function lock(client: Client, key: string, options: WaitOptions): P
  * `signal` is aborted, or the client is closed. Keeps retrying while no node is reachable.
  * @throws what `work` throws while it leads; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
  */
-export async function lead(
-  client: Client,
+export async function lead<Store extends Client>(
+  client: Store,
   key: string,
   options: LeadOptions,
-  work: (leadership: Leadership) => Promise<void>,
+  work: (leadership: Leadership & Fenced<Store>) => Promise<void>,
 ): Promise<void> {
   checkClient(client);
   checkOptions(options, LEAD_OPTION_RULES);
