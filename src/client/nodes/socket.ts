@@ -18,25 +18,25 @@ export function serverNameOf({ host }: NodeAddress, tls: ConnectionOptions): Pic
 
 /** What OpenSSL reports when it receives plain text, depending on its version. */
 const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
+/** Other TLS errors also occur during outages. */
+const MISMATCH_CODE = /CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|PROTOCOL/;
+/** A node rejects a certificate without an alert, so the two causes look alike. */
+export const AMBIGUOUS_HANG_UP = 'the node does not accept the client certificate, or is down behind a proxy';
 
 /** Whether the other side has closed the connection, rather than refused it. Null stands for an orderly close. */
 export function isHangUp(error: Error | null): boolean {
   return error === null || ['ECONNRESET', 'EPIPE'].includes(codeOf(error));
 }
 
-/** Explains why a socket has closed before it received anything. Returns null unless the TLS options are the cause. */
+/** Explains why a socket has closed before it received anything. Null unless the TLS options may be the cause. */
 export function findTlsMistake(socket: Socket, error: Error | null, hasCertificate = false): string | null {
   if (!(socket instanceof TLSSocket)) return null;
   const code = codeOf(error);
   if (NOT_TLS_CODES.includes(code)) return 'the server does not use TLS, but tls is set';
   if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
     return 'the node requires a client certificate: set tls.cert and tls.key';
-  if (code.startsWith('ERR_SSL_')) return `the TLS handshake failed (${code})`;
-  // A node checks the client's certificate after the handshake, and then hangs up without an alert.
-  if (isHangUp(error))
-    return socket.authorized && hasCertificate
-      ? 'the node hung up after the TLS handshake: it does not accept the client certificate'
-      : null;
+  if (code.startsWith('ERR_SSL_')) return MISMATCH_CODE.test(code) ? `the TLS handshake failed (${code})` : null;
+  if (isHangUp(error)) return socket.authorized && hasCertificate ? AMBIGUOUS_HANG_UP : null;
   return socket.authorizationError
     ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`
     : null;

@@ -5,7 +5,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { openSocket } from './socket.ts';
+import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from './socket.ts';
 
 const REMEDY = "Make the client's tls option match the tls settings of the cluster (docs/guides/security.md).";
 
@@ -13,8 +13,9 @@ export class TlsCheck {
   readonly #endpoints: Endpoints;
   readonly #settings: ClientSettings;
   readonly #onMistake: (error: RaftkvError) => void;
-  /** How the latest attempt to connect to each node has failed. Null once any attempt has succeeded. */
-  #failures: WeakMap<Endpoint, CloseInfo> | null = new WeakMap();
+  /** The mistake that each node's latest failure proves, if any. Null once any attempt has succeeded. */
+  #mistakes: WeakMap<Endpoint, string | null> | null = new WeakMap();
+  readonly #tlsNodes = new WeakSet<Endpoint>();
 
   constructor(endpoints: Endpoints, settings: ClientSettings, onMistake: (error: RaftkvError) => void) {
     this.#endpoints = endpoints;
@@ -23,35 +24,38 @@ export class TlsCheck {
   }
 
   recordSuccess(): void {
-    this.#failures = null;
+    this.#mistakes = null;
   }
 
   recordFailure(node: Endpoint, info: CloseInfo): void {
-    this.#failures?.set(node, info);
-    const { tls, dial } = this.#settings;
-    if (info.cause === 'hung-up' && tls === null && dial === undefined && this.#failures !== null) this.#probe(node);
-    this.#report();
+    this.#mistakes?.set(node, this.#diagnose(node, info));
+    const all = this.#endpoints.all.map((each) => this.#mistakes?.get(each));
+    const proven = all.filter(Boolean);
+    // One node with a bad certificate is no reason to fail while the others are restarting.
+    if (proven[0] && proven.length >= all.length / 2 && !all.includes(undefined))
+      this.#onMistake(new RaftkvError('TLS_REFUSED', proven[0], REMEDY));
   }
 
-  /** One node with a bad certificate is no reason to fail while another one may work. */
-  #report(): void {
-    const failures = this.#endpoints.all.map((each) => this.#failures?.get(each));
-    const mistake = failures.find((each) => each?.cause === 'tls');
-    if (mistake === undefined || failures.includes(undefined)) return;
-    this.#onMistake(new RaftkvError('TLS_REFUSED', mistake.message, REMEDY));
+  #diagnose(node: Endpoint, { cause, message }: CloseInfo): string | null {
+    if (cause === 'tls' && !message.endsWith(AMBIGUOUS_HANG_UP)) return message;
+    if (cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return null;
+    if (this.#tlsNodes.has(node)) return `${node.label}: the node requires TLS, but tls is not set`;
+    this.#probe(node);
+    return null;
   }
 
   /**
-   * A TLS port hangs up on plain text, but so does a proxy whose node is down. Only a handshake tells them apart. It
-   * need not verify the certificate, because nothing is sent.
+   * A TLS port hangs up on plain text, but so does a proxy whose node is down. Only a response over TLS, and then
+   * another hangup, tells them apart. The probe need not verify the certificate, because it sends only a no-op.
    */
   #probe(node: Endpoint): void {
     const socket = openSocket(node, { rejectUnauthorized: false }).unref();
     socket.setTimeout(this.#settings.nodeTimeoutMs, () => socket.destroy());
     socket.on('error', () => {});
     socket.once('secureConnect', () => {
-      socket.destroy();
-      this.recordFailure(node, { cause: 'tls', message: `${node.label}: the node requires TLS, but tls is not set` });
+      socket.on('data', () => this.#tlsNodes.add(node));
+      socket.on('error', (error) => findTlsMistake(socket, error) && this.#tlsNodes.add(node));
+      socket.end('mn\r\n');
     });
   }
 }

@@ -1,14 +1,19 @@
 import { once } from 'node:events';
-import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
+import { createServer as createTlsServer } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { RaftkvError } from '../../../src/base/errors.ts';
 import type { PortTlsOptions } from '../../../src/base/tls.ts';
 import { createClient } from '../../../src/client/client.ts';
+import { lead } from '../../../src/coordination/main.ts';
 import { newAuthority } from '../../support/certificates.ts';
 import { serveStore } from '../../support/client-port.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+
+const PATIENCE = { timeout: 60_000 };
 
 /** A client that starts with the first port, and its `error` events. */
 function clientOf(ports: readonly number[], options: object = {}) {
@@ -21,7 +26,12 @@ function clientOf(ports: readonly number[], options: object = {}) {
 
 async function listen(onConnection: (socket: Socket) => void): Promise<number> {
   const server = createServer((socket) => onConnection(socket.on('error', () => {}))).listen(0, '127.0.0.1');
-  onTestFinished(() => void server.close());
+  const sockets: Socket[] = [];
+  server.on('connection', (socket) => sockets.push(socket));
+  onTestFinished(() => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  });
   await once(server, 'listening');
   return (server.address() as AddressInfo).port;
 }
@@ -95,7 +105,12 @@ describe('a client with the wrong TLS options', async () => {
   it.each([
     ['no tls', mutual, undefined, 'requires TLS, but tls is not set'],
     ['no client certificate', mutual, { ca: own.ca }, 'set tls.cert and tls.key'],
-    ['a certificate from another CA', mutual, { ...stranger, ca: own.ca }, 'does not accept the client certificate'],
+    [
+      'no tls, where certificates are optional',
+      { identity, clientCertificates: 'none' } as const,
+      undefined,
+      'requires TLS',
+    ],
     ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
     ['TLS for a plain port', null, own, 'does not use TLS'],
   ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
@@ -103,6 +118,15 @@ describe('a client with the wrong TLS options', async () => {
     const expected = { code: 'TLS_REFUSED', message: expect.stringContaining(text) };
     await expect(client.set('a', 'x')).rejects.toMatchObject(expected);
     await expect(client.follow('a')).rejects.toMatchObject(expected);
+  });
+
+  it('names a certificate from another CA as a possible cause of its timeouts', async () => {
+    const { client, errors } = clientOf([await serve(mutual)], { tls: { ...stranger, ca: own.ca }, timeoutMs: 300 });
+    const message = expect.stringContaining('does not accept the client certificate');
+    await expect
+      .poll(() => client.get('a').catch((error) => error), PATIENCE)
+      .toMatchObject({ code: 'NOT_DONE', message });
+    expect(errors).toContainEqual(expect.objectContaining({ message }));
   });
 
   it('keeps working if only one node has the wrong settings', async () => {
@@ -114,5 +138,51 @@ describe('a client with the wrong TLS options', async () => {
   it('keeps retrying a proxy that hangs up because its node is down', async () => {
     const { client } = clientOf([await listen((socket) => socket.destroy())], { timeoutMs: 300 });
     await expect(client.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+  });
+});
+
+describe('a client with the right TLS options, whose node is down', async () => {
+  const authority = await newAuthority();
+  const [identity, own] = [await authority.node(1), await authority.client()];
+  const HANDSHAKE_RECORD = 22;
+  const INTERNAL_ERROR_ALERT = Buffer.from([21, 3, 3, 0, 2, 2, 80]);
+
+  it.each([
+    { proxy: 'terminates TLS', tls: own },
+    { proxy: 'accepts both TLS and plain text' },
+    { proxy: 'fails the handshake with an internal error', tls: own, alert: INTERNAL_ERROR_ALERT },
+  ])('waits behind a proxy that $proxy', async ({ tls, alert }) => {
+    const node = await serveStore();
+    let isUp = false;
+    const forward = (socket: Socket) => {
+      socket.on('error', () => {});
+      if (isUp) pipeline(socket, connect(node.port, '127.0.0.1'), socket, () => {});
+      else socket.resume().end();
+    };
+    const terminator = createTlsServer({ ...identity, requestCert: tls !== undefined }, forward);
+    const port = await listen((socket) =>
+      socket.once('data', (chunk) => {
+        if (alert && !isUp) return void socket.end(alert);
+        socket.pause().unshift(chunk);
+        if (chunk[0] === HANDSHAKE_RECORD) terminator.emit('connection', socket);
+        else forward(socket);
+      }),
+    );
+    const { client, errors } = clientOf([port], { ...(tls && { tls }), timeoutMs: 100_000 });
+    client.on('error', () => (isUp = errors.length >= 3));
+    const [value] = await Promise.all([
+      client.get('a'),
+      lead(client, 'leader', { ttlSeconds: 60 }, () => client.set('led', 'yes')),
+    ]);
+    expect([value, await client.get('led')]).toEqual([null, 'yes']);
+  });
+
+  it('waits for the other nodes if only one has the wrong settings', async () => {
+    const [plain, down] = [await serveStore(), (socket: Socket) => socket.destroy()];
+    const { client, errors } = clientOf([plain.port, await listen(down), await listen(down)], {
+      tls: own,
+      timeoutMs: 300,
+    });
+    while (errors.length < 6) await expect(client.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
 });
