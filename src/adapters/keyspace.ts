@@ -36,7 +36,7 @@ export interface Keyspace {
     name: string,
     change: (item: Item) => Promise<string | null>,
     options: WriteOptions,
-    known?: Item,
+    known: Item | null,
   ): Promise<boolean>;
   /** Sets the TTL of an item returned by `get`. Returns false if the item has been written or deleted since. */
   renew(name: string, item: Item, options: WriteOptions): Promise<boolean>;

@@ -1,6 +1,6 @@
 /** How a session's cookie is stored and compared, and how its expiration date relates to the item's TTL. */
 import { isDeepStrictEqual } from 'node:util';
-import type { SessionData } from 'express-session';
+import session, { type SessionData } from 'express-session';
 import type { Item } from '../client/main.ts';
 
 /**
@@ -68,6 +68,14 @@ export function cookieMsLeft({ cookie }: SessionData): number | null {
 export function hasWholeLifetime(data: SessionData): boolean {
   const msLeft = cookieMsLeft(data);
   return msLeft === null || msLeft > (data.cookie.originalMaxAge ?? Number.POSITIVE_INFINITY) - MAX_AGE_TOLERANCE_MS;
+}
+
+/** express-session renews the cookie only when it responds, so a save at any other time has an outdated date. */
+export function withRenewedCookie(data: SessionData): SessionData {
+  const { originalMaxAge } = data.cookie;
+  if (!originalMaxAge) return data;
+  const renewal = { expires: new Date(Date.now() + originalMaxAge), originalMaxAge };
+  return { ...data, cookie: Object.assign(new session.Cookie(), data.cookie, renewal) };
 }
 
 /** The parts of a cookie that a renewal does not change. */

@@ -4,7 +4,7 @@ import type { Item } from '../client/main.ts';
 export interface SessionRead {
   readonly id: string;
   readonly startedAtMs: number;
-  /** Null while the read is in flight, and if the session is missing. */
+  /** Null while the read is in flight, if the session is missing, and once its request has saved it. */
   item: Item | null;
 }
 
@@ -23,34 +23,15 @@ const VALUE_BYTES_MAX = 8192;
  * The latest read of each session, unless this process has written the session since. `@fastify/session` copies the
  * data that it loads, so only the id connects its save to its read.
  */
-export class LatestReads {
-  readonly #byId = new Map<string, SessionRead>();
-
-  get(id: string): SessionRead | undefined {
-    return this.#byId.get(id);
-  }
-
+export class LatestReads extends Map<string, SessionRead> {
   /** Remembers the read before it is sent, so that a write that overlaps it can discard it. */
   async read(id: string, load: () => Promise<Item | null>): Promise<SessionRead> {
     const read: SessionRead = { id, startedAtMs: Date.now(), item: null };
-    this.#byId.delete(id);
-    this.#byId.set(id, read);
-    if (this.#byId.size > READS_MAX) this.forget(this.#byId.keys().next().value ?? id);
+    this.delete(id);
+    this.set(id, read);
+    if (this.size > READS_MAX) this.delete(this.keys().next().value ?? id);
     read.item = await load();
-    if (read.item === null || read.item.value.length > VALUE_BYTES_MAX) this.forget(id);
+    if (read.item === null || read.item.value.length > VALUE_BYTES_MAX) this.delete(id);
     return read;
-  }
-
-  async write<Result>(id: string, write: () => Promise<Result>): Promise<Result> {
-    this.forget(id);
-    return write().finally(() => this.forget(id));
-  }
-
-  forget(id: string): void {
-    this.#byId.delete(id);
-  }
-
-  clear(): void {
-    this.#byId.clear();
   }
 }

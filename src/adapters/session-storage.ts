@@ -5,14 +5,13 @@
  * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
  * value is rewritten if the request changed the cookie itself, which express-session does not count as a change, and
  * once per cookie lifetime for the 0.2.0 adapter (see `stringifyPadded`).
- *
- * Renewals and conditional saves start from the item that their request read, and read again only if it has changed.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { SessionData } from 'express-session';
+import session, { type SessionData } from 'express-session';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from '../client/main.ts';
 import { notDoneError } from '../client/nodes/outcomes.ts';
+import { internalsOf } from '../client/wrappers.ts';
 import { type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
 import {
   type CookieSettings,
@@ -27,6 +26,7 @@ import {
   refreshCookieExpiry,
   renewedCookieMsLeft,
   stringifyPadded,
+  withRenewedCookie,
 } from './session-cookie.ts';
 import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
 
@@ -59,10 +59,12 @@ export interface SessionStoreOptions extends KeyspaceOptions {
 
 const DAY_SECONDS = 24 * 3600;
 
+type Mode = 'pipelined' | 'exclusive';
+
 /** A request's session object as it was loaded or last saved. */
 interface Origin {
   readonly cookie: CookieSettings;
-  readonly loaded?: { readonly read: SessionRead; readonly endMs: number } | undefined;
+  readonly read?: (SessionRead & { readonly endMs: number }) | undefined;
 }
 
 export function openSessions(client: Client, options: SessionStoreOptions) {
@@ -74,13 +76,11 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
   const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
-  /** How express-session loaded the session object of a request. Unlike its origin, this outlasts saves. */
-  const requestLoads = new WeakMap<object, Origin['loaded']>();
   const latestReads = new LatestReads();
-  const inOrder = createSaveQueue();
+  const inOrder = createCallQueue();
 
-  const track = <Data extends SessionData>(data: Data, loaded?: Origin['loaded']): Data => {
-    origins.set(data, { cookie: cookieSettingsOf(data), loaded });
+  const track = <Data extends SessionData>(data: Data, read?: Origin['read']): Data => {
+    origins.set(data, { cookie: cookieSettingsOf(data), read });
     return data;
   };
   const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
@@ -94,7 +94,13 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       `the ttl function must return a number of seconds, not ${previewValue(seconds)}`,
     );
   };
-  const destroy = async (id: string) => void (await latestReads.write(id, () => items.delete(id)));
+  const ttlMsOf = (ms: number) => (disableTTL ? Number.POSITIVE_INFINITY : ms);
+  const write = (id: string, mode: Mode, call: () => Promise<unknown>) =>
+    inOrder(id, internalsOf(client) ? mode : 'exclusive', async () => {
+      latestReads.delete(id);
+      await call();
+    });
+  const destroy = (id: string) => write(id, 'pipelined', () => items.delete(id));
   /** When the session in `item` ends, unless it is renewed. */
   const endMsOf = (stored: SessionData, item: Item): number => {
     const msLeft = expiresWithCookie ? renewedCookieMsLeft(stored, item) : null;
@@ -103,7 +109,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   /** Whether `touchAfter` skips a renewal that would let a session last for `ms` from now, instead of until `endMs`. */
   const isRecent = (endMs: number, ms: number): boolean => {
     if (touchAfter === 0) return false;
-    if (disableTTL || ms === Number.POSITIVE_INFINITY) return endMs === Number.POSITIVE_INFINITY;
+    if (ms === Number.POSITIVE_INFINITY) return endMs === Number.POSITIVE_INFINITY;
     const ageMs = Date.now() + ms - endMs;
     // Leaving half of the lifetime keeps an active session alive, whatever the option says.
     return -TTL_ROUNDING_MS < ageMs && ageMs < touchAfter * 1000 && ageMs + TTL_ROUNDING_MS <= ms / 2;
@@ -113,15 +119,14 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     const [stored, saved] = await Promise.all([parse(item), serializer.parse(value)]);
     // Without a `maxAge`, a new date is not a renewal but a change.
     const contentOf = ({ cookie, ...data }: SessionData) => [data, cookie?.originalMaxAge ? null : cookie?.expires];
+    // Fastify also ends a session at its cookie's date, even if the TTL is independent of that.
+    const cookieMs = expiresWithCookie ? null : cookieMsLeft(saved);
     return (
-      isRecent(endMsOf(stored, item), ms) &&
+      isRecent(endMsOf(stored, item), ttlMsOf(ms)) &&
+      (cookieMs === null || isRecent(Date.now() + (cookieMsLeft(stored) ?? 0), cookieMs)) &&
       isSameCookie(cookieSettingsOf(stored), cookieSettingsOf(saved)) &&
       isDeepStrictEqual(contentOf(stored), contentOf(saved))
     );
-  };
-  const lastRead = (id: string) => {
-    const read = latestReads.get(id);
-    return read === undefined ? null : itemAsOfNow(read);
   };
 
   /**
@@ -144,9 +149,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
     if (isChanged) {
       const replaceCookie = async (latest: Item) => serializer.stringify({ ...(await parse(latest)), cookie });
-      await (ms <= 0
-        ? destroy(id)
-        : latestReads.write(id, () => items.update(id, replaceCookie, ttlOptions(ms), item)));
+      await (ms <= 0 ? items.delete(id) : items.update(id, replaceCookie, ttlOptions(ms), item));
       return true;
     }
     if (!isExtension || !isSameMaxAge(given, current)) return false;
@@ -165,29 +168,34 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   return {
     /** express-session has wrapped `plain` in `data`. Its request keeps the read from now on. */
     track<Data extends SessionData>(data: Data, plain: SessionData): Data {
-      const loaded = origins.get(plain)?.loaded;
-      if (loaded !== undefined) latestReads.forget(loaded.read.id);
-      if (touchAfter > 0) requestLoads.set(data, loaded);
-      return track(data, loaded);
+      const read = origins.get(plain)?.read;
+      if (read !== undefined) latestReads.delete(read.id);
+      return track(data, read);
     },
     destroy,
     ids: () => items.names(''),
     clear: () => items.clear('').finally(() => latestReads.clear()),
     async get(id: string) {
-      const read = await latestReads.read(id, () => items.get(id));
+      const read = await inOrder(id, 'pipelined', () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
-      return data && read.item && track(data, { read, endMs: endMsOf(data, read.item) });
+      return data && read.item && track(data, { ...read, endMs: endMsOf(data, read.item) });
     },
     async set(id: string, data: SessionData) {
-      const ms = lifetimeMs(track(data));
+      const read = origins.get(data)?.read;
+      const isLoaded = read?.id === id && data instanceof session.Session;
+      const wasExpired = isLoaded && lifetimeMs(data) <= 0;
+      const saved = isLoaded ? withRenewedCookie(data) : data;
+      const ms = lifetimeMs(saved);
+      track(data, read && { ...read, item: null });
       if (ms <= 0) return destroy(id);
-      const [value, writeOptions] = [serializer.stringify(data), disableTTL ? {} : ttlOptions(ms)];
-      const loaded = requestLoads.get(data);
-      if (loaded?.read.id !== id || loaded.endMs - TTL_ROUNDING_MS <= Date.now())
-        return latestReads.write(id, () => items.set(id, value, writeOptions));
-      // The session cannot have expired during this request. If it is missing, it was destroyed, and must not return.
-      const replace = () => items.update(id, async () => value, writeOptions, loaded.read.item ?? undefined);
-      await inOrder(id, () => latestReads.write(id, replace));
+      const [value, expiry] = [serializer.stringify(saved), ttlOptions(ttlMsOf(ms))];
+      const overwrite = () => items.set(id, value, expiry);
+      if (!isLoaded || (touchAfter === 0 && !wasExpired)) return write(id, 'pipelined', overwrite);
+      await write(id, 'exclusive', async () => {
+        if (await items.update(id, async () => value, expiry, read.item)) return;
+        // A missing session that cannot have expired was destroyed, and must not return.
+        if (!wasExpired && read.endMs - TTL_ROUNDING_MS <= Date.now()) await overwrite();
+      });
     },
     async compareAndSet(id: string, generation: string, data: SessionData) {
       const ms = lifetimeMs(data);
@@ -198,27 +206,28 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
         return value;
       };
       const save = async () => {
-        const read = lastRead(id);
-        const item = read !== null && (await hasGeneration(read)) ? read : undefined;
+        const read = latestReads.get(id);
+        const item = read?.item && (await hasGeneration(read.item)) ? itemAsOfNow(read) : null;
         if (touchAfter > 0 && item && value !== null && (await isRedundant(item, value, ms))) return true;
-        return latestReads.write(id, () => items.update(id, replace, disableTTL ? {} : ttlOptions(ms), item));
+        latestReads.delete(id);
+        return items.update(id, replace, ttlOptions(ttlMsOf(ms)), item);
       };
-      if (!(await inOrder(id, save))) throw sessionGoneError();
+      if (!(await inOrder(id, 'exclusive', save))) throw sessionGoneError();
     },
     async touch(id: string, data: SessionData) {
       if (disableTouch || disableTTL) return;
-      const origin = origins.get(data);
-      if (origin?.loaded?.read.id === id) {
-        // Most page views end here, without parsing the item again.
-        const { cookie, loaded } = origin;
-        if (touchAfter > 0 && isRecent(loaded.endMs, lifetimeMs(data)) && isSameCookie(cookieSettingsOf(data), cookie))
-          return;
-        const known = itemAsOfNow(loaded.read);
-        if (known !== null && (await renew(id, data, known, false))) return;
-      }
-      const item = await items.get(id);
-      // No retry is needed: a write that gets in first sets a fresh TTL itself.
-      if (item !== null) await renew(id, data, item, true);
+      const { cookie, read } = origins.get(data) ?? {};
+      const isLoaded = read?.id === id && read.item !== null;
+      const isChanged = cookie && !isSameCookie(cookieSettingsOf(data), cookie);
+      // Most page views end here, without parsing the item again.
+      if (touchAfter > 0 && isLoaded && !isChanged && isRecent(read.endMs, lifetimeMs(data))) return;
+      await inOrder(id, isChanged ? 'exclusive' : 'pipelined', async () => {
+        const known = isLoaded && itemAsOfNow(read);
+        if (known && (await renew(id, data, known, false))) return;
+        const item = await items.get(id);
+        // No retry is needed: a write that gets in first sets a fresh TTL itself.
+        if (item !== null) await renew(id, data, item, true);
+      });
     },
     async all() {
       const found: (readonly [string, SessionData])[] = [];
@@ -234,19 +243,20 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
 }
 
 /**
- * Runs the conditional saves of each session one at a time. Fastify saves on every request, so the requests of one page
- * would otherwise conflict, and a retry could overwrite a later save.
+ * Makes the calls on a session wait for earlier exclusive ones, because express-session redirects while it is still
+ * saving. The client cannot order requests that a save has yet to make, or that a wrapper delays.
  */
-function createSaveQueue() {
-  const lastSaves = new Map<string, Promise<boolean>>();
-  return (id: string, save: () => Promise<boolean>): Promise<boolean> => {
+function createCallQueue() {
+  const lastSaves = new Map<string, Promise<unknown>>();
+  return <Result>(id: string, mode: Mode, call: () => Promise<Result>): Promise<Result> => {
+    if (mode === 'pipelined') return lastSaves.get(id)?.then(call, call) ?? call();
     const afterFailure = (error: unknown) => {
       // During an outage, the queued saves would otherwise time out one after another.
       if (error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'OUTCOME_UNKNOWN'))
         throw notDoneError('an earlier save of the same session could not be completed');
-      return save();
+      return call();
     };
-    const result = lastSaves.get(id)?.then(save, afterFailure) ?? save();
+    const result = lastSaves.get(id)?.then(call, afterFailure) ?? call();
     lastSaves.set(id, result);
     return result.finally(() => {
       if (lastSaves.get(id) === result) lastSaves.delete(id);

@@ -8,6 +8,7 @@ import { connect } from '../../src/client/main.ts';
 import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { installPackages } from '../support/install-packages.ts';
+import { describeSessionRules, type Handler } from './session-rules.ts';
 
 /** A dependency of these packages declares that it needs Node.js 22, so they are not dev dependencies. */
 const PACKAGES = ['fastify@5', '@fastify/cookie@11', '@fastify/session@11'];
@@ -30,7 +31,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 beforeEach(({ skip }) => skip(!isInstalled, 'npm cannot install Fastify here'));
 
 /** Logs in, and returns a function that runs a handler in a request with that login's cookie. */
-async function logIn(options: SessionStoreOptions = {}, replica = new FakeReplica()) {
+async function logIn(options: SessionStoreOptions = {}, replica = new FakeReplica(), rolling = true) {
   const load = createRequire(join(folder, 'package.json'));
   const app = load('fastify')();
   onTestFinished(() => app.close());
@@ -39,7 +40,7 @@ async function logIn(options: SessionStoreOptions = {}, replica = new FakeReplic
   const store = sessionStore(client, options);
   const cookie = { secure: false, maxAge: 600_000 };
   await app.register(load('@fastify/cookie'));
-  await app.register(load('@fastify/session'), { store, cookie, secret: 's'.repeat(32) });
+  await app.register(load('@fastify/session'), { store, cookie, rolling, secret: 's'.repeat(32) });
   const handlers: ((session: Session) => unknown)[] = [(session) => Object.assign(session, { user: 'ada' })];
   app.get('/:index', async ({ params, session }: { params: { index: number }; session: Session }) => ({
     result: await handlers[params.index]?.(session),
@@ -67,6 +68,12 @@ describe.each([{}, { touchAfter: 300 }])('with %j', (options) => {
     expect(await request(({ user }) => user)).toBeUndefined();
   });
 
+  it('does not let a slow page view undo a change if rolling is off', async () => {
+    const request = await logIn(options, new FakeReplica(), false);
+    await request(() => request((session) => Object.assign(session, { user: null })));
+    expect(await request(({ user }) => user)).toBeNull();
+  });
+
   it('reads once per page view, and saves changed data and cookies', async () => {
     const replica = new FakeReplica();
     const request = await logIn(options, replica);
@@ -77,4 +84,24 @@ describe.each([{}, { touchAfter: 300 }])('with %j', (options) => {
     await request(({ cookie }) => Object.assign(cookie, { maxAge: 610_000 }));
     expect(await request(({ user, cookie }) => [user, cookie.originalMaxAge])).toEqual(['grace', 610_000]);
   });
+});
+
+describeSessionRules({
+  savesEveryRequest: true,
+  async serve(store, cookie, handlers) {
+    const load = createRequire(join(folder, 'package.json'));
+    const app = load('fastify')({ forceCloseConnections: true });
+    onTestFinished(() => app.close());
+    await app.register(load('@fastify/cookie'));
+    await app.register(load('@fastify/session'), {
+      store,
+      cookie: { ...cookie, secure: false },
+      secret: 's'.repeat(32),
+    });
+    app.get('/:index', async ({ params, session }: { params: { index: number }; session: Parameters<Handler>[0] }) =>
+      String(await handlers[params.index]?.(session)),
+    );
+    await app.listen({ host: '127.0.0.1', port: 0 });
+    return app.server;
+  },
 });

@@ -67,6 +67,13 @@ describe('sessions', () => {
     },
   );
 
+  it('pipeline the plain saves of one session', async () => {
+    const { client, costOf } = await newMeteredClient();
+    const store = sessionStore(client);
+    const saveAll = () => Promise.all([1, 2, 3].map(() => store.set('id', { cookie: cookie() })));
+    expect(await costOf(saveAll)).toEqual({ ...WRITE, writes: 3 });
+  });
+
   it('cost one round trip to list, count or destroy', async () => {
     const { client, costOf } = await newMeteredClient();
     const store = sessionStore(client);

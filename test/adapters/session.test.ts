@@ -115,6 +115,11 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
     Object.assign(request.session, request.query);
     slow.finish = () => response.end();
   });
+  app.get('/stream', (request, response) => {
+    Object.assign(request.session, request.query);
+    response.write('first event');
+    slow.finish = () => response.end();
+  });
   app.get('/', (request, response) => void response.end(Reflect.get(request.session, 'user') ?? 'nobody'));
   const server = app.listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -125,9 +130,9 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
   const headers = { cookie: login.headers.get('set-cookie')?.split(';')[0] ?? '' };
   const request = async (path = '/') => (await fetch(origin + path, { headers })).text();
   /** Resolves once a request has loaded the session, with a function that lets that request finish. */
-  const startSlowRequest = async (changes = '') => {
+  const startSlowRequest = async (changes = '', path = '/slow') => {
     slow.finish = null;
-    const response = request(`/slow?${changes}`);
+    const response = request(`${path}?${changes}`);
     const finish = await vi.waitUntil(() => slow.finish, { timeout: 60_000 });
     return () => {
       finish();
@@ -162,6 +167,19 @@ describe('a slow request that changes a session, with touchAfter', () => {
     expect(await request()).toBe('grace');
   });
 
+  it('is saved although the session expires while the save is in flight', async () => {
+    const { client, advance, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    advance(55_000);
+    const finishSlowRequest = await startSlowRequest('user=grace');
+    const { cas } = client;
+    vi.spyOn(client, 'cas').mockImplementationOnce((...args) => {
+      advance(10_000);
+      return cas(...args);
+    });
+    await finishSlowRequest();
+    expect(await request()).toBe('grace');
+  });
+
   it('is saved although the session has expired meanwhile', async () => {
     const { advance, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
     const finishSlowRequest = await startSlowRequest('user=grace');
@@ -169,6 +187,31 @@ describe('a slow request that changes a session, with touchAfter', () => {
     await finishSlowRequest();
     expect(await request()).toBe('grace');
   });
+});
+
+describe.each([{}, { touchAfter: 10 }])('a stream that outlasts its cookie and then saves, with %j', (options) => {
+  it.each([
+    ['keeps an active visitor logged in', '/', 'grace'],
+    ['does not undo a logout', '/logout', 'nobody'],
+  ])('%s', async (_, path, user) => {
+    const { advance, request, startSlowRequest } = await newApp(MINUTE_MS, options);
+    const finishStream = await startSlowRequest('user=grace', '/stream');
+    advance(40_000);
+    await request(path);
+    advance(40_000);
+    await finishStream();
+    expect(await request()).toBe(user);
+  });
+});
+
+it('does not bring back a session that a long-lived connection keeps saving after its cookie has expired', async () => {
+  const { store, advance } = await newClockedStore();
+  await store.set('id', dataOf(MINUTE_MS));
+  const loaded = await new Promise<SessionData>((resolve) => store.load('id', (_, data) => data && resolve(data)));
+  await store.destroy('id');
+  advance(MINUTE_MS);
+  for (let save = 0; save < 2; save++) await store.set('id', loaded);
+  expect(await store.get('id')).toBeNull();
 });
 
 describe('renewing a session', () => {
@@ -312,6 +355,19 @@ describe('touchAfter', () => {
     await request('/max-age/70000');
     expect(await store.get('id')).toMatchObject({ cookie: { originalMaxAge: 70_000 } });
   });
+
+  it.each([{ disableTTL: true }, { ttl: () => 3600 }])(
+    'renews the date that Fastify checks, with %o',
+    async (options) => {
+      const { store, advance } = await newClockedStore({ ...options, touchAfter: 60 });
+      await store.set('a', dataOf(8_000));
+      for (let view = 0; view < 20; view++) {
+        advance(500);
+        expect(Number(new Date((await store.get('a'))?.cookie.expires ?? 0))).toBeGreaterThan(Date.now());
+        await store.compareAndSet('a', 'a', dataOf(8_000));
+      }
+    },
+  );
 
   it('lets compareAndSet skip only a save that changes nothing', async () => {
     const { store, replica } = await newClockedStore({ touchAfter: 30 });
@@ -463,4 +519,12 @@ it('applies concurrent compareAndSet calls in order, and fails them together in 
   await Promise.all(saveAll());
   expect(parse).toHaveBeenCalledTimes(3);
   expect(await store.get('id')).toMatchObject({ count: 3 });
+});
+
+it('reads a session although the save that it has waited for fails', async () => {
+  const { client, store } = await newStore();
+  await store.set('id', dataOf(null, { user: 'ada' }));
+  vi.spyOn(client, 'transact').mockRejectedValueOnce(new RaftkvError('NOT_DONE', 'the disk is full'));
+  const outcomes = await Promise.allSettled([store.compareAndSet('id', 'id', dataOf(null)), store.get('id')]);
+  expect(outcomes).toMatchObject([{ reason: { code: 'NOT_DONE' } }, { value: { user: 'ada' } }]);
 });
