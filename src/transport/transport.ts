@@ -1,5 +1,5 @@
 import type { AddressInfo, Server, Socket } from 'node:net';
-import { listen } from '../base/addresses.ts';
+import { isLoopback, isThisMachine, listen } from '../base/addresses.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
@@ -136,10 +136,22 @@ export class TcpTransport implements Transport {
     const listener = sockets.createListener((socket) => this.#accept(socket, context));
     const endpoint = { ...this.#options.listen, backlog: limits.backlog };
     await listen(listener, { ...endpoint, portName: 'peer port', setting: 'peerPort', clock, logger, signal });
+    this.#warnIfUnreachable((listener.address() as AddressInfo).address);
     this.#listener = listener;
     this.#listener.on('error', (error) => rateLimitedLog.warn('listener', error, {}));
     this.#peers = new PeerSet(context);
     this.#peers.set(this.#initialPeers, this.#removedIds);
+  }
+
+  /** Debian resolves a machine's own name to 127.0.1.1. An explicit loopback address is taken to be deliberate. */
+  #warnIfUnreachable(address: string): void {
+    const { listen: endpoint, peers, logger } = this.#options;
+    if (!isLoopback(address) || isLoopback(endpoint.host)) return;
+    if (peers.every(({ host }) => host === endpoint.host || isThisMachine(host))) return;
+    logger.warn(
+      { address, remedy: "Set this node's listenHost in cluster.json to an address that its peers can reach." },
+      `${endpoint.host} resolves to a loopback address here, so nodes on other machines cannot connect`,
+    );
   }
 
   send(peer: number, parts: readonly Buffer[]): boolean {
