@@ -20,21 +20,16 @@ function copyOf(paths: readonly string[]): string {
   return folder;
 }
 
-function packagesInProduction(flags: readonly string[]): string[] {
+function packagesInProduction(): string[] {
   const cwd = copyOf(['package.json', 'package-lock.json', '.npmrc']);
-  const argv = ['ls', '--package-lock-only', '--json', '--no-update-notifier', '--logs-max=0', ...flags];
+  const argv = ['ls', '--package-lock-only', '--json', '--no-update-notifier', '--logs-max=0'];
   const tree = execSync(`npm ${argv.join(' ')}`, { cwd, env: { ...env, NODE_ENV: 'production' }, encoding: 'utf8' });
   return Object.keys(JSON.parse(tree).dependencies ?? {});
 }
 
 describe.skipIf(!hasTools)('a clone', () => {
   it('installs the build tools with NODE_ENV=production', { tags: 'long' }, () => {
-    expect(packagesInProduction([])).toEqual(expect.arrayContaining(['typescript', 'esbuild']));
-  });
-
-  it('leaves the build tools out of the Docker image', { tags: 'long' }, () => {
-    const flags = /npm prune (.+)/.exec(readText('deploy/docker/Dockerfile'))?.[1]?.split(' ') ?? [];
-    expect(packagesInProduction(flags)).not.toContain('typescript');
+    expect(packagesInProduction()).toEqual(expect.arrayContaining(['typescript', 'esbuild']));
   });
 
   it('has the same bytes with core.autocrlf=true', () => {

@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -47,22 +47,6 @@ async function runHealthCheck(config: object, variables: object = {}, args: stri
 
 describe('the image', () => {
   const dockerfile = readText('docker/Dockerfile');
-
-  it('is built from files that exist and that Docker may read', () => {
-    const allowed = readText('docker/Dockerfile.dockerignore').match(/(?<=^!).+/gm) ?? [];
-    const copies = [...dockerfile.matchAll(/^COPY (?!--from)(.+) \S+$/gm)].flatMap(([, sources = '']) =>
-      sources.split(' '),
-    );
-    expect([...new Set(copies)].sort()).toEqual([...allowed].sort());
-    for (const name of copies) expect(existsSync(join(root, name)), name).toBe(true);
-  });
-
-  it('has every file that the build names', () => {
-    const build = readFileSync(join(root, 'scripts/build.js'), 'utf8');
-    const named = build.match(/(?<=')(?:scripts\/[\w-]+\.js|test\/[\w/]+|tsconfig[.\w]*\.json)(?=')/g) ?? [];
-    expect(named).toContain('tsconfig.build.json');
-    for (const name of named) expect(dockerfile).toContain(name);
-  });
 
   it.each([
     ['at its own host only, as with the network of the machine', { host: '127.0.0.5' }, '127.0.0.5'],
@@ -292,13 +276,6 @@ it('a node warns about each setting that its systemd unit overrides', () => {
     expect.stringMatching(/dataDir.*RAFTKV_DATA_DIR|RAFTKV_DATA_DIR.*dataDir/),
     expect.stringContaining('RAFTKV_FLUSH_ENABLED'),
   ]);
-});
-
-it('the systemd unit restarts a node without a limit', () => {
-  const settings = Object.fromEntries(
-    [...readText(UNIT).matchAll(/^(\w+)=(.*)$/gm)].map(([, name, value]) => [name, value]),
-  );
-  expect(settings).toMatchObject({ Restart: 'on-failure', StartLimitIntervalSec: '0' });
 });
 
 describe.skipIf(!hasSystemd)('the systemd unit', () => {

@@ -1,4 +1,4 @@
-# The static checks and the short tests. nightly.yml runs the long tests, the planted bugs, a soak and an audit.
+# The static checks, the short tests and the Docker image. nightly.yml runs everything that takes longer.
 name: CI
 
 on:
@@ -54,3 +54,22 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm test
+
+  compose:
+    name: Docker Compose
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Run the commands of docs/guides/deployment.md
+        run: |
+          docker compose -f deploy/docker/compose.yaml up --build --wait
+          docker compose -f deploy/docker/compose.yaml exec node-1 raftkv status
+      - name: Write a key through one published port, and read it through another
+        run: |
+          printf 'set greeting 0 0 5\r\nhello\r\nquit\r\n' | nc 127.0.0.1 11211 | grep ^STORED
+          printf 'get greeting\r\nquit\r\n' | nc 127.0.0.1 11213 | grep ^hello
+      - if: failure()
+        run: docker compose -f deploy/docker/compose.yaml logs

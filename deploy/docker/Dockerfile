@@ -15,7 +15,7 @@ COPY tsconfig.json tsconfig.build.json tsconfig.types.json ./
 COPY src src
 # The Raft lessons are built from these transcripts.
 COPY test/raft/transcripts test/raft/transcripts
-COPY scripts/build.js scripts/bundle.js scripts/page.js scripts/prune-types.js scripts/
+COPY scripts/*.js scripts/
 # --include=prod replaces the include=dev of .npmrc, which would override --omit.
 RUN npm run build && npm prune --omit=dev --include=prod --ignore-scripts
 

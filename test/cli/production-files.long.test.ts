@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { runCommandInProcess } from '../support/command-in-process.ts';
@@ -54,18 +54,4 @@ it('push.sh rejects a second package', () => {
   writeFileSync(at('a.tgz'), '');
   const pushed = run('shop/push.sh', '--package', 'a.tgz', '--package', 'a.tgz', 'not-a-host');
   expect(pushed).toMatchObject({ status: 2, stderr: expect.stringContaining('one tarball') });
-});
-
-it('the files of the Docker image are enough to create a production cluster', () => {
-  const lastStage =
-    readFileSync(join(root, 'deploy/docker/Dockerfile'), 'utf8')
-      .split(/^FROM /m)
-      .at(-1) ?? '';
-  for (const [, sources = '', target = ''] of lastStage.matchAll(/^COPY (?!--from)(.+) (\S+)$/gm))
-    for (const source of sources.split(' '))
-      cpSync(join(root, source), at(join('image', target, target === './' ? basename(source) : '')), {
-        recursive: true,
-      });
-  cpSync(join(root, 'dist'), at('image/dist'), { recursive: true });
-  expect(run(process.execPath, 'image/bin/raftkv.js', ...INIT, 'other')).toMatchObject({ status: 0, stderr: '' });
 });
