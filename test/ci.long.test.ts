@@ -38,7 +38,7 @@ describe('.ci/run', () => {
   it('lists each skipped test once, counts it in its steps, and ends with the totals', () => {
     const { status, stdout } = run({});
     expect(stdout).toContain('\nskipped tests:\na test [a reason]\n\n');
-    expect(stdout).toMatch(/^npm test +v20\.0\.0 +2 +0 +1 +\d+$/m);
+    expect(stdout).toMatch(/^npm run test:long +v20\.0\.0 +2 +0 +1 +\d+$/m);
     expect(stdout).toMatch(/\n\d+ passed, 0 failed\n$/);
     expect(status).toBe(0);
   });
