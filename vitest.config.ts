@@ -13,6 +13,9 @@ if (process.env['TMPDIR']) process.env['TMPDIR'] = realpathSync(process.env['TMP
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
 
+/** Tests that boot Debian hosts, which `npm run test:hosts` prepares. */
+const HOSTS = 'test/hosts/**';
+
 /** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
 const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
 
@@ -111,7 +114,7 @@ export default defineConfig({
           ...short,
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: [...PROCESSES, ...END_TO_END, ...LONG],
+          exclude: [...PROCESSES, ...END_TO_END, ...LONG, HOSTS],
         },
       },
       {

@@ -32,13 +32,36 @@ jobs:
         if: matrix.script == 'test:long'
         run: |
           sudo apt-get update
-          sudo apt-get install -y --no-install-recommends memcached libmemcached-tools netcat-openbsd redis-server
+          sudo apt-get install -y --no-install-recommends memcached libmemcached-tools netcat-openbsd redis-server strace
           # The package's service would occupy raftkv's default port.
           sudo systemctl stop memcached
       - run: npm ci
       - run: npm run ${{ matrix.script }}
         env:
           REQUIRE_TERMINAL: 1
+
+  hosts:
+    name: Hosts and power cuts, which need root
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The test builds the previous release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: |
+          sudo apt-get update
+          sudo apt-get install -y --no-install-recommends debootstrap debian-archive-keyring systemd-container iproute2 \
+            xfsprogs e2fsprogs
+      - run: npm ci
+      - run: sudo env "PATH=$PATH" REQUIRE_HOSTS=1 npm run test:hosts
+      - run: sudo env "PATH=$PATH" npm run test:long -- test/power
+        if: ${{ !cancelled() }}
 
   soak:
     name: Soak test

@@ -1,9 +1,9 @@
-// The workload of production.long.test.ts. For each input line, it prints what has happened since the previous one.
+// The application's work. For each input line, it prints what has happened since the previous one.
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 
-const emptyReport = () => ({ requests: 0, slowestMs: 0, failures: [] });
+const emptyReport = () => ({ requests: 0, slowestMs: 0, lost: 0, lowest: Infinity, failures: [] });
 
 export async function runWorkload(store) {
   let report = emptyReport();
@@ -13,6 +13,8 @@ export async function runWorkload(store) {
   async function increment() {
     const expected = count + 1n;
     count = await store.incr('count');
+    if (count < expected) report.lost += Number(expected - count);
+    report.lowest = Math.min(report.lowest, Number(count));
     assert.equal(count, expected);
     assert.equal(await store.get('count'), String(count));
   }
@@ -29,7 +31,7 @@ export async function runWorkload(store) {
       await increment().then(onSuccess, recordFailure);
       report.requests += 2;
       report.slowestMs = Math.max(report.slowestMs, Math.round(performance.now() - startMs));
-      await setTimeout(20);
+      await setTimeout(50);
     }
   }
 

@@ -1,0 +1,60 @@
+import { describe, expect, it } from 'vitest';
+import { readVersion } from '../../src/base/package.ts';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
+import {
+  connectApplication,
+  download,
+  follow,
+  hosts,
+  installCluster,
+  invocationOn,
+  operate,
+  runAsSteps,
+  status,
+  TARBALL,
+  untilArchived,
+  useHosts,
+} from './operator.ts';
+
+let previousVersion: string;
+let changes = 0;
+
+/** The guide's loop exits with 0 even if it stops early, so this checks what is running afterward. */
+async function expectChangeTo(version: string, change: () => Promise<unknown>): Promise<void> {
+  const archiver = await invocationOn('backup-1');
+  await change();
+  expect((await status()).nodes).toMatchObject([{ version }, { version }, { version }]);
+  expect(await hosts.run('backup-1', 'raftkv --version')).toContain(version);
+  expect(await invocationOn('backup-1')).not.toBe(archiver);
+  await untilArchived(`change-${++changes}`);
+}
+
+const push = (tarball: string) =>
+  operate(`sudo sh -c 'umask 022 && npm install --global ${tarball}'; ./push.sh --package ${tarball} --restart`);
+
+describe('an operator of the previous release', () => {
+  useHosts(['laptop', 'app-1', 'backup-1', 'db-1', 'db-2', 'db-3']);
+  runAsSteps();
+
+  it('has a cluster and an application', async () => {
+    await installCluster('previous');
+    await connectApplication();
+    previousVersion = (await status()).nodes[0].version;
+    expect(previousVersion).not.toBe(readVersion());
+  });
+
+  it('upgrades with push.sh', async () => {
+    await download('current', `shop/${TARBALL}`);
+    await expectChangeTo(readVersion(), () => push(`./${TARBALL}`));
+  });
+
+  it('rolls back with push.sh', () => expectChangeTo(previousVersion, () => push(`../${TARBALL}`)));
+
+  it("upgrades with the guide's script", () => expectChangeTo(readVersion(), () => follow('upgrading', 'Upgrading')));
+
+  it('finishes the upgrade', async () => {
+    await operate('raftkv upgrade finish');
+    expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: highestSupportedLevel() } }));
+    await untilArchived('finished');
+  });
+});
