@@ -13,15 +13,13 @@ export interface Survey {
   readonly nodes: readonly SourceNode[];
   /** One line for each of the other nodes, with the reason. */
   readonly failures: readonly string[];
-  /** Whether nodes are running, but all of them rejected the login or its grants. */
-  readonly isDenied: boolean;
-  /** Set if a configured address has a node of another cluster, or refused the TLS handshake. */
-  readonly mistake?: 'WRONG_CLUSTER' | 'TLS_REFUSED' | undefined;
+  /** Why no node sent its status, unless that is just an outage. */
+  readonly mistake?: 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | undefined;
   /** The leader's wall clock, rounded down to seconds; 0 if no leader responded. */
   readonly leaderTimeMs: number;
 }
 
-export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [], isDenied: false, leaderTimeMs: 0 };
+export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [], leaderTimeMs: 0 };
 
 /** A node as of a survey. Its methods reject with `SourceError` for any failure of the node or the network. */
 export interface SourceNode {

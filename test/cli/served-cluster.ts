@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { newClient, serveStore } from '../support/client-port.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../support/fake-replica.ts';
 import { credentialsOf, passwordOf, type UserTable } from '../support/users.ts';
@@ -20,9 +21,8 @@ export function commandFor(ports: readonly number[], user?: string) {
 
 /** Writes a configuration file and returns its path. */
 export function configFor(ports: readonly number[], user?: string): string {
-  // The commands never connect to the peer and admin ports.
   const nodes = ports.map((clientPort, i) => {
-    return { id: i + 1, host: '127.0.0.1', clientPort, peerPort: 1 + 2 * i, adminPort: 2 + 2 * i };
+    return { id: i + 1, host: '127.0.0.1', clientPort, peerPort: closedPort(50 + i), adminPort: closedPort(70 + i) };
   });
   const login = user === undefined ? {} : { authFile: tempFile(`${user}:${passwordOf(user)}\n`) };
   return tempFile(JSON.stringify({ cluster: CLUSTER, nodes, ...login }));

@@ -1,7 +1,6 @@
 import type { ClientRequest, IncomingMessage, RequestOptions } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { hostAndPort } from '../../base/addresses.ts';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
@@ -15,6 +14,16 @@ import type { CheckBody, KnownLeader, MembersBody, NotLeaderBody, UpgradeBody } 
 import type { FailureBody } from '../../server/admin/responses.ts';
 import { rethrowWithRemedy } from '../terminal/output.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
+import {
+  type AdminAddress,
+  allFailedError,
+  type FailedNode,
+  failureOf,
+  findMistake,
+  formatFailures,
+  NOT_A_NODE,
+  NodeFailure,
+} from './node-failure.ts';
 
 /**
  * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
@@ -28,15 +37,6 @@ const { request } = process.getBuiltinModule('node:http');
 const KEEPALIVE_DELAY_MS = 10_000;
 /** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
-
-export const NOT_A_NODE = 'the server is not a raftkv node';
-
-/** Why a running server is unusable with this configuration. If no node is reached, this becomes the error's code. */
-export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED';
-/** The `cause` of a connection error if the handshake failed. Another node may still accept it. */
-export const TLS_REFUSED = 'TLS_REFUSED';
-
-export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
 /** The cluster that a command targets, and the operator's credentials for its admin ports. */
 export interface OperatorAccess {
@@ -54,12 +54,16 @@ export interface Login {
   readonly password: string;
 }
 
-interface AdminRequest {
+interface Timeout {
+  readonly msMax: number;
+  /** Aborts the request at any stage. By default, that happens `msMax` after its start. */
+  readonly signal?: AbortSignal;
+}
+
+interface AdminRequest extends Timeout {
   readonly path: string;
   /** The JSON body of a POST request. If absent, the request is a GET. */
-  readonly post?: string | undefined;
-  /** Aborts the request at any stage, and the promise rejects. */
-  readonly signal: AbortSignal;
+  readonly post?: string;
 }
 
 /**
@@ -92,17 +96,75 @@ export async function readLogin(authFile: string): Promise<Login> {
   return { user: textOf(first?.user), password: textOf(first?.password) };
 }
 
-/** Sends a request to a node's admin port. Resolves as soon as the response headers arrive. */
+/**
+ * Checks that the server is a node of this cluster, and then calls `requestAdmin`.
+ * @param check the timeout of the check
+ * @throws NodeFailure
+ */
+export async function requestChecked(
+  access: OperatorAccess,
+  node: AdminAddress,
+  adminRequest: AdminRequest,
+  check: Timeout = { msMax: adminRequest.msMax },
+): Promise<IncomingMessage> {
+  try {
+    await readCheckedStatus(await requestAdmin(access, node, { ...check, path: '/status' }), access);
+  } catch (error) {
+    const failure = failureOf(error, check.msMax);
+    // A node that denies this request explains the denial of the next one as well.
+    if (failure.body === null) throw failure;
+  }
+  return requestAdmin(access, node, adminRequest);
+}
+
+/** Reads the response to `GET /status`. Rejects unless it comes from a node of this cluster. */
+export async function readCheckedStatus(response: IncomingMessage, access: OperatorAccess): Promise<StatusBody> {
+  const status = await readBody<StatusBody>(response, 'cluster', 'nodeId');
+  const { cluster, nodeId, files, replica } = status;
+  if (cluster !== access.cluster) throw new NodeFailure('WRONG_CLUSTER', describeServer(status));
+  const readClusterId = async () => replica?.clusterId ?? '';
+  const mismatch = await access.findProjectMismatch?.({ nodeId, files, readClusterId });
+  if (mismatch) throw new NodeFailure('WRONG_CLUSTER', mismatch);
+  return status;
+}
+
+export function describeServer({ nodeId, cluster }: Pick<StatusBody, 'nodeId' | 'cluster'>): string {
+  return `the server is node ${nodeId} of cluster ${cluster}`;
+}
+
+/** Sends a request to an admin port. Resolves when the headers of a 200 response arrive. @throws NodeFailure */
 export async function requestAdmin(
+  access: OperatorAccess,
+  node: AdminAddress,
+  { msMax, signal = AbortSignal.timeout(msMax), ...content }: AdminRequest,
+): Promise<IncomingMessage> {
+  try {
+    // Without a certificate to check, this request, which needs no login, keeps the password from other servers.
+    if (access.login !== null && access.tls === null)
+      await readBody<{ live: boolean }>(
+        await requestHttp({ ...access, login: null }, node, { path: '/livez', signal }),
+        'live',
+      );
+    const response = await requestHttp(access, node, { ...content, signal });
+    if (response.statusCode !== 200) throw await readRejection(response);
+    return response;
+  } catch (error) {
+    throw failureOf(error, msMax);
+  }
+}
+
+async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
+  const status = response.statusCode;
+  const body = await readBody<FailureBody>(response, 'error').catch(() => null);
+  if (body === null) return new NodeFailure('silent', `unexpected HTTP status ${status}: ${NOT_A_NODE}`, status);
+  return new NodeFailure(status === 401 || status === 403 ? 'ACCESS_REFUSED' : 'rejected', body.error, status, body);
+}
+
+async function requestHttp(
   { cluster, tls, login }: OperatorAccess,
   node: AdminAddress,
-  { path, post, signal }: AdminRequest,
+  { path, post, signal }: Omit<AdminRequest, 'msMax'>,
 ): Promise<IncomingMessage> {
-  if (login !== null && tls === null) {
-    // Without a certificate to check, this request, which needs no login, keeps the password from other servers.
-    const probe = await requestAdmin({ cluster, tls, login: null }, node, { path: '/livez', signal });
-    if (!isBody<{ live: boolean }>(await readJson(probe), 'live')) throw new Error(NOT_A_NODE);
-  }
   const headers = {
     // The admin port accepts only known Host headers, to prevent DNS rebinding. The operator may reach the node under
     // another name, so send one that is always accepted.
@@ -150,77 +212,31 @@ function sendRequest<O extends RequestOptions>(
     const tried = sendRequest(options, resolve);
     tried.on('error', (error) => {
       const isRefused = tried.socket !== null && findTlsMistake(tried.socket, error) !== null;
-      reject(isRefused ? new Error(error.message, { cause: TLS_REFUSED }) : error);
+      reject(isRefused ? new NodeFailure('TLS_REFUSED', error.message) : error);
     });
     tried.end(post);
   });
 }
 
-/** Reads and parses a response body. @throws SyntaxError if it is not JSON, which means the server is not a node */
-export async function readJson(response: IncomingMessage): Promise<unknown> {
+/** Reads a JSON body that must have the given fields. Pass a rejection to `failureOf`. */
+export async function readBody<Body extends object>(
+  response: IncomingMessage,
+  ...fields: (keyof Body & string)[]
+): Promise<Body> {
   let text = '';
   for await (const chunk of response.setEncoding('utf8')) {
     text += chunk;
     // Leaving the loop destroys the response.
     if (text.length > RESPONSE_BYTES_MAX) throw new Error('the response is too large');
   }
-  return JSON.parse(text);
-}
-
-/** Sends a request and parses the JSON response. Pass a rejection to `explainFailure` for a readable reason. */
-export async function requestAdminJson(
-  access: OperatorAccess,
-  node: AdminAddress,
-  { path, post, msMax }: JsonRequest,
-): Promise<{ readonly status: number; readonly body: unknown; readonly serverTimeMs: number }> {
-  const response = await requestAdmin(access, node, { path, post, signal: AbortSignal.timeout(msMax) });
-  const serverTimeMs = Date.parse(response.headers.date ?? '') || 0;
-  return { status: response.statusCode ?? 0, body: await readJson(response), serverTimeMs };
+  const body: unknown = JSON.parse(text);
+  if (isBody<Body>(body, ...fields)) return body;
+  throw new Error(NOT_A_NODE);
 }
 
 /** Checks that a response body has the given fields, since an unrelated server could be listening on the port. */
 export function isBody<Body extends object>(value: unknown, ...fields: (keyof Body & string)[]): value is Body {
   return typeof value === 'object' && value !== null && fields.every((field) => field in value);
-}
-
-/** Describes the sender of a status if it belongs to a different cluster; otherwise returns null. */
-export async function clusterMismatch(status: StatusBody, access: OperatorAccess): Promise<string | null> {
-  const { cluster, nodeId, files, replica } = status;
-  if (cluster !== access.cluster) return `the server is node ${nodeId} of cluster ${cluster}`;
-  return access.findProjectMismatch?.({ nodeId, files, readClusterId: async () => replica?.clusterId ?? '' }) ?? null;
-}
-
-/**
- * Fetches the node's status and applies `clusterMismatch`. Call it before any other request. Rejects like
- * `requestAdminJson`, and if the server is not a node.
- */
-export async function fetchClusterMismatch(
-  access: OperatorAccess,
-  node: AdminAddress,
-  signal: AbortSignal,
-): Promise<string | null> {
-  const body = await readJson(await requestAdmin(access, node, { path: '/status', signal }));
-  if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return clusterMismatch(body, access);
-  // A node that denies this request explains the denial of the next one as well.
-  if (isFailureBody(body)) return null;
-  throw new Error(NOT_A_NODE);
-}
-
-export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
-
-export function mistakeOf(error: unknown): Mistake | undefined {
-  return error instanceof Error && error.cause === TLS_REFUSED ? TLS_REFUSED : undefined;
-}
-
-/** Turns the error from a failed admin request into a short, readable reason. */
-export function explainFailure(error: unknown, msMax: number): string {
-  if (error instanceof SyntaxError) return NOT_A_NODE;
-  if (!(error instanceof Error)) return String(error);
-  const code = 'code' in error ? error.code : undefined;
-  if (code === 'ECONNREFUSED') return 'connection refused';
-  if (code === 'ECONNRESET') return 'connection lost';
-  if (error.name === 'AbortError' || error.name === 'TimeoutError') return `no response within ${msMax} ms`;
-  return error.message;
 }
 
 /**
@@ -247,23 +263,12 @@ const RETRY_DELAY_MS = 250;
 
 export type MembersClient = ReturnType<typeof createMembersClient>;
 
-/**
- * The result of one request. `down`: no node of this cluster listens at the address. `unavailable`: the node is
- * temporarily unavailable, and `silent`: it did not respond, so a retry may succeed. `notLeader`: the node did nothing
- * and redirected to the leader.
- */
+/** `refused`: a node rejected the request, and so would the others. `unavailable`: a retry may succeed. */
 type RequestAttemptResult =
   | { readonly kind: 'answered'; readonly body: unknown }
-  | { readonly kind: 'refused'; readonly error: RaftkvError }
-  | {
-      readonly kind: 'down' | 'silent' | 'unavailable';
-      readonly reason: string;
-      readonly mistake?: Mistake | undefined;
-    }
-  | { readonly kind: 'notLeader'; readonly reason: string; readonly leader: KnownLeader };
+  | { readonly kind: 'refused' | 'unavailable' | 'down'; readonly error: RaftkvError };
 
 interface JsonRequest extends Omit<AdminRequest, 'signal'> {
-  readonly msMax: number;
   /** The error code to use if the node rejects the request. Defaults to MEMBER_CHANGE_REFUSED. */
   readonly rejectionCode?: ErrorCode;
 }
@@ -291,29 +296,25 @@ export function createMembersClient(
 
   /** Tries every node and every redirect target once, so two nodes that redirect to each other cannot cause a loop. */
   const tryAllNodes = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
-    const failures: string[] = [];
+    const failed: FailedNode[] = [];
     const tried = new Set<string>();
-    const kinds = new Set<RequestAttemptResult['kind']>();
-    let mistake: Mistake | undefined;
     const queue = [...order];
     for (let node = queue.shift(); node !== undefined && tried.size < NODES_TRIED_MAX; node = queue.shift()) {
       const nodeKey = `${node.id} ${node.host} ${node.adminPort}`;
       if (tried.has(nodeKey)) continue;
       tried.add(nodeKey);
       const attempt = await tryNode(access, node, adminRequest);
-      if (attempt.kind === 'answered' || attempt.kind === 'refused') {
+      if (!(attempt instanceof NodeFailure)) {
         const responder = node;
         order = [responder, ...nodes.filter(({ id }) => id !== responder.id)];
         return attempt;
       }
-      failures.push(formatNodeFailure(node, attempt.reason));
-      kinds.add(attempt.kind);
-      if (attempt.kind === 'unavailable' || attempt.kind === 'silent') isOutcomeUnknown = true;
-      if (attempt.kind === 'down') mistake ??= attempt.mistake;
-      if (attempt.kind === 'notLeader') queue.unshift(...addressesOf(attempt.leader));
+      failed.push({ node, failure: attempt });
+      const leader = redirectOf(attempt);
+      if (leader !== null) queue.unshift(...addressesOf(leader));
+      else if (attempt.kind === 'rejected' || attempt.kind === 'silent') isOutcomeUnknown = true;
     }
-    const isRetryable = kinds.has('unavailable') || kinds.has('notLeader') || (kinds.has('silent') && !mistake);
-    return { kind: isRetryable ? 'unavailable' : 'down', reason: failures.join('\n'), mistake };
+    return explainNoLeader(failed);
   };
 
   const tryWithRetries = async (adminRequest: JsonRequest): Promise<RequestAttemptResult> => {
@@ -361,28 +362,6 @@ export function createMembersClient(
   };
 }
 
-export const WRONG_CLUSTER_REMEDY =
-  'Stop the other cluster and start this one, or give them different ports. To use the other one, pass its --config.';
-
-/** @param reason one line per node, from `formatNodeFailure` */
-export function unreachableError(reason: string, mistake?: Mistake): RaftkvError {
-  if (mistake === 'TLS_REFUSED')
-    return new RaftkvError(
-      mistake,
-      `no node completed the TLS handshake:\n${reason}`,
-      'Use the tls settings and certificates of the running cluster. Check whether the CA differs or a certificate has expired.',
-    );
-  if (mistake === 'WRONG_CLUSTER')
-    return new RaftkvError(mistake, `another cluster is using the ports:\n${reason}`, WRONG_CLUSTER_REMEDY);
-  const remedy = 'Start the nodes, or use --config to select the configuration of the running cluster.';
-  return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
-}
-
-/** Formats one line of a list of nodes whose requests failed. */
-export function formatNodeFailure({ id, host, adminPort }: AdminAddress, reason: string): string {
-  return `  node ${id} (${hostAndPort(host, adminPort)}): ${reason}`;
-}
-
 /** Whether the membership already reflects `change`, either completed or in progress. */
 export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, change: MemberChange): boolean {
   const member = members.find(({ id }) => id === change.id);
@@ -396,38 +375,22 @@ export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, chang
   return member.joins === change.joins && member.replaces === change.replaces;
 }
 
+/** Returns a failure if another node may do better. */
 async function tryNode(
   access: OperatorAccess,
   node: AdminAddress,
   adminRequest: JsonRequest,
-): Promise<RequestAttemptResult> {
-  let msMax = MEMBER_LIST_TIMEOUT_MS;
-  let response: Awaited<ReturnType<typeof requestAdminJson>>;
-  try {
-    const mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(msMax));
-    if (mismatch !== null) return { kind: 'down', reason: mismatch, mistake: 'WRONG_CLUSTER' };
-    msMax = adminRequest.msMax;
-    response = await requestAdminJson(access, node, adminRequest);
-  } catch (error) {
-    const isDown = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
-    const mistake = mistakeOf(error);
-    return { kind: isDown || mistake ? 'down' : 'silent', reason: explainFailure(error, msMax), mistake };
-  }
-  const { status, body } = response;
+): Promise<RequestAttemptResult | NodeFailure> {
+  const result = await requestChecked(access, node, adminRequest, { msMax: MEMBER_LIST_TIMEOUT_MS })
+    .then(async (response) => ({ kind: 'answered', body: await readBody(response) }) as const)
+    .catch((error) => failureOf(error, adminRequest.msMax));
   // The server may have been replaced since it was checked.
-  if (isBody<MembersBody>(body, 'cluster', 'nodeId') && body.cluster !== access.cluster)
-    return {
-      kind: 'down',
-      reason: `the server is node ${body.nodeId} of cluster ${body.cluster}`,
-      mistake: 'WRONG_CLUSTER',
-    };
-  if (status === 200) return { kind: 'answered', body };
-  if (isBody<NotLeaderBody>(body, 'error', 'leader') && body.leader !== null)
-    return { kind: 'notLeader', reason: body.error, leader: body.leader };
-  if (!isFailureBody(body))
-    return { kind: 'down', reason: `unexpected HTTP status ${status}: the server is not a raftkv node` };
-  if (status === 503) return { kind: 'unavailable', reason: body.error };
-  const code = isDenial(status) ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
+  if (isBody<MembersBody>(result.body, 'cluster', 'nodeId') && result.body.cluster !== access.cluster)
+    return new NodeFailure('WRONG_CLUSTER', describeServer(result.body));
+  if (result.kind === 'answered') return result;
+  const { kind, status, body } = result;
+  if (body === null || status === 503 || redirectOf(result) !== null) return result;
+  const code = kind === 'ACCESS_REFUSED' ? kind : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   if (status === 404) {
     const what = `node ${node.id} runs an older version that does not support ${adminRequest.path}`;
     return { kind: 'refused', error: new RaftkvError(code, what, 'Upgrade the node first.') };
@@ -435,35 +398,19 @@ async function tryNode(
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
 }
 
-/** Whether an HTTP status means that the login, the certificate or the user's grants were not accepted. */
-export function isDenial(status: number | undefined): boolean {
-  return status === 401 || status === 403;
+function redirectOf({ body }: NodeFailure): KnownLeader | null {
+  return isBody<NotLeaderBody>(body, 'leader') ? body.leader : null;
 }
 
-/** @param failures one line per node, from `formatNodeFailure` */
-export function accessDeniedError(failures: readonly string[]): RaftkvError {
-  return new RaftkvError(
-    'ACCESS_REFUSED',
-    `the admin port denied access:\n${failures.join('\n')}`,
-    'The CLI logs in as the first user in authFile. Check its password, and its grants with `raftkv permissions check`.',
-  );
+function explainNoLeader(failed: readonly FailedNode[]): RequestAttemptResult {
+  if (findMistake(failed) || failed.every(({ failure }) => failure.kind === 'down'))
+    return { kind: 'down', error: allFailedError(failed) };
+  const what = `the cluster did not respond:\n${formatFailures(failed)}`;
+  const remedy = 'A majority of the voters must be up. Run `raftkv status` to see which nodes are.';
+  return { kind: 'unavailable', error: new RaftkvError('QUORUM_LOST', what, remedy) };
 }
 
 function bodyOrThrow(attempt: RequestAttemptResult): unknown {
-  switch (attempt.kind) {
-    case 'answered':
-      return attempt.body;
-    case 'refused':
-      throw attempt.error;
-    case 'silent':
-    case 'unavailable':
-    case 'notLeader':
-      throw new RaftkvError(
-        'QUORUM_LOST',
-        `the cluster did not respond:\n${attempt.reason}`,
-        'A majority of the voters must be up. Run `raftkv status` to see which nodes are.',
-      );
-    case 'down':
-      throw unreachableError(attempt.reason, attempt.mistake);
-  }
+  if (attempt.kind === 'answered') return attempt.body;
+  throw attempt.error;
 }

@@ -2,7 +2,7 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { failureError, isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
-import { type Mistake, mistakeOf, unreachableError } from './admin-client.ts';
+import { type Mistake, mistakeOf, unreachableError } from './node-failure.ts';
 import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */

@@ -3,13 +3,17 @@ import type { ClientOptions } from '../../client/api.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, readOperatorLogin } from './admin-client.ts';
 import { createVerifiers } from './cluster-check.ts';
+import type { StatusTarget } from './node-status.ts';
 import type { ServerAccess } from './text-connection.ts';
 
 /** Derives the addresses and credentials for the nodes' client ports from the cluster configuration. */
 
 /** Like `loadClientOptions`, for commands that speak the memcached protocol without the client library. */
-export async function loadNodeAccess(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {
-  const { user, password, tls = null } = await loadClientOptions(config);
+export async function loadNodeAccess(
+  config: Config,
+  nodes: readonly StatusTarget[] = config.nodes,
+): Promise<ServerAccess[]> {
+  const { user, password, tls = null } = await loadClientOptions(config, nodes);
   const login = user === undefined ? null : `${user} ${password}`;
   const verifierOf = createVerifiers(config);
   return nodes.map((node) => ({
@@ -27,16 +31,20 @@ export async function loadNodeAccess(config: Config, nodes = config.nodes): Prom
  */
 export async function loadClientOptions(
   config: Config,
+  nodes: readonly StatusTarget[] = config.nodes,
 ): Promise<Pick<ClientOptions, 'nodes' | 'user' | 'password' | 'tls'>> {
   const { tls, authFile } = config;
   const access = {
-    nodes: config.nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort)),
+    nodes: nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort)),
     ...(authFile !== undefined && (await readOperatorLogin(authFile))),
   };
   if (tls === undefined || tls.clients === 'plain') return access;
   const { readOperatorTls } = await import('../../config/tls-files.ts');
   return {
     ...access,
-    tls: { ...readOperatorTls(tls, config), checkServerIdentity: identityCheck(config.cluster, config.nodes) },
+    tls: {
+      ...readOperatorTls(tls, config),
+      checkServerIdentity: identityCheck(config.cluster, [...new Set([...config.nodes, ...nodes])]),
+    },
   };
 }

@@ -2,20 +2,13 @@ import type { Socket } from 'node:net';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { openSocket } from '../../client/nodes/socket.ts';
-import type { Config, NodeConfig } from '../../config/schema.ts';
+import type { Config } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { printError } from '../terminal/output.ts';
-import {
-  clusterMismatch,
-  explainFailure,
-  isBody,
-  isFailureBody,
-  loadOperatorAccess,
-  NOT_A_NODE,
-  requestAdminJson,
-  WRONG_CLUSTER_REMEDY,
-} from './admin-client.ts';
+import { describeServer, loadOperatorAccess, readCheckedStatus, requestAdmin } from './admin-client.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
+import { failureOf, NOT_A_NODE, NodeFailure, WRONG_CLUSTER_REMEDY } from './node-failure.ts';
+import type { StatusTarget } from './node-status.ts';
 import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /**
@@ -33,7 +26,7 @@ const START_MS_MAX = 3_000;
 const STRAGGLER_WAIT_MS_MAX = 250;
 
 /** Returns a factory for per-node cluster checks. Together, the checks print at most one warning. */
-export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextConnection) => Promise<void> {
+export function createVerifiers(config: Config): (node: StatusTarget) => (server: TextConnection) => Promise<void> {
   let hasWarned = false;
   const warn = (reason: string) => {
     if (!hasWarned) printError(`raftkv: warning: cannot verify that this is cluster ${config.cluster}: ${reason}`);
@@ -51,7 +44,7 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
         const mismatch =
           cluster === config.cluster
             ? await findProjectMismatch(config, reached)
-            : `the server is node ${reached.nodeId} of cluster ${cluster}`;
+            : describeServer({ nodeId: reached.nodeId, cluster });
         if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
         return;
       }
@@ -78,19 +71,21 @@ async function readClusterId(server: TextConnection): Promise<string> {
  * Checks an older node's cluster name through its admin port.
  * @param clusterId the id prefix reported on the client port; empty for version 0.1.0
  */
-async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (reason: string) => void) {
-  const status = await readStatus(config, node).catch((error: unknown) =>
-    explainFailure(error, ADMIN_REQUEST_TIMEOUT_MS),
-  );
-  if (typeof status === 'string') {
+async function verifyAtAdminPort(
+  config: Config,
+  node: StatusTarget,
+  clusterId: string,
+  warn: (reason: string) => void,
+) {
+  const status = await readStatus(config, node).catch((error) => failureOf(error, ADMIN_REQUEST_TIMEOUT_MS));
+  if (status instanceof NodeFailure) {
+    if (status.kind === 'WRONG_CLUSTER') throw wrongClusterError(config, node, status.message);
     const endpoint = hostAndPort(node.host, node.adminPort);
     warn(
-      `node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status})`,
+      `node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status.message})`,
     );
     return;
   }
-  const mismatch = await clusterMismatch(status, await loadOperatorAccess(config));
-  if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
   const expected = status.replica?.clusterId ?? '';
   if (expected !== '' && !expected.startsWith(clusterId))
     throw wrongClusterError(
@@ -101,16 +96,17 @@ async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: st
 }
 
 /** Fetches `/status`, sending the password only if the admin port requires one. */
-async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody> {
+async function readStatus(config: Config, node: StatusTarget): Promise<StatusBody> {
   const access = await loadOperatorAccess(config);
   const request = { path: '/status', msMax: ADMIN_REQUEST_TIMEOUT_MS };
-  const anonymous = await requestAdminJson({ ...access, login: null }, node, request);
-  const { body } = anonymous.status === 401 ? await requestAdminJson(access, node, request) : anonymous;
-  if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return body;
-  throw new Error(isFailureBody(body) ? body.error : NOT_A_NODE);
+  const response = await requestAdmin({ ...access, login: null }, node, request).catch((failure: NodeFailure) => {
+    if (failure.status !== 401) throw failure;
+    return requestAdmin(access, node, request);
+  });
+  return readCheckedStatus(response, access);
 }
 
-function wrongClusterError({ cluster }: Config, { host, clientPort }: NodeConfig, reason: string): RaftkvError {
+function wrongClusterError({ cluster }: Config, { host, clientPort }: StatusTarget, reason: string): RaftkvError {
   return new RaftkvError(
     'WRONG_CLUSTER',
     `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${reason}`,

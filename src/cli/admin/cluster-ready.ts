@@ -1,7 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { findMissingConnections } from '../../server/feed/problems.ts';
 import { printError } from '../terminal/output.ts';
-import { isStatusDenied, type NodeReport } from './node-status.ts';
+import type { NodeReport } from './node-status.ts';
+import { findStatusMistake } from './node-status.ts';
 
 /** `raftkv status --wait`: waits until the cluster has its full fault tolerance, so that a node can be restarted. */
 
@@ -29,7 +30,8 @@ export async function waitUntilReady<State extends ClusterState>(
   for (let noticeAtMs = NOTICE_INTERVAL_MS; ; await pause(POLL_INTERVAL_MS)) {
     const overview = await collect();
     const [obstacle] = [...findObstacles(overview), ...(isStrict ? overview.healthProblems : [])];
-    if (obstacle === undefined || isStatusDenied(overview.reports)) return { overview, isOk: obstacle === undefined };
+    if (obstacle === undefined || findStatusMistake(overview.reports) === 'ACCESS_REFUSED')
+      return { overview, isOk: obstacle === undefined };
     const elapsedMs = performance.now() - startMs;
     if (elapsedMs >= seconds * 1000) {
       printError(`Gave up after ${seconds} s: ${obstacle}`);
@@ -52,7 +54,7 @@ function findObstacles(state: ClusterState): string[] {
   return [
     // The other nodes' problems usually follow from an unreachable node, so it comes first.
     ...ofMembers.flatMap(({ node, response, failure }) =>
-      response ? [] : [`node ${node.id} is unreachable: ${failure}`],
+      response ? [] : [`node ${node.id} is unreachable: ${failure.message}`],
     ),
     ...unqueried.map((id) => `the address of node ${id} is unknown`),
     ...ofMembers.flatMap(({ response }) => (response && findNodeObstacle(response, state)) || []),

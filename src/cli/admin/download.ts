@@ -1,24 +1,17 @@
 import type { IncomingMessage } from 'node:http';
 import { RaftkvError } from '../../base/errors.ts';
 import { bytesText } from '../../base/format.ts';
-import type { NodeConfig } from '../../config/schema.ts';
 import { terminalProgressLine } from '../terminal/progress-line.ts';
+import { type OperatorAccess, requestAdmin, requestChecked } from './admin-client.ts';
+import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
 import {
   type AdminAddress,
-  accessDeniedError,
-  explainFailure,
-  fetchClusterMismatch,
-  formatNodeFailure,
-  isDenial,
-  isFailureBody,
-  type Mistake,
-  mistakeOf,
-  type OperatorAccess,
-  readJson,
-  requestAdmin,
-  unreachableError,
-} from './admin-client.ts';
-import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
+  allFailedError,
+  type FailedNode,
+  failureOf,
+  formatFailures,
+  NodeFailure,
+} from './node-failure.ts';
 
 /**
  * Downloads a backup from a node's admin port. There is no overall timeout, only an idle timeout. The node first writes
@@ -31,45 +24,26 @@ const IDLE_TIMEOUT_MS = 60_000;
 const LIVENESS_CHECK_MS = 10_000;
 
 /** The connection broke before the download was complete. The message gives the offset and the cause. */
-export class InterruptedDownloadError extends Error {}
+export class InterruptedDownloadError extends NodeFailure {}
 
-/** Starts a download and returns its chunks, or the reason if the node does not send a backup. */
+/** Starts a download and returns its chunks. @throws NodeFailure */
 async function requestDownload(
   access: OperatorAccess,
   node: AdminAddress,
   path: string,
-): Promise<
-  | AsyncIterable<Buffer>
-  | {
-      readonly reason: string;
-      readonly wasReached: boolean;
-      readonly isDenied: boolean;
-      readonly mistake?: Mistake | undefined;
-    }
-> {
+): Promise<AsyncIterable<Buffer>> {
   const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
-  let mismatch: string | null = null;
   const liveChecks = setInterval(() => {
     void isAlive(access, node).then((alive) => {
       if (alive) idleTimeout.reset();
     });
   }, LIVENESS_CHECK_MS);
   try {
-    mismatch = await fetchClusterMismatch(access, node, AbortSignal.timeout(IDLE_TIMEOUT_MS));
-    if (mismatch !== null) throw new Error(mismatch);
-    const response = await requestAdmin(access, node, { path, signal: idleTimeout.signal });
-    if (response.statusCode === 200) return readChunks(response, idleTimeout);
-    const reason = await readRejection(response);
-    idleTimeout.end();
-    return { reason, wasReached: true, isDenied: isDenial(response.statusCode) };
+    const response = await requestChecked(access, node, { path, msMax: IDLE_TIMEOUT_MS, signal: idleTimeout.signal });
+    return readChunks(response, idleTimeout);
   } catch (error) {
     idleTimeout.end();
-    return {
-      reason: explainFailure(error, IDLE_TIMEOUT_MS),
-      wasReached: false,
-      isDenied: false,
-      mistake: mismatch === null ? mistakeOf(error) : 'WRONG_CLUSTER',
-    };
+    throw error;
   } finally {
     clearInterval(liveChecks);
   }
@@ -77,12 +51,8 @@ async function requestDownload(
 
 async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<boolean> {
   try {
-    const response = await requestAdmin({ ...access, login: null }, node, {
-      path: '/livez',
-      signal: AbortSignal.timeout(LIVENESS_CHECK_MS),
-    });
-    response.resume();
-    return response.statusCode === 200;
+    (await requestAdmin({ ...access, login: null }, node, { path: '/livez', msMax: LIVENESS_CHECK_MS })).resume();
+    return true;
   } catch {
     return false;
   }
@@ -112,29 +82,19 @@ async function* readChunks(response: IncomingMessage, idleTimeout: IdleTimeout):
   } catch (error) {
     const reason =
       longestPauseMs < IDLE_TIMEOUT_MS
-        ? explainFailure(error, IDLE_TIMEOUT_MS)
+        ? failureOf(error, IDLE_TIMEOUT_MS).message
         : `the output was blocked for ${Math.round(longestPauseMs / 1000)} s, so the node closed the connection`;
-    throw new InterruptedDownloadError(`${reason}, after ${receivedBytes} of ${byteLength} bytes`, { cause: error });
+    throw new InterruptedDownloadError('silent', `${reason}, after ${receivedBytes} of ${byteLength} bytes`);
   } finally {
     idleTimeout.end();
     line.end();
   }
 }
 
-async function readRejection(response: IncomingMessage): Promise<string> {
-  try {
-    const body = await readJson(response);
-    if (isFailureBody(body)) return body.error;
-  } catch {
-    // The body is not a raftkv error, so report just the status code.
-  }
-  return `HTTP status ${response.statusCode}`;
-}
-
 export interface BackupSource {
   readonly access: OperatorAccess;
   /** The nodes to try, in order. */
-  readonly nodes: readonly NodeConfig[];
+  readonly nodes: readonly AdminAddress[];
   readonly path: string;
 }
 
@@ -145,44 +105,28 @@ export interface BackupSource {
  */
 export async function downloadWithFailover<T>(
   { access, nodes, path }: BackupSource,
-  consume: (chunks: AsyncIterable<Buffer>, node: NodeConfig) => Promise<T>,
-): Promise<{ readonly node: NodeConfig; readonly result: T }> {
-  const failures: string[] = [];
-  let wasInterrupted = false;
-  let wasDenied = false;
-  let mistake: Mistake | undefined;
-  let wasReached = false;
+  consume: (chunks: AsyncIterable<Buffer>, node: AdminAddress) => Promise<T>,
+): Promise<{ readonly node: AdminAddress; readonly result: T }> {
+  const failed: FailedNode[] = [];
   for (const node of nodes) {
-    const download = await requestDownload(access, node, path);
-    if ('reason' in download) {
-      failures.push(formatNodeFailure(node, download.reason));
-      wasDenied ||= download.isDenied;
-      mistake ??= download.mistake;
-      wasReached ||= download.wasReached;
-      continue;
-    }
     try {
-      return { node, result: await consume(download, node) };
+      return { node, result: await consume(await requestDownload(access, node, path), node) };
     } catch (error) {
-      if (!(error instanceof InterruptedDownloadError)) throw error;
-      failures.push(formatNodeFailure(node, error.message));
-      wasInterrupted = true;
+      if (!(error instanceof NodeFailure)) throw error;
+      failed.push({ node, failure: error });
     }
   }
-  if (wasInterrupted) throw incompleteBackupError(failures);
-  if (mistake && !wasReached) throw unreachableError(failures.join('\n'), mistake);
-  if (wasDenied) throw accessDeniedError(failures);
-  throw new RaftkvError(
-    'PEER_UNREACHABLE',
-    `no node could send a snapshot:\n${failures.join('\n')}`,
+  if (failed.some(({ failure }) => failure instanceof InterruptedDownloadError)) throw incompleteBackupError(failed);
+  throw allFailedError(failed, [
+    'no node could send a snapshot',
     'Run `raftkv status` to see which nodes are up and ready. If the majority is lost, use --stale to back up the data of a single node.',
-  );
+  ]);
 }
 
-export function incompleteBackupError(failures: readonly string[]): RaftkvError {
+export function incompleteBackupError(failed: readonly FailedNode[]): RaftkvError {
   return new RaftkvError(
     'PEER_UNREACHABLE',
-    `the backup download was interrupted:\n${failures.join('\n')}`,
+    `the backup download was interrupted:\n${formatFailures(failed)}`,
     "Check the node's log, and run the command again. If the connection keeps breaking, run the command on a node's machine " +
       'and copy the file from there.',
   );

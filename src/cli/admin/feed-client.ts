@@ -4,20 +4,9 @@ import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
-import {
-  type AdminAddress,
-  explainFailure,
-  fetchClusterMismatch,
-  isBody,
-  isDenial,
-  isFailureBody,
-  type Mistake,
-  mistakeOf,
-  type OperatorAccess,
-  readJson,
-  requestAdmin,
-} from './admin-client.ts';
+import { isBody, type OperatorAccess, requestChecked } from './admin-client.ts';
 import { createIdleTimeout } from './idle-timeout.ts';
+import { type AdminAddress, type FailedNode, failureOf, NOT_A_NODE, NodeFailure } from './node-failure.ts';
 
 /**
  * Subscribes to the cluster views that a node publishes at `GET /events`. If the node fails or goes idle, the client
@@ -26,13 +15,7 @@ import { createIdleTimeout } from './idle-timeout.ts';
 export type FeedEvent =
   | { readonly kind: 'view'; readonly view: ClusterView }
   /** `node` is not responding. `hasUntriedNodes`: some other node has not failed since the last view. */
-  | {
-      readonly kind: 'lost';
-      readonly node: number;
-      readonly reason: string;
-      readonly mistake?: Mistake | undefined;
-      readonly hasUntriedNodes: boolean;
-    };
+  | (FailedNode & { readonly kind: 'lost'; readonly hasUntriedNodes: boolean });
 
 /** Idle time after which the client fails over to the next node. Nodes send an event every second. */
 const IDLE_TIMEOUT_MS = 3_000;
@@ -57,55 +40,37 @@ export async function* subscribeToFeed(
     const node = nodes[attempt % nodes.length];
     if (node === undefined) return;
     const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS, clock);
-    let reason = 'it closed the connection';
-    let mistake: Mistake | undefined;
+    let failure = new NodeFailure('silent', 'it closed the connection');
     try {
-      const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
-      const mismatch = await fetchClusterMismatch(access, node, combinedSignal);
-      if (mismatch !== null) {
-        mistake = 'WRONG_CLUSTER';
-        throw new Error(mismatch);
-      }
-      const response = await requestAdmin(access, node, { path: '/events', signal: combinedSignal });
-      await requireEventStream(response, node);
+      const timeout = { msMax: IDLE_TIMEOUT_MS, signal: AbortSignal.any([signal, idleTimeout.signal]) };
+      const response = await requestChecked(access, node, { path: '/events', ...timeout }, timeout);
       for await (const view of readViews(response)) {
         idleTimeout.reset();
         failures = 0;
         yield { kind: 'view', view };
       }
     } catch (error) {
-      if (error instanceof RaftkvError) throw error;
-      mistake ??= mistakeOf(error);
       // The error from an aborted request does not include the abort reason.
-      reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_TIMEOUT_MS);
+      failure = failureOf(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_TIMEOUT_MS);
     } finally {
       idleTimeout.end();
     }
     if (signal.aborted) return;
+    if (failure.kind === 'ACCESS_REFUSED')
+      throw new RaftkvError(
+        failure.kind,
+        `${hostAndPort(node.host, node.adminPort)}: ${failure.message}`,
+        failure.body?.remedy,
+      );
     failures++;
-    yield {
-      kind: 'lost',
-      node: node.id,
-      reason,
-      mistake,
-      hasUntriedNodes: failures < nodes.length,
-    };
+    yield { kind: 'lost', node, failure, hasUntriedNodes: failures < nodes.length };
     if (failures % nodes.length === 0) await pause(RETRY_DELAY_MS);
   }
 }
 
-/** @throws RaftkvError ACCESS_REFUSED; a plain Error for any other response that is not an event stream */
-async function requireEventStream(response: IncomingMessage, { host, adminPort }: AdminAddress): Promise<void> {
-  const { statusCode = 0, headers } = response;
-  if (statusCode === 200 && headers['content-type']?.startsWith('text/event-stream')) return;
-  const body = await readJson(response);
-  if (!isFailureBody(body)) throw new Error(`unexpected HTTP status ${statusCode}`);
-  if (!isDenial(statusCode)) throw new Error(body.error);
-  throw new RaftkvError('ACCESS_REFUSED', `${hostAndPort(host, adminPort)}: ${body.error}`, body.remedy);
-}
-
 /** Parses the server-sent events. Every event that a node sends is a cluster view. */
 async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView> {
+  if (!response.headers['content-type']?.startsWith('text/event-stream')) throw new Error(NOT_A_NODE);
   let text = '';
   for await (const chunk of response.setEncoding('utf8')) {
     text += chunk;
@@ -116,7 +81,7 @@ async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView
       const [, data] = /^data: (.*)$/m.exec(event) ?? [];
       if (data === undefined) continue;
       const view: unknown = JSON.parse(data);
-      if (!isBody<ClusterView>(view, 'seenBy', 'nodes')) throw new Error('the server is not a raftkv node');
+      if (!isBody<ClusterView>(view, 'seenBy', 'nodes')) throw new Error(NOT_A_NODE);
       // Version 0.1.0 does not send the `upgrade` field.
       yield { ...view, upgrade: view.upgrade ?? '' };
     }

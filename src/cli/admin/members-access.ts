@@ -1,6 +1,6 @@
-import { selectNodes } from '../terminal/options.ts';
 import { createMembersClient, loadOperatorAccess } from './admin-client.ts';
 import { loadClientConfig } from './client-config.ts';
+import { selectNodes } from './members.ts';
 
 /** Connection setup for the commands that go through the leader: `member`, `upgrade finish` and `check`. */
 
@@ -14,7 +14,7 @@ export interface MemberOptions {
 export async function connectMembersClient(options: MemberOptions) {
   const config = loadClientConfig(options.config);
   const access = await loadOperatorAccess(config);
-  const nodes = selectNodes(config, options.node);
+  const nodes = await selectNodes(config, options.node);
   const others = config.nodes.filter((node) => !nodes.includes(node));
   return {
     client: createMembersClient(access, config, nodes),

@@ -1,6 +1,8 @@
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
-import { type AdminAddress, createMembersClient, type OperatorAccess } from './admin-client.ts';
+import { UsageError } from '../terminal/output.ts';
+import { createMembersClient, loadOperatorAccess, type OperatorAccess } from './admin-client.ts';
+import type { AdminAddress } from './node-failure.ts';
 import {
   fetchAllStatuses,
   filterByClusterId,
@@ -34,6 +36,38 @@ export async function discoverMembers(
   const hasLeader = reports.some(isLeader);
   return mergeReports(reports, await fetchAllStatuses(access, untried)).filter(
     ({ node }) => !hasLeader || memberIds.includes(node.id) || config.nodes.some(({ id }) => id === node.id),
+  );
+}
+
+export interface MissingNode {
+  readonly node: number;
+  readonly reason: string;
+}
+
+/** Returns the members that `discoverMembers` has no report of. A command that means every node must name them. */
+export function findUnlocated(reports: readonly NodeReport[]): MissingNode[] {
+  return (memberIdsOf(newestStatus(reports)) ?? [])
+    .filter((id) => !reports.some(({ node }) => node.id === id))
+    .map((node) => ({ node, reason: 'cluster.json does not list it, and no leader has reported its address' }));
+}
+
+export function describeMissing({ node, reason }: MissingNode): string {
+  return `node ${node} is not included: ${reason}`;
+}
+
+/**
+ * Returns the node selected with `--node`, which may be any member, or by default the configured nodes.
+ * @throws UsageError if the node cannot be found
+ */
+export async function selectNodes(config: Config, id: number | undefined): Promise<readonly StatusTarget[]> {
+  const configured = config.nodes.filter((node) => id === undefined || node.id === id);
+  if (configured.length > 0) return configured;
+  const known = (await discoverMembers(config, await loadOperatorAccess(config))).map(({ node }) => node);
+  const member = known.find((node) => node.id === id);
+  if (member !== undefined) return [member];
+  const ids = known.map((node) => node.id).join(', ');
+  throw new UsageError(
+    `cluster.json does not list node ${id}, and no leader has reported it; the known nodes are ${ids}`,
   );
 }
 

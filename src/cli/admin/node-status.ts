@@ -1,20 +1,15 @@
 import type { NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
+import { describeServer, type OperatorAccess, readCheckedStatus, requestAdmin } from './admin-client.ts';
 import {
-  accessDeniedError,
-  clusterMismatch,
-  explainFailure,
-  formatNodeFailure,
-  isBody,
-  isDenial,
-  isFailureBody,
+  allFailedError,
+  type FailedNode,
+  failureOf,
+  findMistake,
   type Mistake,
-  mistakeOf,
   NOT_A_NODE,
-  type OperatorAccess,
-  requestAdminJson,
-  unreachableError,
-} from './admin-client.ts';
+  type NodeFailure,
+} from './node-failure.ts';
 
 /** Fetches the nodes' statuses from their admin ports, and determines which cluster id they have. */
 
@@ -24,18 +19,15 @@ const RESPONSE_TIMEOUT_MS = 2_000;
 /** A node to query. Its address comes from `cluster.json` or from the cluster's membership. */
 export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
 
-export interface NodeReport {
+/** A response counts only if it is valid for this node and cluster. */
+export type NodeReport = {
   readonly node: StatusTarget;
-  /** Null if the node was unreachable or its response was not valid for this node and cluster. */
-  readonly response: StatusBody | null;
-  /** Why the request failed; empty on success. */
-  readonly failure: string;
-  /** Set if the node responded, but denied access. */
-  readonly isDenied?: boolean;
-  readonly mistake?: Mistake | undefined;
   /** The node's wall clock, from the `Date` header of its response. */
   readonly serverTimeMs?: number;
-}
+} & (
+  | { readonly response: StatusBody; readonly failure: null }
+  | { readonly response: null; readonly failure: NodeFailure }
+);
 
 export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
   return Promise.all(nodes.map((node) => fetchStatus(access, node)));
@@ -43,39 +35,29 @@ export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusT
 
 /** Fetches one node's status from its admin port. Never rejects: failures are recorded in the report. */
 export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
-  const failed = (failure: string): NodeReport => ({ node, response: null, failure });
   try {
-    const request = { path: '/status', msMax: RESPONSE_TIMEOUT_MS };
-    const { status, body, serverTimeMs } = await requestAdminJson(access, node, request);
-    if (status !== 200 && isFailureBody(body)) return { ...failed(body.error), isDenied: isDenial(status) };
-    if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
-      return failed(NOT_A_NODE);
-    const mismatch = await clusterMismatch(body, access);
-    if (mismatch !== null) return { ...failed(mismatch), mistake: 'WRONG_CLUSTER' };
-    if (body.nodeId !== node.id) return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
-    return { node, response: body, failure: '', serverTimeMs };
+    const response = await requestAdmin(access, node, { path: '/status', msMax: RESPONSE_TIMEOUT_MS });
+    const status = await readCheckedStatus(response, access);
+    if (typeof status.replica !== 'object') throw new Error(NOT_A_NODE);
+    if (status.nodeId !== node.id) throw new Error(describeServer(status));
+    return { node, response: status, failure: null, serverTimeMs: Date.parse(response.headers.date ?? '') || 0 };
   } catch (error) {
-    return { ...failed(explainFailure(error, RESPONSE_TIMEOUT_MS)), mistake: mistakeOf(error) };
+    return { node, response: null, failure: failureOf(error, RESPONSE_TIMEOUT_MS) };
   }
 }
 
-/** Whether nodes are running, but none of them lets this user see its status. */
-export function isStatusDenied(reports: readonly NodeReport[]): boolean {
-  return reports.every(({ response }) => response === null) && reports.some(({ isDenied }) => isDenied);
+/** Returns the mistake because of which no node sent its status. */
+export function findStatusMistake(reports: readonly NodeReport[]): Mistake | undefined {
+  return reports.every(hasFailed) ? findMistake(reports) : undefined;
 }
 
-/** @throws RaftkvError ACCESS_REFUSED if `isStatusDenied`; WRONG_CLUSTER, TLS_REFUSED */
+/** @throws RaftkvError with the code from `findStatusMistake` */
 export function requireStatusAccess(reports: readonly NodeReport[]): void {
-  if (reports.some(({ response }) => response !== null)) return;
-  const failures = reports.map(({ node, failure }) => formatNodeFailure(node, failure));
-  const mistake = findMistake(reports);
-  if (mistake) throw unreachableError(failures.join('\n'), mistake);
-  if (isStatusDenied(reports)) throw accessDeniedError(failures);
+  if (findStatusMistake(reports)) throw allFailedError(reports.filter(hasFailed));
 }
 
-/** A node that denies access was reached, so its denial explains more than another node's mistake. */
-export function findMistake(failures: readonly Pick<NodeReport, 'mistake' | 'isDenied'>[]): Mistake | undefined {
-  return failures.some(({ isDenied }) => isDenied) ? undefined : failures.find(({ mistake }) => mistake)?.mistake;
+export function hasFailed(report: NodeReport): report is NodeReport & FailedNode {
+  return report.failure !== null;
 }
 
 export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {

@@ -6,7 +6,7 @@ import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
 import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
 import { keyText } from '../terminal/output.ts';
-import { TLS_REFUSED } from './admin-client.ts';
+import { TLS_REFUSED } from './node-failure.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
 

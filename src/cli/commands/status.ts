@@ -162,7 +162,7 @@ function healthProblemsOf(
   const problems = reports.flatMap(({ node, response, failure }) => {
     const isMember = members === null || members.includes(node.id);
     if (!isMember) return [`node ${node.id} is in cluster.json, but not a member`];
-    if (response === null) return [`node ${node.id} is unreachable: ${failure}`];
+    if (response === null) return [`node ${node.id} is unreachable: ${failure.message}`];
     // A different host means the node responded at its membership address after the configured one failed.
     const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
     const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json lists a different host`] : [];
@@ -228,7 +228,7 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
 function describeAsJson(overview: ClusterOverview): string {
   const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade, healthProblems } = overview;
   const nodes = reports.map(({ node: { id, host, adminPort }, response, failure }) => {
-    return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure }) };
+    return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure.message }) };
   });
   const serves = leader !== 0;
   const acceptsWrites = serves && !refusesWrites;
@@ -275,7 +275,7 @@ function nodeTableRow({ node, response, failure }: NodeReport, members: readonly
   const own = [String(node.id), hostAndPort(node.host, node.clientPort)];
   if (response === null) {
     const isNotMember = members !== null && !members.includes(node.id);
-    return [...own, ...UNKNOWN_CELLS, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure}`];
+    return [...own, ...UNKNOWN_CELLS, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure.message}`];
   }
   const state = response.ready ? 'ready' : `not ready: ${response.reason}`;
   const { replica, version, build = version } = response;

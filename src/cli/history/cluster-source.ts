@@ -1,19 +1,11 @@
-import type { IncomingMessage } from 'node:http';
 import { type Source, SourceError, type SourceNode, type Survey } from '../../archive/source.ts';
 import type { Config } from '../../config/schema.ts';
 import { CLUSTER_ID_HEADER, decodeLogFrames } from '../../server/admin/log-frames.ts';
-import {
-  type AdminAddress,
-  explainFailure,
-  formatNodeFailure,
-  isFailureBody,
-  type OperatorAccess,
-  readJson,
-  requestAdmin,
-} from '../admin/admin-client.ts';
+import { type OperatorAccess, requestAdmin } from '../admin/admin-client.ts';
 import { createIdleTimeout } from '../admin/idle-timeout.ts';
 import { discoverMembers } from '../admin/members.ts';
-import { findMistake, isStatusDenied, mainClusterId, type NodeReport } from '../admin/node-status.ts';
+import { type AdminAddress, failureOf, formatNodeFailure } from '../admin/node-failure.ts';
+import { findStatusMistake, mainClusterId, type NodeReport } from '../admin/node-status.ts';
 
 /** Reads a cluster's log and snapshots through the nodes' admin ports. */
 
@@ -53,7 +45,7 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
     const replica = response?.replica;
     if (!replica || replica.clusterId === '' || replica.clusterId !== clusterId) {
       const reason = replica?.clusterId ? `it has the cluster id ${replica.clusterId}` : 'it is starting or empty';
-      failures.push(formatNodeFailure(node, failure || reason));
+      failures.push(formatNodeFailure(node, failure?.message ?? reason));
       continue;
     }
     if (replica.role === 'leader') leaderTimeMs = serverTimeMs;
@@ -71,7 +63,7 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
           : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
     });
   }
-  return { clusterId, nodes, failures, isDenied: isStatusDenied(reports), mistake: findMistake(reports), leaderTimeMs };
+  return { clusterId, nodes, failures, mistake: findStatusMistake(reports), leaderTimeMs };
 }
 
 interface Download {
@@ -97,8 +89,10 @@ async function* download({ access, node, clusterId, path, signal, firstMsMax, id
   let timeout = abortingAfter(firstMsMax);
   try {
     signal.throwIfAborted();
-    const response = await requestAdmin(access, node, { path, signal: request.signal });
-    await checkResponse(response, clusterId);
+    const response = await requestAdmin(access, node, { path, msMax: firstMsMax, signal: request.signal });
+    // A new snapshot has no such header, but every snapshot is checked by its content.
+    const found = response.headers[CLUSTER_ID_HEADER] ?? clusterId;
+    if (found !== clusterId) throw new Error(`it has the cluster id ${found}`);
     timeout.pause();
     timeout = abortingAfter(idleMsMax);
     for await (const chunk of response) {
@@ -107,28 +101,13 @@ async function* download({ access, node, clusterId, path, signal, firstMsMax, id
       timeout.reset();
     }
   } catch (error) {
-    if (error instanceof SourceError) throw error;
-    const hasTimedOut = timeout.signal.aborted;
-    throw new SourceError(
-      hasTimedOut ? `no response within ${timeout.msMax} ms` : explainFailure(error, timeout.msMax),
-    );
+    const { status, message } = failureOf(timeout.signal.aborted ? timeout.signal.reason : error, timeout.msMax);
+    if (status === 404) throw new SourceError('its version is older than 0.3.0, so it cannot send its log', true);
+    throw new SourceError(status === 204 ? 'it has no snapshot' : message);
   } finally {
     signal.removeEventListener('abort', abort);
     timeout.end();
   }
-}
-
-async function checkResponse(response: IncomingMessage, clusterId: string): Promise<void> {
-  const { statusCode, headers } = response;
-  if (statusCode === 404) throw new SourceError('its version is older than 0.3.0, so it cannot send its log', true);
-  if (statusCode === 204) throw new SourceError('it has no snapshot');
-  if (statusCode !== 200) {
-    const body = await readJson(response);
-    throw new SourceError(isFailureBody(body) ? body.error : `HTTP status ${statusCode}`);
-  }
-  // A new snapshot has no such header, but every snapshot is checked by its content.
-  const found = headers[CLUSTER_ID_HEADER] ?? clusterId;
-  if (found !== clusterId) throw new SourceError(`it has the cluster id ${found}`);
 }
 
 /** A corrupt frame is a failure of this node's connection, so another node may do better. */
@@ -136,6 +115,6 @@ async function* withSourceErrors<T>(items: AsyncIterable<T>): AsyncGenerator<T> 
   try {
     yield* items;
   } catch (error) {
-    throw error instanceof SourceError ? error : new SourceError(explainFailure(error, LOG_IDLE_MS_MAX));
+    throw error instanceof SourceError ? error : new SourceError(failureOf(error, LOG_IDLE_MS_MAX).message);
   }
 }

@@ -4,7 +4,8 @@ import { unreachableSourceError } from '../../archive/log-copier.ts';
 import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
-import { accessDeniedError, loadOperatorAccess, type OperatorAccess, unreachableError } from '../admin/admin-client.ts';
+import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { unreachableError } from '../admin/node-failure.ts';
 import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
 import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
@@ -39,14 +40,13 @@ export function hasLeader({ nodes }: Survey): boolean {
 }
 
 /** Explains a survey that found no node. */
-export function noNodeError({ isDenied, mistake, failures }: Survey): RaftkvError {
-  if (mistake) return unreachableError(failures.join('\n'), mistake);
-  return isDenied ? accessDeniedError(failures) : unreachableSourceError(failures);
+export function noNodeError({ mistake, failures }: Survey): RaftkvError {
+  return mistake ? unreachableError(failures.join('\n'), mistake) : unreachableSourceError(failures);
 }
 
 /** The same as a short clause. */
-export function describeNoNode({ isDenied }: Survey): string {
-  return isDenied
+export function describeNoNode({ mistake }: Survey): string {
+  return mistake === 'ACCESS_REFUSED'
     ? 'the nodes rejected the login (check the password and the grants of the first user in authFile)'
     : 'no node could be reached';
 }

@@ -97,11 +97,6 @@ export function requireNode(config: Config, id: number): NodeConfig {
   throw new UsageError(`cluster ${config.cluster} has no node ${id}; it has ${ids}`);
 }
 
-/** Returns the node selected with `--node`, or all nodes by default. @throws UsageError see `requireNode` */
-export function selectNodes(config: Config, id: number | undefined): readonly NodeConfig[] {
-  return id === undefined ? config.nodes : [requireNode(config, id)];
-}
-
 /** Returns the parser of a list, whose items are separated by commas or spaces, or given by repeating the option. */
 export function listParser<Item>(parseItem: (text: string) => Item) {
   return (text: string, previous: readonly Item[] = []): Item[] => {

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { createMembersClient, loadOperatorAccess, requestAdminJson } from '../../../src/cli/admin/admin-client.ts';
+import { createMembersClient, loadOperatorAccess, requestAdmin } from '../../../src/cli/admin/admin-client.ts';
 import { fetchStatus } from '../../../src/cli/admin/node-status.ts';
 import { fakeConfig } from '../fake-cluster.ts';
 
@@ -27,7 +27,7 @@ it('logs in with the first authFile entry, using a Host header that every node a
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
   const node = { id: 1, host: '127.0.0.1', adminPort: (server.address() as AddressInfo).port };
   const access = await loadOperatorAccess(config);
-  await requestAdminJson(access, node, { path: '/status', msMax: 60_000 });
+  await expect(requestAdmin(access, node, { path: '/status', msMax: 60_000 })).rejects.toMatchObject({ status: 401 });
   const authorization = `Basic ${Buffer.from('ada:love:lace').toString('base64')}`;
   expect(asked).toMatchObject([{ authorization, host: 'localhost' }]);
   const client = createMembersClient(access, config, [node]);
@@ -44,7 +44,7 @@ it.each(['<html>', '{"status":"ok"}'])('sends no password to another HTTP server
   await new Promise<void>((listening) => other.listen(0, '127.0.0.1', listening));
   const node = { id: 1, host: '127.0.0.1', clientPort: 1, adminPort: (other.address() as AddressInfo).port };
   const { failure } = await fetchStatus(await loadOperatorAccess(config), node);
-  expect([failure, logins]).toEqual(['the server is not a raftkv node', [undefined]]);
+  expect([failure?.message, logins]).toEqual(['the server is not a raftkv node', [undefined]]);
 });
 
 it('tells an operator who cannot read the authFile how to use their own', async () => {

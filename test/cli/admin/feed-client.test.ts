@@ -48,7 +48,7 @@ async function follow(ports: readonly number[], count: number, clock?: Clock): P
 const textOf = (news: FeedEvent) =>
   news.kind === 'view'
     ? `view of ${news.view.seenBy}`
-    : `lost ${news.node}${news.hasUntriedNodes ? '' : ' and all others'}: ${news.reason}`;
+    : `lost ${news.node.id}${news.hasUntriedNodes ? '' : ' and all others'}: ${news.failure.message}`;
 
 describe('the feed client', () => {
   it('yields views as they arrive, even if split across chunks', async () => {

@@ -85,7 +85,7 @@ async function awaitCatchUp(directory: string, config: Config | null, survey: Su
 
 /** Explains why the archive is not known to be up to date, or returns an empty string if it is. */
 function explainNotUpToDate(folder: ArchiveFolder, survey: Survey, comparison: Comparison | null): string {
-  if (survey.isDenied) return `The archive may be behind: ${describeNoNode(survey)}.`;
+  if (survey.mistake === 'ACCESS_REFUSED') return `The archive may be behind: ${describeNoNode(survey)}.`;
   if (!hasLeader(survey))
     return 'The archive may be behind: no leader of the cluster could be reached to compare with.';
   const remedy = 'Check that `raftkv archive run` is running, and read its log.';

@@ -2,8 +2,8 @@ import { parseAddress } from '../../../client/arguments.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
+import { selectNodes } from '../../admin/members.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
-import { selectNodes } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
 import { onFirstInterruption } from '../../terminal/signals.ts';
@@ -74,7 +74,7 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
 async function resolveServers({ config: file, node, server }: BenchOptions): Promise<ServerAccess[]> {
   if (server !== undefined) return server.map((each) => ({ address: parseAddress(each), tls: null, login: null }));
   const config = loadClientConfig(file);
-  const nodes = await loadNodeAccess(config, selectNodes(config, node));
+  const nodes = await loadNodeAccess(config, await selectNodes(config, node));
   await verifyCluster(nodes);
   return nodes;
 }

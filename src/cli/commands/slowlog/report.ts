@@ -3,8 +3,9 @@ import { bytesText, countText, rateText } from '../../../base/format.ts';
 import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
 import type { SlowCause } from '../../../server/diagnostics/delay-history.ts';
 import { explainStall } from '../../../server/diagnostics/stall-detector.ts';
+import { describeMissing, type MissingNode } from '../../admin/members.ts';
+import type { Responses } from '../../admin/query-nodes.ts';
 import { formatCountWithNoun, formatTable, keyText } from '../../terminal/output.ts';
-import type { MissingNode, Responses } from './query-nodes.ts';
 
 /** Merges the nodes' responses into the reports that `--json` prints, and formats those as tables. */
 
@@ -68,7 +69,7 @@ export function describeSlowLog(report: ReturnType<typeof mergeSlowLogs>): strin
       (stall) =>
         `${timeText(stall.atMs)}  Node ${stall.node} stalled for ${countText(stall.durationMs)} ms: ${explainStall(stall)}.`,
     ),
-    missing.map(describeMissing),
+    missing.map(warningOf),
   ]);
 }
 
@@ -97,7 +98,7 @@ export function describeClients({ clients, missing }: ReturnType<typeof mergeCli
     bytesText(client.bytesPerSecond),
   ]);
   const table = rows.length === 0 ? 'No client sent anything during the sample.' : formatTable([header, ...rows], 2);
-  return joinSections([[table], missing.map(describeMissing)]);
+  return joinSections([[table], missing.map(warningOf)]);
 }
 
 /** In UTC, like the nodes' JSON logs. */
@@ -105,8 +106,8 @@ function timeText(atMs: number): string {
   return new Date(atMs).toISOString().slice(0, 'YYYY-MM-DDThh:mm:ss'.length).replace('T', ' ');
 }
 
-function describeMissing({ node, reason }: MissingNode): string {
-  return `Warning: node ${node} is not included: ${reason}.`;
+function warningOf(missing: MissingNode): string {
+  return `Warning: ${describeMissing(missing)}.`;
 }
 
 function joinSections(sections: readonly (readonly string[])[]): string {

@@ -1,8 +1,8 @@
 import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
+import { queryNodes } from '../../admin/query-nodes.ts';
 import { jsonText, print } from '../../terminal/output.ts';
-import { queryNodes } from './query-nodes.ts';
 import { describeClients, describeSlowLog, mergeClients, mergeSlowLogs } from './report.ts';
 
 /** `raftkv slowlog`: shows the slow requests and stalls of all nodes or, with `--clients`, their busiest clients. */
@@ -19,11 +19,15 @@ export interface SlowlogOptions {
 export async function slowlogCommand({ node, clients, limit, json, ...options }: SlowlogOptions): Promise<void> {
   const config = loadClientConfig(options.config);
   const scope = { config, access: await loadOperatorAccess(config), node };
+  const since = '0.3.0';
   if (clients) {
-    const report = mergeClients(await queryNodes<ClientsBody>(scope, '/clients', 'clients'));
+    const report = mergeClients(await queryNodes<ClientsBody>(scope, { path: '/clients', field: 'clients', since }));
     print(json ? jsonText(report) : describeClients(report));
   } else {
-    const report = mergeSlowLogs(await queryNodes<SlowLogBody>(scope, '/slowlog', 'requests'), limit);
+    const report = mergeSlowLogs(
+      await queryNodes<SlowLogBody>(scope, { path: '/slowlog', field: 'requests', since }),
+      limit,
+    );
     print(json ? jsonText(report) : describeSlowLog(report));
   }
 }

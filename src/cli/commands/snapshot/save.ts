@@ -5,11 +5,11 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
 import { printable } from '../../../base/printable.ts';
 import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
-import type { NodeConfig } from '../../../config/schema.ts';
+import type { Config } from '../../../config/schema.ts';
 import type { TimeOption } from '../../../replay/times.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../../storage/snapshots/reader.ts';
-import { formatNodeFailure, loadOperatorAccess, type OperatorAccess } from '../../admin/admin-client.ts';
+import { loadOperatorAccess, type OperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import {
   type BackupSource,
@@ -17,14 +17,15 @@ import {
   InterruptedDownloadError,
   incompleteBackupError,
 } from '../../admin/download.ts';
-import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../../admin/node-status.ts';
+import { discoverMembers, findUnlocated, selectNodes } from '../../admin/members.ts';
+import type { AdminAddress } from '../../admin/node-failure.ts';
+import { filterByClusterId, mainClusterId, type NodeReport } from '../../admin/node-status.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { readStateAt } from '../../history/state-at.ts';
 import { Command } from '../../terminal/command.ts';
-import { selectNodes } from '../../terminal/options.ts';
 import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
 import { saveBackupAt } from './backup-at.ts';
@@ -64,8 +65,8 @@ export async function snapshotSaveCommand(
   if (options.at !== undefined) return saveMoment(file, options.at, historyOptionsOf(options, command));
   const config = loadClientConfig(options.config);
   const access = await loadOperatorAccess(config);
-  const listed = selectNodes(config, options.node);
-  const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
+  const isNewestWanted = options.stale && options.node === undefined;
+  const nodes = await (isNewestWanted ? findNewestNodes(config, access) : selectNodes(config, options.node));
   const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
   if (isStream) await saveToOutput(source);
   else await saveToFile(source, file);
@@ -141,7 +142,7 @@ async function saveToOutput(source: BackupSource): Promise<void> {
     } catch (error) {
       // Do not fail over after partial output: the next node's backup would be appended to what was already written.
       throw hasWritten && error instanceof InterruptedDownloadError
-        ? incompleteBackupError([formatNodeFailure(sender, error.message)])
+        ? incompleteBackupError([{ node: sender, failure: error }])
         : error;
     }
   });
@@ -163,26 +164,21 @@ function outputError(error: NodeJS.ErrnoException): Error {
   return new RaftkvError('OUTPUT_CLOSED', 'the process reading the backup closed the pipe', remedy, error);
 }
 
-function requireSameCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
+function requireSameCluster({ clusterName }: SnapshotFileHead, node: AdminAddress, { cluster }: OperatorAccess): void {
   if (clusterName === cluster) return;
   throw new RaftkvError('WRONG_CLUSTER', `node ${node.id} sent a snapshot of cluster "${clusterName}"`);
 }
 
 /**
- * Returns the nodes that have the main cluster id, highest applied index first. Applied entries are committed, so the
+ * Returns the members that have the main cluster id, highest applied index first. Applied entries are committed, so the
  * first node has everything that the others have applied.
  */
-async function sortByAppliedIndex(
-  access: OperatorAccess,
-  nodes: readonly NodeConfig[],
-): Promise<readonly NodeConfig[]> {
-  const reports = await fetchAllStatuses(access, nodes);
-  const appliedAt = new Map(
-    filterByClusterId(reports, mainClusterId(reports)).map(({ node, response }) => [
-      node.id,
-      response?.replica?.appliedIndex ?? 0,
-    ]),
-  );
-  const found = nodes.filter(({ id }) => appliedAt.has(id));
-  return found.sort((a, b) => (appliedAt.get(b.id) ?? 0) - (appliedAt.get(a.id) ?? 0));
+async function findNewestNodes(config: Config, access: OperatorAccess): Promise<readonly AdminAddress[]> {
+  const reports = await discoverMembers(config, access);
+  for (const missing of findUnlocated(reports))
+    printError(`raftkv: warning: node ${missing.node} may have newer data, but ${missing.reason}`);
+  const appliedIndexOf = ({ response }: NodeReport) => response?.replica?.appliedIndex ?? 0;
+  return filterByClusterId(reports, mainClusterId(reports))
+    .toSorted((a, b) => appliedIndexOf(b) - appliedIndexOf(a))
+    .map(({ node }) => node);
 }

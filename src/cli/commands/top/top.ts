@@ -1,7 +1,8 @@
 import type { ClusterView } from '../../../server/feed/types.ts';
-import { loadOperatorAccess, type Mistake, unreachableError } from '../../admin/admin-client.ts';
+import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../../admin/feed-client.ts';
+import { allFailedError, type FailedNode } from '../../admin/node-failure.ts';
 import { canRedraw, widthOf } from '../../terminal/capabilities.ts';
 import { print } from '../../terminal/output.ts';
 import { onFirstInterruption } from '../../terminal/signals.ts';
@@ -35,17 +36,15 @@ const RATE_INTERVAL_MS = 900;
 
 async function printTable(subscribe: Subscribe): Promise<void> {
   const stop = new AbortController();
-  const failures: string[] = [];
-  let mistake: Mistake | undefined;
+  const failures: FailedNode[] = [];
   let samples = NO_SAMPLES;
   let firstAtMs: number | null = null;
   try {
     for await (const event of subscribe(stop.signal)) {
       if (event.kind === 'lost') {
-        failures.push(`  node ${event.node}: ${event.reason}`);
-        mistake ??= event.mistake;
+        failures.push(event);
         firstAtMs = null;
-        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'), mistake);
+        if (!event.hasUntriedNodes) throw allFailedError(failures);
         continue;
       }
       failures.length = 0;
@@ -100,7 +99,7 @@ function applyViewToScreenState(state: ScreenState | null, view: ClusterView): S
 function describeFeedError(event: FeedEvent): string {
   if (event.kind === 'view') return '';
   const next = event.hasUntriedNodes ? 'Trying the next node.' : 'No other node is responding either. Retrying.';
-  return `Node ${event.node} is not responding: ${event.reason}. ${next}`;
+  return `Node ${event.node.id} is not responding: ${event.failure.message}. ${next}`;
 }
 
 /** Returns the id of the selected node after a key press. Up and down (or k and j) move; other keys do nothing. */

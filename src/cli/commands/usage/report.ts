@@ -94,9 +94,19 @@ function ttlSecondsOf(expiresAtMs: number): number | null {
   return Number.isFinite(expiresAtMs) ? Math.max(0, Math.round((expiresAtMs - Date.now()) / 1000)) : null;
 }
 
-function describeActivity({ seconds, total, skipped, prefixes, keys, users, warnings }: ActivitySample): string[] {
+function describeActivity({
+  seconds,
+  nodes,
+  total,
+  skipped,
+  prefixes,
+  keys,
+  users,
+  warnings,
+}: ActivitySample): string[] {
   const summary = [
     `In ${seconds} s, clients made ${formatCountWithNoun(total.reads, 'read')} and ${formatCountWithNoun(total.writes, 'write')}.`,
+    `Sampled nodes: ${nodes.join(', ')}.`,
     ...(skipped > 0 ? [`Warning: ${formatCountWithNoun(skipped, 'more request')} came too fast to be counted.`] : []),
     ...warnings.map((warning) => `Warning: ${warning}`),
   ];
@@ -136,12 +146,13 @@ function prefixJson({ prefix, children, ...totals }: PrefixUsage): object {
   return { ...bytesField('prefix', prefix), ...totals, children: children.map(prefixJson) };
 }
 
-function activityJson({ seconds, total, skipped, prefixes, keys, users, warnings }: ActivitySample): object {
+function activityJson({ seconds, nodes, total, skipped, prefixes, keys, users, warnings }: ActivitySample): object {
   const countsJson = ({ reads, writes, writtenBytes }: RequestCounts) => ({ reads, writes, writtenBytes });
   const listJson = (field: string, list: readonly RequestCounts[]) =>
     list.map((counts) => ({ ...bytesField(field, counts.name), ...countsJson(counts) }));
   return {
     seconds,
+    nodes,
     ...countsJson(total),
     skipped,
     warnings,

@@ -1,9 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { hostAndPort } from '../../../base/addresses.ts';
 import { RaftkvError } from '../../../base/errors.ts';
-import { type Mistake, mistakeOf, unreachableError } from '../../admin/admin-client.ts';
 import { connectNode, replyError } from '../../admin/any-node.ts';
-import { readStats, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
+import { type Mistake, mistakeOf, unreachableError } from '../../admin/node-failure.ts';
+import { NODE_REMEDIES, readStats, type ServerAccess, type TextConnection } from '../../admin/text-connection.ts';
 import { Activity, type ActivityCounts } from './activity.ts';
 import type { Scope } from './scan.ts';
 
@@ -14,12 +13,14 @@ import type { Scope } from './scan.ts';
 
 export interface ActivitySample extends ActivityCounts {
   readonly seconds: number;
+  /** The ids of the nodes that were watched. */
+  readonly nodes: readonly number[];
   /** Says which requests are missing because of a node that could not be watched. */
   readonly warnings: readonly string[];
 }
 
 interface WatchedNode {
-  readonly endpoint: string;
+  readonly id: number;
   readonly server: TextConnection;
   readonly appliedIndex: number;
 }
@@ -48,24 +49,25 @@ export async function sampleActivity(
   const open = async (node: ServerAccess): Promise<WatchedNode> => {
     const server = await connectNode(node);
     servers.push(server);
-    const appliedIndex = Number((await readStats(server, 'stats')).get('applied_index'));
-    return { endpoint: hostAndPort(node.address.host, node.address.port), server, appliedIndex };
+    const stats = await readStats(server, 'stats');
+    return { id: Number(stats.get('node_id')), server, appliedIndex: Number(stats.get('applied_index')) };
   };
   try {
     const opening = nodes.map((node) => open(node).catch(warnIfUnreachable("one node's reads are missing")));
     // Wait for every connection before failing, so that all of them get closed.
     await Promise.allSettled(opening);
     const watched = (await Promise.all(opening)).flatMap((node) => node ?? []);
-    if (watched.length === 0) throw mistake ? unreachableError(warnings.join('\n'), mistake) : noNodeError(warnings);
+    if (watched.length === 0)
+      throw unreachableError(warnings.join('\n'), mistake, ['no node could be watched', NODE_REMEDIES.connection]);
     const streams = watched
-      .sort((a, b) => b.appliedIndex - a.appliedIndex)
+      .toSorted((a, b) => b.appliedIndex - a.appliedIndex)
       .map((node, i) =>
         watchNodeActivity(node, i === 0 ? 'fetchers mutations' : 'fetchers', activity).catch(
           warnIfUnreachable(i === 0 ? 'some writes and reads are missing' : 'some reads are missing'),
         ),
       );
     await Promise.race([countDown(seconds, stop.signal, onProgress), Promise.all(streams)]);
-    return { ...activity.counts(), seconds, warnings };
+    return { ...activity.counts(), seconds, nodes: watched.map(({ id }) => id), warnings };
   } finally {
     stop.abort();
     for (const server of servers) server.close();
@@ -73,14 +75,14 @@ export async function sampleActivity(
 }
 
 /** Runs until the connection closes, and then rejects. */
-function watchNodeActivity({ endpoint, server }: WatchedNode, topics: string, activity: Activity): Promise<void> {
+function watchNodeActivity({ id, server }: WatchedNode, topics: string, activity: Activity): Promise<void> {
   let hasStarted = false;
   server.disableIdleTimeout();
   return server.send(`watch ${topics}\r\n`, (line) => {
     if (hasStarted) activity.addLine(line);
     else if (line === 'OK') hasStarted = true;
     else if (!line.startsWith('WATCHER_TOO_MANY')) throw replyError(line, DENIED_REMEDY);
-    else throw new RaftkvError('REQUEST_REFUSED', `${endpoint} has too many watchers`, WATCHERS_REMEDY);
+    else throw new RaftkvError('REQUEST_REFUSED', `node ${id} has too many watchers`, WATCHERS_REMEDY);
     return false;
   });
 }
@@ -91,9 +93,4 @@ async function countDown(seconds: number, signal: AbortSignal, onProgress: (left
     onProgress(Math.ceil(leftMs / 1000));
     await pause(Math.min(leftMs, PROGRESS_INTERVAL_MS));
   }
-}
-
-function noNodeError(failures: readonly string[]): RaftkvError {
-  const remedy = 'Run `raftkv status` to see which nodes are up and ready.';
-  return new RaftkvError('PEER_UNREACHABLE', `no node could be watched:\n${failures.join('\n')}`, remedy);
 }

@@ -1,8 +1,11 @@
 import { countText } from '../../../base/format.ts';
+import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import { parsePrefix } from '../../admin/listing.ts';
-import { jsonText, print, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { describeMissing, discoverMembers, findUnlocated } from '../../admin/members.ts';
+import { hasFailed, type NodeReport } from '../../admin/node-status.ts';
+import { jsonText, print, printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
 import { sampleActivity } from './sample.ts';
@@ -26,7 +29,12 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   if (!/^\p{ASCII}+$/u.test(separators)) throw new UsageError('--separators must be one or more ASCII characters');
   const scope = { prefix: parsePrefix(prefix), separators, top };
   const config = loadClientConfig(options.config);
-  const nodes = await loadNodeAccess(config);
+  // Every node has all items, but knows only its own requests and connections.
+  const needsEveryNode = seconds !== undefined || config.authFile !== undefined;
+  // A user of the client port may have no certificate for the admin port.
+  const access = needsEveryNode ? await loadOperatorAccess(config).catch(() => null) : null;
+  const reports = access === null ? [] : await discoverMembers(config, access);
+  const nodes = await loadNodeAccess(config, access === null ? config.nodes : reports.map(({ node }) => node));
   const progress = createDelayedProgressLine();
   const showSampling = (secondsLeft: number) => progress.show('sampling', `sampling requests: ${secondsLeft} s left`);
   const showListing = (items: number, storeItems: number) => {
@@ -39,9 +47,16 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
     const users = config.authFile === undefined ? [] : (await readUserUsage(nodes)).slice(0, top);
     const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), users, activity };
     progress.end();
+    if (activity !== null || users.length > 0) warnOfMissingMembers(reports);
     print(json ? jsonText(usageJson(report)) : describeUsage(report));
     if (report.tree.items === 0) printWildcardHint(prefix);
   } finally {
     progress.end();
   }
+}
+
+function warnOfMissingMembers(reports: readonly NodeReport[]): void {
+  for (const missing of findUnlocated(reports)) printError(`raftkv: warning: ${describeMissing(missing)}`);
+  if (reports.every(hasFailed))
+    printError('raftkv: warning: without monitor access to an admin port, only the nodes in cluster.json are included');
 }

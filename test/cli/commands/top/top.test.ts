@@ -63,7 +63,7 @@ describe('raftkv top', () => {
   it('fails if no node can be reached', async () => {
     await expect(topCommand({ config: configWith(closedPort()), once: true })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
-      message: 'no node can be reached:\n  node 1: connection refused',
+      message: `no node can be reached:\n  node 1 (127.0.0.1:${closedPort()}): connection refused`,
     });
   });
 

@@ -1,8 +1,10 @@
+import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { newClient } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
+import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { textLogin } from '../../../support/users.ts';
-import { commandFor, serveCluster, serveScriptedNode } from '../../served-cluster.ts';
+import { commandFor, configFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 const set = (key: string, bytes: number, ttl = 0) => `ms ${btoa(key)} ${bytes} b q T${ttl}\r\n${'x'.repeat(bytes)}`;
 const range = (count: number) => Array.from({ length: count }, (_, i) => 1000 + i);
@@ -90,6 +92,16 @@ shop:cart:1000    300 B  in 11 days
     expect((await run('usage', 'shop:none')).stdout).toContain('No key starts with "shop:none".');
     expect(await run('usage')).toMatchObject({ code: 1, stderr: expect.stringContaining('Name a prefix') });
     expect((await run('usage', 'shop:', '--seconds', '600')).stderr).toContain('--seconds needs read access');
+  });
+
+  it('works without a certificate for the admin port, and warns that it cannot look for other members', async () => {
+    const port = await (await serveCluster()).withUsers({ ops: { read: [''] } });
+    const tls = { ca: 'none.crt', cert: 'none.crt', key: 'none.key', clients: 'plain' };
+    const config = tempFile(JSON.stringify({ ...JSON.parse(readFileSync(configFor([port], 'ops'), 'utf8')), tls }));
+    expect(await runCommandInProcess(['usage', '--config', config])).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('only the nodes in cluster.json'),
+    });
   });
 
   it('escapes keys for the terminal, and keeps their bytes in JSON', async () => {
