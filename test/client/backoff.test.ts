@@ -2,6 +2,8 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { pause } from '../../src/base/abort.ts';
 import { systemClock as clock } from '../../src/base/clock.ts';
 import { Commands } from '../../src/client/commands.ts';
+import { KeyQueue } from '../../src/client/key-queue.ts';
+import { SumEncoder } from '../../src/client/sums.ts';
 import { Transactions } from '../../src/client/transaction.ts';
 import { seededRandom } from '../support/random.ts';
 
@@ -32,15 +34,20 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
       await travel();
       return reply;
     },
-    reserve: () => ({ ready: Promise.resolve(), isLast: () => true, release() {} }),
-    followsSums: () => false,
+    level: 0,
+    hasSession: false,
+    pendingCount: 0,
+    async drain() {},
+    async close() {},
   };
   const { signal } = new AbortController();
   const endMs = clock.monotonicMs() + DURATION_MS;
   const latencies: number[] = [];
   const callers = Array.from({ length: clientCount }).flatMap(() => {
-    const commands = new Commands(sender, '', signal, clock);
-    const client = new Transactions(commands, { clock, random, timeoutMs: TIMEOUT_MS }, signal);
+    const settings = { clock, random, timeoutMs: TIMEOUT_MS };
+    const queue = new KeyQueue(sender, settings, signal);
+    const commands = new Commands(queue.send, '', signal, clock);
+    const client = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, signal);
     return Array.from({ length: CALLERS_PER_CLIENT }, async () => {
       for (let startMs = clock.monotonicMs(); startMs < endMs; startMs = clock.monotonicMs()) {
         await increment(client);

@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import { renewItem } from '../../src/client/wrappers.ts';
-import { newStore } from './support.ts';
+import { newStore, upkeepOf } from './support.ts';
 
 async function storeWithoutTransactions() {
   const { store } = await newStore({ level: FIRST_LEVEL });
@@ -18,7 +18,9 @@ describe('renewing an item in a cluster without transactions', () => {
   it('rewrites the item however the error is worded', async () => {
     const { store, item, error } = await storeWithoutTransactions();
     expect(error.code).toBe('NOT_DONE');
-    vi.spyOn(store, 'touch').mockRejectedValue(Object.assign(error, { message: 'reworded', remedy: 'Reworded.' }));
+    vi.spyOn(upkeepOf(store), 'touch').mockRejectedValue(
+      Object.assign(error, { message: 'reworded', remedy: 'Reworded.' }),
+    );
     const unique = await renewItem(store, 'a', item, 60);
     expect(unique).not.toBe(item.unique);
     expect((await store.getItem('a'))?.unique).toBe(unique);
@@ -27,7 +29,7 @@ describe('renewing an item in a cluster without transactions', () => {
   it('passes on another error with the same wording', async () => {
     const { store, item, error } = await storeWithoutTransactions();
     const lookalike = new RaftkvError(error.code, error.message, error.remedy);
-    vi.spyOn(store, 'touch').mockRejectedValue(lookalike);
+    vi.spyOn(upkeepOf(store), 'touch').mockRejectedValue(lookalike);
     await expect(renewItem(store, 'a', item, 60)).rejects.toBe(lookalike);
   });
 

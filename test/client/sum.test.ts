@@ -1,7 +1,6 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, expectTypeOf, it, vi } from 'vitest';
 import type { RaftkvTransaction, Transaction, TransactionContext } from '../../src/client/api.ts';
-import { clientOf, fakeNode } from './fake-node.ts';
 import { newStore } from './support.ts';
 
 const UINT64_MAX = 2n ** 64n - 1n;
@@ -67,7 +66,7 @@ describe('sum in a transaction', () => {
     expect(inFlightMax).toBeGreaterThan(10);
   });
 
-  it('takes one commit if the counters exist, and two however many are missing', async () => {
+  it('takes one commit, however many counters are missing', async () => {
     const { store, writes } = await newStore();
     const work = async ({ sum }: TransactionContext) => {
       for (let i = 0; i < 20; i++) sum(`n${i}`, 1);
@@ -75,9 +74,9 @@ describe('sum in a transaction', () => {
     await store.transact(async ({ sum }) => sum('n7', 1));
     const before = writes();
     await store.transact(work);
-    expect(writes() - before).toBe(2);
+    expect(writes() - before).toBe(1);
     await store.transact(work);
-    expect(writes() - before).toBe(3);
+    expect(writes() - before).toBe(2);
     expect([await store.get('n7'), await store.get('n19')]).toEqual(['3', '2']);
   });
 
@@ -147,17 +146,16 @@ describe('sum in a transaction', () => {
     expect(await store.get('n')).toBe(`${UINT64_MAX}`);
   });
 
-  it('can be aborted if the counter is created or deleted before every resend', async () => {
-    const node = await fakeNode((socket, text) => {
-      const reason = text.includes('incr') ? 'NOT_FOUND' : 'NOT_STORED';
-      socket.write(text === 'begin\r\n' ? 'OK\r\n' : `OK\r\nNOT_COMMITTED 1 ${reason}\r\n`);
-    });
-    const abort = new AbortController();
-    const work = async ({ sum }: TransactionContext) => {
-      sum('n', 1);
-      if (node.requests.length > 0) abort.abort(new Error('gave up'));
-    };
-    await expect(clientOf([node]).transact(work, { signal: abort.signal })).rejects.toThrow('gave up');
+  it('counts once while clients race to create counters in a cluster that cannot create them', async () => {
+    const { store, newClient } = await newStore({ level: 7 });
+    const work = async ({ sum }: TransactionContext) => [sum('a', 2), sum('b', 1, { ttlSeconds: 60 })];
+    const clients = [1, 2, 3].map(() => newClient());
+    await Promise.all(clients.flatMap((client) => [1, 2, 3, 4].map(() => client.transact(work))));
+    expect([await store.get('a'), await store.get('b'), (await store.getItem('b'))?.ttlSeconds]).toEqual([
+      '24',
+      '12',
+      60,
+    ]);
   });
 
   type Operations = Pick<TransactionContext, 'sum' | 'incr' | 'add' | 'get' | 'set' | 'delete'>;

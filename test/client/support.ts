@@ -1,6 +1,7 @@
 import { onTestFinished } from 'vitest';
 import type { Client, UrlOptions } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
+import { internalsOf } from '../../src/client/wrappers.ts';
 import { serveStore } from '../support/client-port.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
@@ -50,6 +51,9 @@ export function asReleasedWrapper(client: Client): Client {
   };
   return wrapper as Client;
 }
+
+/** The methods with which locks and holds are renewed and polled. */
+export const upkeepOf = (client: Client) => internalsOf(client)?.upkeep ?? client;
 
 export async function collect<Value>(values: AsyncIterable<Value>): Promise<Value[]> {
   const all: Value[] = [];

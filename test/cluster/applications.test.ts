@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import type { Client, RaftkvClient, RaftkvTransaction } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { hold, lock, tryLock } from '../../src/coordination/main.ts';
+import { upkeepOf } from '../client/support.ts';
 import { type Cluster, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
 import { runCommand } from '../support/node-process.ts';
 import { passwordOf } from '../support/users.ts';
@@ -80,6 +81,78 @@ describe('an update that is not awaited', () => {
     const actual = await call(store);
     await update;
     expect([actual, await store.get('login')]).toEqual([result, stored]);
+  });
+});
+
+describe('unawaited calls on one key are pipelined', () => {
+  const CALLS = 400;
+  const increment = (text: string | null) => `${Number(text) + 1}`;
+  const order = (store: RaftkvClient, key: string, by: number, customer?: number) =>
+    store.transact(async ({ sum }) => {
+      sum(key, by);
+      if (customer !== undefined) sum(`${key}:${customer}`, 1);
+    });
+
+  /** Calls that wait for each other settle in separate event loop iterations, and pipelined ones in a few. */
+  async function runCountingIterations(call: (i: number) => Promise<unknown>) {
+    let [iterations, isCounted] = [0, false];
+    const count = () => {
+      if (isCounted) return;
+      isCounted = true;
+      iterations++;
+      setImmediate(() => (isCounted = false));
+    };
+    const calls = [];
+    for (let i = 0; i < CALLS; i++) {
+      calls.push(call(i).finally(count));
+      // A transaction takes its place a few microtasks after the call.
+      for (let microtasks = 0; microtasks < 8; microtasks++) await null;
+    }
+    return { results: await Promise.all(calls), iterations };
+  }
+
+  it.each<[string, (store: RaftkvClient, key: string, i: number) => Promise<unknown>, number]>([
+    [
+      'orders with one read of the revenue',
+      (store, key, i) => (i === 10 ? store.get(key) : order(store, key, 1, i % 2 ? i : undefined)),
+      CALLS - 1,
+    ],
+    ['rentals and returns', (store, key, i) => order(store, key, i % 2 ? -1 : 1, i), 0],
+    [
+      'sums and orders that read the prices',
+      (store, key, i) =>
+        store.transact(async ({ get, set, sum }) => {
+          await get(key);
+          if (i % 2) sum(`${key}:${i}`, 1);
+          else set(`${key}:${i}`, 'order');
+        }),
+      0,
+    ],
+    [
+      'update and getMany',
+      (store, key, i) => (i % 2 ? store.getMany([key, 'other']) : store.update(key, increment)),
+      CALLS / 2,
+    ],
+    ['update and incr', (store, key, i) => (i % 2 ? store.incr(key) : store.update(key, increment)), CALLS],
+    ['update and orders', (store, key, i) => (i % 2 ? order(store, key, 1, i) : store.update(key, increment)), CALLS],
+  ])('for %s', async (name, call, total) => {
+    const store = connectAs('shop');
+    const key = name.replaceAll(' ', '-');
+    await store.set(key, '0');
+    const { iterations } = await runCountingIterations((i) => call(store, key, i));
+    expect(Number(await store.get(key))).toBe(total);
+    expect(iterations).toBeLessThan(CALLS / 4);
+  });
+
+  it.each([100, 2])('while one in %i is an update that exceeds a quota', async (period) => {
+    const store = connectAs('shop');
+    const key = `full${period}:cart`;
+    await store.set(key, 'tea');
+    await lowerQuotaBelowUse(`full${period}:`);
+    const grow = () => store.update(key, (cart) => `${cart} milk`).catch(({ code }) => code);
+    const { results, iterations } = await runCountingIterations((i) => (i % period ? store.get(key) : grow()));
+    expect(results).toEqual(results.map((_, i) => (i % period ? 'tea' : 'QUOTA_EXCEEDED')));
+    expect(iterations).toBeLessThan(CALLS / 4);
   });
 });
 
@@ -216,7 +289,7 @@ describe('a quota', () => {
 it('a holder notices that its lock was deleted after its grant was briefly removed', async () => {
   const [worker, shop] = [connectAs('worker'), connectAs('shop')];
   const held = await lock(worker, 'jobs:nightly', TTL);
-  const polls = vi.spyOn(worker, 'getMany');
+  const polls = vi.spyOn(upkeepOf(worker), 'getMany');
   writePermissions([]);
   await until('a denied poll', async () => polls.mock.settledResults.find(({ type }) => type === 'rejected'));
   writePermissions();

@@ -5,6 +5,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
+import { upkeepOf } from '../client/support.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
@@ -76,7 +77,7 @@ describe.each([
 describe('the locks of a client', () => {
   it('share one connection for their subscriptions, and then notice a change without polling', async () => {
     const { store, time, send, poll } = await newHolder();
-    const getMany = vi.spyOn(store, 'getMany');
+    const getMany = vi.spyOn(upkeepOf(store), 'getMany');
     const locks = await Promise.all(['job', 'job:1', 'job:2'].map((key) => takeLock(store, key, TTL, time.clock)));
     time.advanceToNextTimer();
     // Responses on a connection are in order, so the earlier subscriptions have started too.
@@ -140,7 +141,7 @@ describe('the locks of a client', () => {
   it('share one read per poll through a wrapper, and only the changed one is lost', async () => {
     const { store: original, time, send, poll } = await newHolder();
     const store = { ...original };
-    const getMany = vi.spyOn(store, 'getMany');
+    const getMany = vi.spyOn(upkeepOf(store), 'getMany');
     const keys = ['job', ...Array.from({ length: 300 }, (_, i) => `job:${i}`)];
     const locks = await Promise.all(keys.map((key) => takeLock(store, key, TTL, time.clock)));
     await send(DELETE);
@@ -170,7 +171,7 @@ describe('the locks of a client', () => {
   it('survive a poll that fails', async () => {
     const { store, time, poll } = await newHolder();
     const lock = await takeLock(store, 'job', TTL, time.clock);
-    vi.spyOn(store, 'getMany').mockRejectedValueOnce(new Error('no node'));
+    vi.spyOn(upkeepOf(store), 'getMany').mockRejectedValueOnce(new Error('no node'));
     await poll();
     expect(lock?.signal.aborted).toBe(false);
     await lock?.release();
@@ -199,7 +200,7 @@ describe('the item of a hold', () => {
 
   it('is not polled if its value is large', async () => {
     const { store, time, poll } = await newHolder();
-    const getMany = vi.spyOn(store, 'getMany');
+    const getMany = vi.spyOn(upkeepOf(store), 'getMany');
     const held = await holdItem(store, 'job', 'x'.repeat(4097), TTL, time.clock);
     await poll();
     expect(getMany).not.toHaveBeenCalled();

@@ -58,11 +58,11 @@ describe('a hold', () => {
     const { store, replica, advance } = await newStore();
     const flaky = { ...store };
     const { time, renew } = await newHold(flaky, 'x'.repeat(5000));
-    flaky.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no quorum'));
+    flaky.cas = () => Promise.reject(new RaftkvError('NOT_DONE', 'no quorum'));
     await renew();
     await advance(101_000);
     const expired = replica.get('service')?.cas;
-    flaky.getItem = store.getItem;
+    flaky.cas = store.cas;
     await time.advanceUntil(() => (replica.get('service')?.cas ?? expired) !== expired, 1000);
     expect((await store.getItem('service'))?.ttlSeconds).toBe(100);
   });

@@ -151,7 +151,7 @@ describe('a lock', () => {
     const store = await newLibraryClient();
     const unreachable = { ...store };
     const { lock, renew, time } = await newLock(unreachable);
-    unreachable.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
+    unreachable.cas = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
     for (let i = 0; i < 3; i++) await renew();
     expect(lock.signal.aborted).toBe(false);
     time.advance(15_000);
@@ -163,9 +163,9 @@ describe('a lock', () => {
     const store = await newLibraryClient();
     const flaky = { ...store };
     const { lock, renew } = await newLock(flaky);
-    flaky.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
+    flaky.cas = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
     await renew();
-    flaky.getItem = store.getItem;
+    flaky.cas = store.cas;
     await renew();
     await store.delete('job');
     await renew();

@@ -56,6 +56,24 @@ function createGate() {
   return { reached, pass, open: events.open };
 }
 
+it('runs jobs through a wrapper whose renewals rewrite the locks', async () => {
+  const renewed = new Set<string>();
+  const cas: RaftkvClient['cas'] = (key, value, unique, options) =>
+    store.cas(key, value, unique, { ttlSeconds: options?.ttlSeconds }).finally(() => renewed.add(key));
+  const stopping = new AbortController();
+  const working = work({ ...store, cas }, 'wrapped', { ttlSeconds: 4, signal: stopping.signal }, (transaction) =>
+    transaction.sum('wrapped:done', 1),
+  );
+  onTestFinished(() => {
+    stopping.abort();
+    return working;
+  });
+  await until('a renewal of each lock', async () => renewed.size > 8 || undefined);
+  for (let i = 0; i < 10; i++) await add('wrapped');
+  await untilDrained('wrapped');
+  expect(await store.get('wrapped:done')).toBe('10');
+});
+
 it('runs a job only if its transaction commits, and not before its delay', async () => {
   const runs: { data: unknown; atMs: number }[] = [];
   startWorker('basic', {}, (_, { data }) => runs.push({ data, atMs: Date.now() }));

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { KeyOrder, type KeyUse, type OrderedCall, READ_CONNECTION_EPOCH } from '../../../src/client/nodes/key-order.ts';
+import { KeyOrder, type OrderedCall, READ_CONNECTION_EPOCH } from '../../../src/client/nodes/key-order.ts';
 
 interface Call extends OrderedCall<Call> {
   readonly keys: readonly string[];
@@ -9,14 +9,7 @@ interface Call extends OrderedCall<Call> {
 const [WRITES, OTHER_WRITES] = [READ_CONNECTION_EPOCH + 1, READ_CONNECTION_EPOCH + 2];
 
 function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly string[], writeEpoch = WRITES): Call {
-  const call: Call = {
-    keys,
-    isRead: kind === 'read',
-    mayDelete: kind === 'write',
-    epoch: READ_CONNECTION_EPOCH,
-    groups: [],
-    blockedKeyCount: 0,
-  };
+  const call: Call = { keys, isRead: kind === 'read', epoch: READ_CONNECTION_EPOCH, groups: [], blockedKeyCount: 0 };
   order.enter(call, keys, writeEpoch);
   return call;
 }
@@ -111,64 +104,5 @@ describe('the order of calls on one key', () => {
         expect(enter(order, 'write', ['a', 'b', 'c']).blockedKeyCount).toBe(0);
       }),
     );
-  });
-});
-
-describe('a reservation', () => {
-  function reserve(order: KeyOrder<Call>, uses: Record<string, KeyUse>): Call {
-    const call: Call = {
-      keys: Object.keys(uses),
-      isRead: false,
-      mayDelete: false,
-      epoch: Number.NaN,
-      groups: [],
-      blockedKeyCount: 0,
-    };
-    order.reserve(call, new Map(Object.entries(uses)));
-    return call;
-  }
-
-  it.each(['read', 'write'] as const)('to write waits for an earlier %s, and blocks a later one', (kind) => {
-    const order = new KeyOrder<Call>();
-    const [earlier, reserved, later] = [
-      enter(order, kind, ['a']),
-      reserve(order, { a: 'write' }),
-      enter(order, kind, ['a']),
-    ];
-    expect(enter(order, kind, ['b']).blockedKeyCount).toBe(0);
-    expect([order.leave(earlier), order.leave(reserved)]).toEqual([[reserved], [later]]);
-  });
-
-  it('runs together with another only if both use the key in the same way, and neither overwrites it', () => {
-    const uses = ['read', 'increase', 'decrease', 'write'] as const;
-    for (const first of uses)
-      for (const second of uses) {
-        const order = new KeyOrder<Call>();
-        reserve(order, { a: first });
-        const isReady = reserve(order, { a: second }).blockedKeyCount === 0;
-        expect(isReady, `${first}, ${second}`).toBe(first === second && first !== 'write');
-      }
-  });
-
-  it('lets reads of a key that it only reads proceed, but not writes', () => {
-    const order = new KeyOrder<Call>();
-    const reserved = reserve(order, { a: 'read', b: 'write' });
-    const [read, write] = [enter(order, 'read', ['a']), enter(order, 'write', ['a'])];
-    expect([read.blockedKeyCount, order.leave(read), order.leave(reserved)]).toEqual([0, [], [write]]);
-  });
-
-  it('waits for all of its keys, and keeps its place on each meanwhile', () => {
-    const order = new KeyOrder<Call>();
-    const [a, b] = [enter(order, 'write', ['a']), enter(order, 'write', ['b'])];
-    const reserved = reserve(order, { a: 'increase', b: 'write' });
-    const later = reserve(order, { a: 'increase' });
-    expect([order.leave(a), order.leave(b)]).toEqual([[], [reserved, later]]);
-  });
-
-  it('that gives up does not let later calls overtake earlier ones', () => {
-    const order = new KeyOrder<Call>();
-    const [first, second] = [reserve(order, { a: 'write' }), reserve(order, { a: 'write' })];
-    const read = enter(order, 'read', ['a']);
-    expect([order.leave(second), order.leave(first)]).toEqual([[], [read]]);
   });
 });

@@ -76,14 +76,13 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'renewal-read-pipelined',
-    fault: "reads a renewed item's cas unique without waiting for a wrapper's write, as 0.4.0 did",
+    name: 'renewal-keeps-old-version',
+    fault: 'keeps the old cas unique of an item that a renewal has rewritten',
     file: 'client/wrappers.ts',
     within: 'renewItem',
-    find: "const outcome = await extendItem(...args); if (outcome === 'rewritten') return readUniqueOf(client, key, value);",
-    replace: `const [outcome, read] = await Promise.all([extendItem(...args), readUniqueOf(client, key, value)]);
-      if (outcome === 'rewritten') return read;`,
-    applications: true,
+    find: 'isTouched ? unique : readUniqueOf(client, key, value)',
+    replace: 'unique',
+    test: 'test/client/renewal.test.ts',
   },
   {
     name: 'failed-renewal-waits-interval',

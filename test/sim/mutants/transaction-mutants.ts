@@ -51,9 +51,9 @@ export const transactionMutants: readonly Mutant[] = [
     name: 'sum-overwrites-new-counter',
     fault: 'creates a missing counter unconditionally, which loses the sum of a client that created it first',
     file: 'client/sums.ts',
-    within: 'createCommand',
-    find: 'null, clock',
-    replace: 'undefined, clock',
+    within: 'encode',
+    find: 'null,',
+    replace: 'undefined,',
     test: 'test/client/sum.test.ts',
   },
 ];

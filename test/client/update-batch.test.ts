@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
@@ -72,6 +73,30 @@ describe('queued updates', () => {
     const outcomes = await Promise.allSettled([1, 2, 3].map(() => client.update('n', increment)));
     expect(outcomes).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'OUTCOME_UNKNOWN' } })));
     expect(node.requests.filter((request) => request.startsWith('add'))).toHaveLength(2);
+  });
+
+  it('do not make a later read outlast its timeout', async () => {
+    const time = createManualClock();
+    const node = await fakeNode(() => {});
+    const client = createClient(
+      { nodes: [node.address], timeoutMs: 4000, nodeTimeoutMs: Infinity },
+      time.clock,
+      () => 0,
+    );
+    onTestFinished(() => void client.close());
+    for (let i = 0; i < 2; i++) client.update('n', increment).catch(() => {});
+    await node.received('mg n');
+    time.advance(200);
+    let code = '';
+    client.get('n').catch((error) => (code = error.code));
+    for (let ms = 0; ms < 4000; ms += 100) {
+      expect(code).toBe('');
+      time.advance(100);
+      await nextIteration();
+    }
+    time.advance(0);
+    await nextIteration();
+    expect(code).toBe('NOT_DONE');
   });
 
   it('each have their own timeout for conflicts', async () => {

@@ -1,0 +1,87 @@
+import { once } from 'node:events';
+import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { Client, RaftkvClient } from '../../src/client/api.ts';
+import { connect } from '../../src/client/main.ts';
+import { tryLock } from '../../src/coordination/main.ts';
+import { newStore } from '../client/support.ts';
+import { until } from '../support/cluster.ts';
+import { createManualClock } from '../support/manual-clock.ts';
+import { holdItem, takeLock } from './support.ts';
+
+const TTL = { ttlSeconds: 100 };
+const RENEWAL_MS = 25_000;
+const ROWS = 2000;
+
+const writeRows = (store: Client) => Array.from({ length: ROWS }, (_, i) => store.set(`row:${i}`, 'x'));
+
+/** A proxy whose current connections can be clogged, as they are by a backlog of large values. */
+async function startProxy(port: number) {
+  const sockets: Socket[] = [];
+  const server = createServer((socket) => {
+    const upstream = createConnection(port, '127.0.0.1');
+    for (const each of [socket, upstream]) sockets.push(each.on('error', () => {}));
+    socket.pipe(upstream).pipe(socket);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => {
+    for (const socket of sockets) socket.destroy();
+    server.close();
+  });
+  return {
+    address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    clog: () => sockets.map((socket) => socket.unpipe()),
+  };
+}
+
+describe.each<[string, (store: RaftkvClient) => Client]>([
+  ['a client', (store) => store],
+  [
+    'a wrapper that delays calls and copies options',
+    (store) => ({
+      ...store,
+      cas: async (key, value, unique, options) => store.cas(await key, value, unique, { ...options }),
+    }),
+  ],
+])('through %s', (_, wrap) => {
+  it.each(['lock', 'hold'])('a %s is renewed ahead of a backlog of writes', async (kind) => {
+    const { store, replica, advance } = await newStore();
+    const time = createManualClock();
+    const held = await (kind === 'lock'
+      ? takeLock(wrap(store), 'job', TTL, time.clock)
+      : holdItem(wrap(store), 'job', 'up', TTL, time.clock));
+    const expiresAtMs = replica.get('job')?.expiresAtMs ?? 0;
+    await advance(RENEWAL_MS);
+    const rows = writeRows(store);
+    time.advance(RENEWAL_MS);
+    await rows[ROWS / 2];
+    expect(replica.get('job')?.expiresAtMs).toBe(expiresAtMs + RENEWAL_MS);
+    await Promise.all([...rows, held?.release()]);
+  });
+
+  it('a lock is renewed while earlier requests clog the connections', async () => {
+    const { port, replica, advance } = await newStore();
+    const proxy = await startProxy(port);
+    const store = connect({ nodes: [proxy.address], timeoutMs: Infinity, nodeTimeoutMs: Infinity });
+    onTestFinished(() => store.close());
+    const time = createManualClock();
+    await takeLock(wrap(store), 'job', TTL, time.clock);
+    const expiresAtMs = replica.get('job')?.expiresAtMs ?? 0;
+    await advance(RENEWAL_MS);
+    proxy.clog();
+    store.set('large', 'x'.repeat(100_000)).catch(() => {});
+    time.advance(RENEWAL_MS);
+    await until('the renewal', async () => replica.get('job')?.expiresAtMs === expiresAtMs + RENEWAL_MS || undefined);
+  });
+});
+
+it('a free lock is taken ahead of a backlog of writes, but not ahead of a write to its key', async () => {
+  const { store, replica } = await newStore();
+  await (await tryLock(store, 'free', TTL))?.release();
+  const writes = [...writeRows(store), store.set('taken', 'x')];
+  const [free, taken] = [tryLock(store, 'free', TTL), tryLock(store, 'taken', TTL)];
+  expect(await free).not.toBeNull();
+  expect(replica.get(`row:${ROWS - 1}`)).toBeFalsy();
+  expect(await taken).toBeNull();
+  await Promise.all(writes);
+});
