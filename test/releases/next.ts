@@ -10,28 +10,25 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * A simulated next release, defined as patches to the current source. It has everything that a new rule for the log
  * would require, so that tests can run both releases in one cluster (docs/internals/formats.md):
  *
- * - version 8 of the peer protocol, with a message that only nodes of this version understand;
- * - cluster level 8, with a new log operation, `count`, which is used for `incr`;
+ * - a new version of the peer protocol, with a message that only nodes of this version understand;
+ * - a new cluster level, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 8;
+export const NEXT_VERSION = 9;
 /** The output of `raftkv --version`: the next minor version. */
 const PROGRAM_VERSION = readVersion().replace(/\d+(?=\.\d+$)/, (minor) => `${Number(minor) + 1}`);
 
 const version: readonly Change[] = [
-  {
-    file: 'base/versions.ts',
-    find: 'protocolMin: 5, protocolMax: 7, logLevels: [FIRST_LEVEL, 5, 6, 7]',
-    replace: `protocolMin: 5, protocolMax: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, 7, ${NEXT_VERSION}]`,
-  },
+  { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },
+  { file: 'base/versions.ts', find: `, ${NEXT_VERSION - 1}]`, replace: `, ${NEXT_VERSION - 1}, ${NEXT_VERSION}]` },
 ];
 
 const operation: readonly Change[] = [
   { file: 'kv/operations/operations.ts', find: 'part: 24', replace: 'part: 24, count: 99' },
   {
     file: 'kv/operations/operations.ts',
-    find: '[Op.metaArithmetic]: META_TRAITS',
-    replace: `[Op.metaArithmetic]: META_TRAITS, [Op.count]: { ...KEY_ONLY_TRAITS, level: ${NEXT_VERSION} }`,
+    find: '[Op.incr]:',
+    replace: `[Op.count]: { ...KEY_ONLY_TRAITS, growth: 'none', condition: 'none', level: ${NEXT_VERSION} }, [Op.incr]:`,
   },
   {
     file: 'kv/classic-commands.ts',
