@@ -1,3 +1,4 @@
+import { digestValue } from '../../../src/base/value-digest.ts';
 import { ROUTES } from '../../../src/http/routes.ts';
 import { OPERATIONS } from '../../../src/http/transactions.ts';
 import { Opcode, opcodeTraits } from '../../../src/memcached/binary-packets.ts';
@@ -88,6 +89,10 @@ export const TEXT_REQUESTS: Readonly<Record<keyof typeof Command, (target: Targe
   session: () => ['session', 'session\r\nsession end'],
   begin: () => ['begin'],
   check: ({ key, cas }) => [`check ${key} 0`, `check ${key} ${cas}`].map(inTransaction),
+  sumUp: ({ key }) => classicWrite(`sumup ${key} 1 0`),
+  sumDown: ({ key }) => classicWrite(`sumdown ${key} 1 0`),
+  guard: ({ key }) =>
+    [key, `${key} 0 ${digestValue(Buffer.from('7'))}`].map((fields) => `begin\r\nguard ${fields}\r\ncommit`),
   commit: () => ['begin\r\ncommit'],
   abort: ({ key }) => [`begin\r\ndelete ${key}\r\nabort`],
   noop: () => ['mn'],
