@@ -178,7 +178,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     async get(id: string) {
       const read = await inOrder(id, 'pipelined', () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
-      return data && read.item && track(data, { ...read, endMs: endMsOf(data, read.item) });
+      return data && read.item && track(data, Object.assign(read, { endMs: endMsOf(data, read.item) }));
     },
     async set(id: string, data: SessionData) {
       const read = origins.get(data)?.read;
