@@ -89,7 +89,7 @@ export class CommandExecutor {
     const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, writeNumber, timeMs, author);
     if (cached !== null) return this.#replayCachedResult(cached);
     this.#hooks.beforeCommand?.(this.#command, payload);
-    const isGuarded = op === Op.transaction && payload[this.#command.valueStart] === Op.guard;
+    const isGuarded = sessionId > 0 && op === Op.transaction && payload[this.#command.valueStart] === Op.guard;
     let code: ResultCode;
     if (op === Op.transaction) code = this.#setResult(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { Op, type ResultCode } from '../../src/kv/operations/operations.ts';
 import { applyCommand, type WriteCommand } from '../support/reference-model.ts';
 import type { Command, Item, Result } from './harness.ts';
@@ -11,11 +12,13 @@ const CODES: Readonly<Record<string, ResultCode>> = {
   TOUCHED: 'touched',
   'CLIENT_ERROR cannot increment or decrement non-numeric value': 'nonNumeric',
 };
-/** These reply like memcached's commands, and differ only in what they preserve of the existing item. */
+/** These reply like memcached's commands, and differ only in what they preserve or create. */
 const CLASSIC_EQUIVALENTS: Readonly<Partial<Record<Op, Op>>> = {
   [Op.put]: Op.set,
   [Op.putKeepTtl]: Op.set,
   [Op.casKeepTtl]: Op.cas,
+  [Op.sumUp]: Op.incr,
+  [Op.sumDown]: Op.decr,
 };
 /** Duplicated rather than imported, so that the model cannot share a bug with the code that it checks. */
 const ITEM_OVERHEAD = 59;
@@ -64,12 +67,12 @@ export class ReferenceStore {
     const written = new Set<string>();
     let lastGrowingPosition = 0;
     for (const [i, command] of commands.entries()) {
-      const { op, key = '', arg = 0n } = command;
+      const { op, key = '' } = command;
       const refuse = (code: string): Result => ({ code: 'notCommitted', item: null, text: `${i + 1} ${code}` });
       const trial = this.#copy();
       const old = trial.items.get(key);
-      if (op === Op.check) {
-        if (old === undefined ? arg !== 0n : BigInt(old.cas) !== arg) return refuse(old ? 'exists' : 'notFound');
+      if (op === Op.check || op === Op.guard) {
+        if (!isMet(command, old)) return refuse(old ? 'exists' : 'notFound');
         answers.push('ok');
         continue;
       }
@@ -132,7 +135,8 @@ export class ReferenceStore {
     const tooLarge = (length: number) => key.length + length + ITEM_OVERHEAD > itemBytesMax;
     if (op <= Op.cas && op !== Op.set && tooLarge(value.length)) return 'tooLarge';
     const unique = old === undefined ? null : Number(old.cas);
-    const { reply, after } = applyCommand(old?.value ?? null, unique, writeCommandOf(op, value, arg));
+    const initial = command.op === Op.sumUp || command.op === Op.sumDown ? '0' : null;
+    const { reply, after } = applyCommand(old?.value ?? initial, unique, writeCommandOf(op, value, arg));
     const code = CODES[reply] ?? `number ${reply}`;
     if (after === null) this.items.delete(key);
     if (old !== undefined && (op === Op.touch || op === Op.getAndTouch)) {
@@ -142,7 +146,9 @@ export class ReferenceStore {
     if (typeof after !== 'string') return code;
 
     const changes = old !== undefined && [Op.append, Op.prepend, Op.incr, Op.decr].some((one) => one === op);
-    const item = changes ? { ...old, value: after } : { value, flags, expiresAtMs };
+    const item = changes
+      ? { ...old, value: after }
+      : { value: after, flags: initial === null ? flags : 0, expiresAtMs };
     const refusal = tooLarge(after.length)
       ? 'tooLarge'
       : this.#lacksCapacity(key, item, storeBytesMax)
@@ -153,7 +159,7 @@ export class ReferenceStore {
       return refusal;
     }
     this.items.set(key, { ...item, cas: ++this.lastCas });
-    if (op !== Op.incr && op !== Op.decr) this.totalItems++;
+    if (old === undefined || (op !== Op.incr && op !== Op.decr)) this.totalItems++;
     return code;
   }
 
@@ -163,6 +169,17 @@ export class ReferenceStore {
     trial.items = new Map(this.items).set(key, { ...item, cas: 0 });
     return trial.bytes > this.bytes && trial.bytes > storeBytesMax;
   }
+}
+
+/** The guard that `item` satisfies. */
+export function guardOf(key: string, item: Pick<Item, 'value' | 'flags'> | undefined): Command {
+  const value = item === undefined ? '' : createHash('sha256').update(item.value, 'latin1').digest('hex');
+  return { op: Op.guard, key, value, arg: BigInt(item?.flags ?? 0) };
+}
+
+function isMet({ op, key = '', value = '', arg = 0n }: Command, item: Item | undefined): boolean {
+  if (op === Op.check) return arg === BigInt(item?.cas ?? 0);
+  return value === guardOf(key, item).value && (item === undefined || arg === BigInt(item.flags));
 }
 
 function writeCommandOf(op: Op, value: string, arg: bigint): WriteCommand {

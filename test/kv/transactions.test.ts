@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
 import { Op, opTraits } from '../../src/kv/operations/operations.ts';
 import { type Command, Driver, plain, START_MS, transactionOf } from './harness.ts';
-import { ReferenceStore } from './reference-store.ts';
+import { guardOf, ReferenceStore } from './reference-store.ts';
 
 const ITEM_BYTES_MAX = 120;
 const STORE_BYTES_MAX = 700;
@@ -29,9 +29,14 @@ const commands = fc.oneof(
   fc.uniqueArray(command, { selector: (one) => one.key, maxLength: 5 }),
   fc.array(command, { maxLength: 7 }),
 );
-/** Whether to use the items' actual CAS values, so that many comparisons succeed. */
+/** Whether to use the items' actual CAS values and digests, so that many comparisons succeed. */
 const fits = fc.boolean();
 const step = fc.record({ passMs: fc.constantFrom(0, 0, 0, 500, 1000, 2500), commands, fits });
+
+function matching(one: Command, { items }: ReferenceStore): Command {
+  const { key: name = '' } = one;
+  return one.op === Op.guard ? guardOf(name, items.get(name)) : { ...one, arg: BigInt(items.get(name)?.cas ?? 0) };
+}
 
 describe('a transaction', () => {
   it('executes all of its commands or none, like the reference model', { tags: 'long' }, () => {
@@ -46,8 +51,7 @@ describe('a transaction', () => {
         driver.timeMs += passMs;
         replica.timeMs += passMs;
         model.apply(driver.timeMs, [], ITEM_BYTES_MAX, STORE_BYTES_MAX);
-        const currentCasOf = (name = '') => BigInt(model.items.get(name)?.cas ?? 0);
-        const commands = drawn.map((one) => (fits ? { ...one, arg: currentCasOf(one.key) } : one));
+        const commands = drawn.map((one) => (fits ? matching(one, model) : one));
         const expected = model.transact(commands, ITEM_BYTES_MAX, STORE_BYTES_MAX);
         const result = driver.run(transactionOf(commands));
         replica.run(transactionOf(commands));

@@ -51,7 +51,7 @@ async function serve(options: Partial<ClientPortOptions> = {}): Promise<number> 
 async function textReplies(port: number, requests: readonly string[]): Promise<Facts> {
   const facts: Record<string, string[]> = {};
   for (const request of requests)
-    facts[shorten(request)] = [withoutIds(withoutVersion(await converse(port, `${request}\r\n`)))];
+    facts[shorten(request)] = withAndWithoutLevel(withoutIds(withoutVersion(await converse(port, `${request}\r\n`))));
   return facts;
 }
 
@@ -60,6 +60,11 @@ const withoutVersion = (reply: string) => reply.trimEnd().replace(constantReplie
 
 /** Session ids, stream positions and the CAS values of transactions are opaque to clients. */
 const withoutIds = (reply: string) => reply.replace(/^(OK|COMMITTED|EN) \d\S*/gm, '$1 …');
+
+/** Clients ignore unknown fields of a cluster notice, so it still serves those that predate `level`. */
+const withAndWithoutLevel = (reply: string) => [
+  ...new Set(['$1 level=…', '$1'].map((line) => reply.replace(/^(CLUSTER .*) level=\d+/m, line))),
+];
 
 const shorten = (text: string) => text.replace(/(.)\1{99,}/g, (run, letter) => `${letter} × ${run.length}`);
 

@@ -33,8 +33,8 @@ export const quotaMutants: readonly Mutant[] = [
     fault: 'does not count the space that an undo frees by deleting an item, as in 0.4.0',
     file: 'server/access/growth.ts',
     within: 'commandGrowthBytes',
-    find: '|| (op === Op.cas && exptimeSeconds < 0)',
-    replace: '',
+    find: 'op === Op.cas && exptimeSeconds < 0',
+    replace: 'false',
     applications: true,
   },
   {
@@ -60,8 +60,8 @@ export const quotaMutants: readonly Mutant[] = [
     fault: 'does not subtract the size of the item that a write replaces',
     file: 'server/access/growth.ts',
     within: 'requestGrowthBytes',
-    find: ': storeGrowthBytes(keyLength, item, valueLength);',
-    replace: ': storeGrowthBytes(keyLength, undefined, valueLength);',
+    find: 'growthBytes(growth, keyLength, item, valueLength)',
+    replace: 'growthBytes(growth, keyLength, undefined, valueLength)',
     applications: true,
   },
 ];
