@@ -141,6 +141,22 @@ describe('a client session', () => {
     expect(seen).toEqual(['set k1', 'set k2']);
   });
 
+  it('stays halted across a snapshot, and keeps its earlier results', () => {
+    const store = new Store();
+    const session = store.begin();
+    store.run(Op.set, nth(session, 1), 'n', '5');
+    const [hashBefore, snapshotBefore] = [store.machine.hash(), store.machine.beginSnapshot()];
+    const { value } = transactionOf([{ op: Op.guard, key: 'n' }]);
+    expect(store.run(Op.transaction, nth(session, 2), '', value)).toBe('notCommitted 1 exists');
+    expect(load(drain(snapshotBefore)).hash()).toBe(hashBefore);
+    store.machine = load(drain(store.machine.beginSnapshot()));
+    for (const number of [2, 3]) expect(store.run(Op.incr, nth(session, number), 'n')).toBe('sessionMoved');
+    const resumed = store.resume(session, 1);
+    expect(resumed.last).toBe(1);
+    const results = [3, 1, 2].map((number) => store.run(Op.incr, nth(resumed.session, number), 'n'));
+    expect(results).toEqual(['outOfOrder', 'stored', 'number 6']);
+  });
+
   it('is included in snapshots, with its cached results, and in the digest', () => {
     const step = fc.record({ who: fc.nat(2), number: fc.integer({ min: 1, max: 400 }), resumes: fc.nat(20) });
     fc.assert(

@@ -195,6 +195,10 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'list lamp: L1',
   'list lamp: L1 Alamp:green',
   'list lamp: L0',
+
+  'begin\r\nguard sold\r\nsumup sold 2 60\r\nsumdown left 2 0\r\ncommit\r\nmg sold t v',
+  'begin\r\nguard sold 0 d4735e3a265e16eee03f59718b9b5d03019c07d8b6c51f90da3a666eec13ab35\r\ncommit',
+  'session\r\nbegin\r\nguard sold\r\n1 commit\r\n2 delete sold',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */

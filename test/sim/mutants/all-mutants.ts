@@ -14,6 +14,7 @@ import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
 import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
+import { pipeliningMutants } from './pipelining-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
@@ -43,6 +44,7 @@ export const allMutants: readonly Mutant[] = [
   ...callMutants,
   ...coordinationMutants,
   ...adapterMutants,
+  ...pipeliningMutants,
   ...quotaMutants,
   ...undoMutants,
 ];
