@@ -175,7 +175,8 @@ it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
     await untilLevel(level);
     const library = pathToFileURL(join(folder, release, 'dist/library.js')).href;
     const released: { connect: typeof connect } = await import(library);
-    writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true });
+    const withMixes = release === 'previous';
+    writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, withMixes });
     // Only consecutive releases are promised to work together, so one node is enough for the older ones.
     const rolledBack = release === 'previous' ? ALL : [1];
     await upgrade('this', rolledBack);
@@ -192,8 +193,15 @@ it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
     if (canRollBack) return;
     await cluster.kill(3, 'SIGTERM');
     await expectRefusal(3, release, `levels up to ${level}`);
+    if (withMixes) await expectPipelinedMixes(3);
   },
 );
+
+/** A client that connected before the level rose has started to use sums and guards. */
+async function expectPipelinedMixes(id: number): Promise<void> {
+  const { stdout } = await runCommand(['log', 'dump', cluster.directory(id), '--json']);
+  expect(['sumUp', 'guard'].filter((op) => !stdout.includes(`"op":"${op}"`))).toEqual([]);
+}
 
 it('a cluster with logins can be rolled back until the level rises, and then records authors and protects sessions', async () => {
   await startAll('second', true);

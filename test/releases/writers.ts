@@ -2,6 +2,7 @@ import { type Client, connect as connectLibrary } from '../../src/client/main.ts
 import { type Cluster, until } from '../support/cluster.ts';
 import { type MemcachedClient, NodeStoppingError, OutcomeUnknown } from '../support/memcached-client.ts';
 import { findMismatches } from '../support/stored-data.ts';
+import { Mixes } from './mixes.ts';
 
 /**
  * Applications that write to a cluster while its nodes restart. They use `incr`, `add` and `cas`, which are not safe to
@@ -34,6 +35,8 @@ interface WriterOptions {
   readonly connectReleased?: typeof connectLibrary;
   /** The libraries also write with `update`, which needs a cluster that has transactions. */
   readonly withTransactions?: boolean;
+  /** The libraries also send the groups of calls in mixes.ts, which need a released library that orders them. */
+  readonly withMixes?: boolean;
   /** The certificates and the login for the libraries, if the cluster is secure. */
   readonly access?: Partial<Parameters<typeof connectLibrary>[0]>;
 }
@@ -50,14 +53,14 @@ const PAUSE_MS = 2;
 const CALL_MS_MAX = 60_000;
 
 export async function startWriters(cluster: Cluster, options: WriterOptions = {}): Promise<Writers> {
-  const { connectReleased, withTransactions = false } = options;
+  const { connectReleased, withTransactions = false, withMixes = false } = options;
   const clientOptions = { nodes: cluster.addresses, timeoutMs: CALL_MS_MAX, ...options.access };
   const library = connectLibrary(clientOptions);
   const libraries = new Map([['library', library]]);
   if (connectReleased !== undefined) libraries.set('library.released', connectReleased(clientOptions));
   const connections = cluster.nodes.map((_, i) => openPlainStore(cluster, i));
   const all: Writer[] = [];
-  const added = new Map<string, string>();
+  const expected = new Map<string, string>();
   let isOver = false;
   let failure: unknown = null;
 
@@ -85,7 +88,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
   };
   const add = async (store: Store, key: string) => {
     if (!(await store.add(key, 'x'))) throw new Error(`${key} was there already`);
-    added.set(key, 'x');
+    expected.set(key, 'x');
   };
   const [one = library, two = library, three = library] = connections;
   const writes = new Map<string, Write>([
@@ -98,6 +101,10 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
     writes.set(`${prefix}.add`, (name, round) => add(client, `${name}.${round}`));
     writes.set(`${prefix}.cas`, (key) => replace(client, key));
     if (withTransactions) writes.set(`${prefix}.update`, (key) => client.update(key, (text) => `${Number(text) + 1}`));
+    if (!withMixes) continue;
+    const mixes = new Mixes(client, expected);
+    writes.set(`${prefix}.sums`, (name, round) => mixes.sums(name, round));
+    writes.set(`${prefix}.updates`, (name) => mixes.updates(name));
   }
   for (const name of [...writes.keys()].filter(isCounter)) await library.set(name, '0');
   const running = Promise.all(Array.from(writes, ([name, write]) => run(name, write))).catch((error) => {
@@ -129,7 +136,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
         if (!isRight) wrong.push(`${name} is ${value} after ${acknowledged} writes and ${unknown.length} unknown ones`);
       }
       reader.destroy();
-      return [...wrong, ...(await findMismatches(cluster, id, added))];
+      return [...wrong, ...(await findMismatches(cluster, id, expected))];
     },
   };
 }
