@@ -49,7 +49,9 @@ export function assembleClient(
   const upkeepSender = new UpkeepSender(sender, createSessionSender, clock);
   // Listings have their own connection: a node may first have to sort its keys, which would delay other reads.
   const listSender = createSender({ ...settings, hasSession: false }, pool);
-  const lifecycle = new Lifecycle(clock, () => Promise.all([sender.close(), upkeepSender.close(), listSender.close()]));
+  const lifecycle = new Lifecycle(clock, () =>
+    Promise.all([sender.close(), upkeepSender.closeSpare(), listSender.close()]),
+  );
   const queue = new KeyQueue(sender, settings, lifecycle.closed);
   const commands = new Commands(queue.send, keyPrefix, lifecycle.closed, clock);
   const upkeep = commands.via(upkeepSender.send);

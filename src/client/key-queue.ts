@@ -40,6 +40,8 @@ interface Lane {
 
 /** The functions of a round run without yielding to the event loop. */
 const ROUND_UPDATES_MAX = 256;
+/** Limits the work that a failed guard wastes. */
+const ROUND_CALLS_MAX = 4096;
 
 export class KeyQueue {
   readonly #sender: GracefulSender;
@@ -61,8 +63,6 @@ export class KeyQueue {
   };
 
   reserve(keys: readonly string[], signal?: AbortSignal): Place {
-    const { clock, timeoutMs } = this.#settings;
-    const deadlineMs = clock.monotonicMs() + timeoutMs;
     let resolve: Request['resolve'] = () => {};
     let reject = (_error: unknown) => {};
     const result = new Promise<Reply>((...callbacks) => ([resolve, reject] = callbacks));
@@ -71,10 +71,12 @@ export class KeyQueue {
     const call = this.#add([...new Set(keys)], { kind: 'placeholder' }, reject);
     if (signal !== undefined) call.abortOn(signal);
     return {
-      send: (usedKeys, bytes, effect, shape) => {
+      send: (usedKeys, bytes, effect, shape, options) => {
         const send = (pipeline?: symbol) => {
-          const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonicMs()));
-          return this.#sender.send(usedKeys, bytes, effect, shape, { signal, timeoutMs: leftMs, pipeline });
+          const timeoutMs = call.msLeft;
+          // Its timer is about to fire, and sending it would make its outcome unknown.
+          if (timeoutMs <= 0) return Promise.reject(call.timeoutError());
+          return this.#sender.send(usedKeys, bytes, effect, shape, { ...options, signal, timeoutMs, pipeline });
         };
         call.work = { kind: 'request', bytes, effect, send, resolve };
         if (this.#isFirst(call)) this.#advance(call.keys);
@@ -127,7 +129,7 @@ export class KeyQueue {
   }
 
   #isFirst(call: QueuedCall): boolean {
-    return call.keys.every((key) => this.#frontOf(key)?.call === call);
+    return call.isNextOnAllKeys((key) => this.#frontOf(key)?.call);
   }
 
   /** Starts whatever can start on these keys, and on the other keys of the requests that it sends. */
@@ -161,11 +163,11 @@ export class KeyQueue {
       if (call === undefined || call.work.kind === 'placeholder') continue;
       if (call.work.kind === 'update' && (this.#lanes.get(key)?.isPaused || ++updateCount > ROUND_UPDATES_MAX))
         continue;
-      const isNext = call.keys.every((each) => nextOn(each)?.call === call);
+      const isNext = call.isNextOnAllKeys((each) => nextOn(each)?.call);
       if (isNext || !seen.has(call)) visited.push(...call.keys);
       seen.add(call);
       if (!isNext) continue;
-      round.push(call);
+      if (round.push(call) === ROUND_CALLS_MAX) break;
       for (const each of call.keys) cursors.set(each, skipSettled(nextOn(each)?.next));
     }
     return round;

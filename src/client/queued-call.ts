@@ -1,5 +1,6 @@
 /** The calls that wait in the `KeyQueue`. Each has its own deadline, whichever round or batch it joins. */
 import { onAbort } from '../base/abort.ts';
+import type { RaftkvError } from '../base/errors.ts';
 import type { UpdateOptions } from './api.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import type { RequestEffect } from './nodes/failover.ts';
@@ -46,6 +47,9 @@ export class QueuedCall {
   #state: 'waiting' | 'running' | 'settled' = 'waiting';
   #interruption: { readonly error: unknown } | null = null;
   #hasConflicted = false;
+  readonly #deadlineMs: number;
+  /** Checking this key first keeps a call on many keys from taking quadratic time. */
+  #blockingKeyIndex = 0;
   #cancelTimeout: () => void;
   #stopListening = () => {};
 
@@ -62,15 +66,30 @@ export class QueuedCall {
     this.#settings = settings;
     this.#reject = reject;
     this.#onGivenUp = onGivenUp;
-    this.#cancelTimeout = clock.after(timeoutMs, () =>
-      this.interrupt(
-        notDoneError(`no answer within ${timeoutMs} ms; earlier calls for the same key are still pending`),
-      ),
-    );
+    this.#deadlineMs = clock.monotonicMs() + timeoutMs;
+    this.#cancelTimeout = clock.after(timeoutMs, () => this.interrupt(this.timeoutError()));
+  }
+
+  get msLeft(): number {
+    return Math.floor(this.#deadlineMs - this.#settings.clock.monotonicMs());
   }
 
   get isSettled(): boolean {
     return this.#state === 'settled';
+  }
+
+  timeoutError(): RaftkvError {
+    return notDoneError(
+      `no answer within ${this.#settings.timeoutMs} ms; earlier calls for the same key are still pending`,
+    );
+  }
+
+  isNextOnAllKeys(nextOn: (key: string) => QueuedCall | undefined): boolean {
+    for (let left = this.keys.length; left > 0; left--) {
+      if (nextOn(this.keys[this.#blockingKeyIndex] ?? '') !== this) return false;
+      this.#blockingKeyIndex = (this.#blockingKeyIndex + 1) % this.keys.length;
+    }
+    return true;
   }
 
   abortOn(signal: AbortSignal): void {

@@ -82,26 +82,28 @@ export class UpdateBatch {
     for (const { call, hasWritten } of this.#members) {
       const { work } = call;
       if (work.kind !== 'update') continue;
-      // A node refuses a write before it checks the guard, so the value may come from a wrong prediction.
+      // A refusal is final only for an unshared, unguarded write, whose value cannot come from a wrong prediction.
       if (isRefusal(error) && (isShared || isGuarded)) {
         work.mayShareWrite = false;
-        work.mayUseGuard &&= isShared;
+        if (!isShared) work.mayUseGuard = false;
       } else if (hasWritten) {
         call.fail(error);
-        if (isRefusal(error)) this.#refuseLikewise(round.slice(round.indexOf(call)), error);
       } else if (isGuarded) {
         // The function may have seen a value that was never stored, but cannot run again after later calls.
         call.fail(notDoneError('the value that the function rejected could not be confirmed'));
       }
     }
+    if (isRefusal(error) && !isShared && !isGuarded) this.#refuseLikewise(round, error);
   }
 
-  /** At a full quota, each update would otherwise take a round to fail, and the reads between them would time out. */
-  #refuseLikewise(calls: readonly QueuedCall[], error: unknown): void {
-    for (const call of calls) {
+  /**
+   * Fails the updates that would have been refused in this batch's place, up to the next other write. At a full quota,
+   * each would otherwise take a round to fail, and the reads between them would time out.
+   */
+  #refuseLikewise(round: readonly QueuedCall[], error: RaftkvError): void {
+    for (const call of round.filter(({ isSettled, keys }) => !isSettled && keys.includes(this.key))) {
       const { work } = call;
-      if (call.isSettled || !call.keys.includes(this.key) || (work.kind === 'request' && work.effect !== 'once'))
-        continue;
+      if (work.kind === 'request' && work.effect !== 'once') continue;
       const next = new UpdateBatch(this.key, this.item);
       if (work.kind === 'update') next.addUpdate(call, work);
       if (!next.write || !this.write || !needsAtLeast(next.write, this.write)) return;
@@ -117,8 +119,10 @@ export class UpdateBatch {
   }
 }
 
-function isRefusal(error: unknown): boolean {
-  return error instanceof RaftkvError && ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'].includes(error.code);
+function isRefusal(error: unknown): error is RaftkvError {
+  if (!(error instanceof RaftkvError)) return false;
+  if (error.code === 'NOT_DONE') return error.reason === 'DISK_FULL';
+  return ['REQUEST_REFUSED', 'QUOTA_EXCEEDED', 'ACCESS_REFUSED'].includes(error.code);
 }
 
 /** Whether a node that accepts `next` would have accepted `earlier`, which is then acknowledged without being sent. */

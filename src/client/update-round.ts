@@ -54,6 +54,7 @@ export class UpdateRounds {
         if (error !== WITHDRAWN) batch.onFailed(error, needsPipeline, round);
       }
     };
+    // Without a pipeline, the requests stay in the queue until the round has ended.
     await Promise.all(
       steps.map((step) => (step instanceof UpdateBatch ? commit(step) : pipeline && send(step, pipeline))),
     );

@@ -15,6 +15,7 @@ export class UpkeepSender {
   readonly #createSpare: () => GracefulSender;
   readonly #clock: Clock;
   #spare: GracefulSender | undefined;
+  #spareClosed: Promise<unknown> | undefined;
   #pendingCount = 0;
 
   constructor(main: GracefulSender, createSpare: () => GracefulSender, clock: Clock) {
@@ -25,23 +26,26 @@ export class UpkeepSender {
 
   readonly send: Send = (_keys, bytes, effect, shape) =>
     new Promise((resolve, reject) => {
-      let cancelHedge = this.#clock.after(PROBE_DELAY_MS, () => {
+      let hedge: AbortController | undefined;
+      const cancelTimer = this.#clock.after(PROBE_DELAY_MS, () => {
         // Without other calls, the cluster or the network is slow, and another connection would not help.
         if (this.#main.pendingCount <= this.#pendingCount) return;
-        const hedge = new AbortController();
-        cancelHedge = () => hedge.abort();
+        hedge = new AbortController();
         this.#spare ??= this.#createSpare();
         this.#spare.send([], bytes, effect, shape, { signal: hedge.signal }).then(resolve, () => {});
       });
       this.#pendingCount++;
       const reply = this.#main.send([], bytes, effect, shape, { isUrgent: true });
       void reply.then(resolve, reject).then(() => {
-        this.#pendingCount--;
-        cancelHedge();
+        cancelTimer();
+        hedge?.abort();
+        if (--this.#pendingCount === 0 && hedge === undefined) void this.closeSpare();
       });
     });
 
-  async close(): Promise<void> {
-    await this.#spare?.close();
+  async closeSpare(): Promise<void> {
+    this.#spareClosed = this.#spare?.close() ?? this.#spareClosed;
+    this.#spare = undefined;
+    await this.#spareClosed;
   }
 }

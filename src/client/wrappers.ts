@@ -15,7 +15,7 @@ const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
 const INTERNALS = Symbol.for('raftkv.ClientInternals.3');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
-/** Marks the options of a `cas` that only renews an item. A wrapper passes it on even if it copies the options. */
+/** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
 const RENEWAL = Symbol.for('raftkv.Renewal');
 
 /** Takes the place of such a `cas` once it has reached the client. */

@@ -12,8 +12,8 @@ import { limitSessions } from '../support/session-limit.ts';
 import { type TextClient, turn } from '../support/text-client.ts';
 
 /** A node backed by `replica`, on a network with fault injection. */
-async function newNode(replica: FakeReplica) {
-  const { port } = await serveStore({}, replica);
+async function newNode(replica: FakeReplica, limits: Parameters<typeof serveStore>[0] = {}) {
+  const { port } = await serveStore(limits, replica);
   const signal = createSignal();
   const links = new Set<{ client: Socket; server: Socket; held: Buffer[] }>();
   const seen: string[] = [];
@@ -408,5 +408,51 @@ describe('a session', () => {
     while (nodes[0].isInUse()) await turn();
     expect(time.pending()).toBe(0);
     expect(nodes[0].sent().match(/^session\r$/gm)).toHaveLength(1);
+  });
+});
+
+describe('updates that are pipelined behind guards', () => {
+  const append = (suffix: string) => (text: string | null) => `${text}${suffix}`;
+
+  /** The first update runs alone, so the other calls form the pipeline. */
+  async function startPipeline(client: Client, suffix = 'b') {
+    await client.transact(async ({ set }) => set('k', ''));
+    return Promise.all([
+      client.update('k', append('a')),
+      client.update('k', append(suffix)).catch(({ code }) => code),
+      client.getItem('k').then((item) => `${item?.value}`),
+      client.update('k', append('c')).catch(({ code }) => code),
+    ]);
+  }
+
+  it('run once and in order if the response to a failed guard is lost', async () => {
+    const { nodes, client } = await newCluster(createManualClock().clock);
+    const other = createClient({ nodes: [nodes[1].address] }, systemClock, () => 0);
+    onTestFinished(() => other.close());
+    nodes[0].freezeAt('guard');
+    const results = startPipeline(client);
+    await nodes[0].received('guard');
+    await other.set('k', 'x');
+    nodes[0].loseReplies();
+    nodes[0].thaw();
+    await other.set('later', '');
+    nodes[0].hangUp();
+    expect([await results, await other.get('k')]).toEqual([['a', 'xb', 'xb', 'xbc'], 'xbc']);
+  });
+
+  it('do not run again if they were applied, and the next node refuses them as too large', async () => {
+    const replica = new FakeReplica();
+    const nodes = [await newNode(replica), await newNode(replica, { itemBytesMax: 1024 })] as const;
+    const client = createClient({ nodes: nodes.map(({ address }) => address) }, createManualClock().clock, () => 0);
+    onTestFinished(() => void client.close());
+    const large = 'b'.repeat(2000);
+    nodes[0].freezeAt('guard');
+    const results = startPipeline(client, large);
+    await nodes[0].received('guard');
+    nodes[0].loseReplies();
+    nodes[0].thaw();
+    while (replica.get('k')?.value !== `a${large}c`) await turn();
+    nodes[0].hangUp();
+    expect(await results).toEqual(['a', 'OUTCOME_UNKNOWN', expect.any(String), 'OUTCOME_UNKNOWN']);
   });
 });

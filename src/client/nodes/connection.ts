@@ -199,6 +199,10 @@ export class Connection<Request> {
     return !this.#socket.destroyed && !this.#socket.readableEnded;
   }
 
+  get pendingCount(): number {
+    return this.#requests.length - this.#firstPendingIndex;
+  }
+
   /** Only after `onReady`, and while `isOpen`. Requests are pipelined, and responses arrive in the same order. */
   send(request: Request, bytes: Buffer): void {
     const socket = this.#socket;

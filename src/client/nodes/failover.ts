@@ -76,6 +76,7 @@ export interface GracefulSender extends Sender {
   /** See `NodePool.level`. */
   readonly level: number;
   readonly hasSession: boolean;
+  /** Includes requests that have timed out but still occupy a connection. */
   readonly pendingCount: number;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
@@ -160,7 +161,7 @@ class FailoverSender implements GracefulSender {
   }
 
   get pendingCount(): number {
-    return this.#calls.size;
+    return Math.max(this.#calls.size, ...this.#channels.active.map(({ connection }) => connection.pendingCount));
   }
 
   async drain(): Promise<void> {
@@ -228,8 +229,10 @@ class FailoverSender implements GracefulSender {
     if (call.options.isGuarded && isRejectedCommit(reply.line)) {
       // The cluster does not remember this outcome, so a later attempt may still commit.
       if (call.channel !== channel) return;
-      // If an earlier attempt was applied, or this write was abandoned, later writes may have been applied too.
-      if (call.hasOneLiveAttempt && this.#window.has(call)) this.#handleHalt(channel, call);
+      // An earlier attempt was applied, but this node refuses the write, for example because its limits are lower.
+      if (!call.hasOneLiveAttempt) this.#calls.fail(call, describeReply(reply.line));
+      // If the write was abandoned, later ones may have been applied.
+      else if (this.#window.has(call)) this.#handleHalt(channel, call);
     }
     const kind = classifyReply(reply.line);
     if (kind === 'success') {

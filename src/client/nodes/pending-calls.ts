@@ -144,7 +144,7 @@ export class PendingCalls {
   #remove(call: Call): void {
     this.#calls.get(call)?.();
     this.#calls.delete(call);
-    this.#window.withdraw(call);
+    this.#window.forget(call);
     this.#releaseKeys(call);
   }
 

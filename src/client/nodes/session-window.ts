@@ -67,7 +67,7 @@ export class SessionWindow<Call extends SequencedCall> {
   }
 
   /** Removes a call that the application no longer waits for, unless it has a place in the sequence. */
-  withdraw(call: Call): void {
+  forget(call: Call): void {
     (call.skipsQueue ? this.#urgentQueue : this.#queue).delete(call);
     if (call.isRead) this.markSettled(call);
   }
