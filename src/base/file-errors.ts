@@ -75,7 +75,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
     default:
       return path === ''
         ? explainOpenFileError(code, cause, directory)
-        : explainErrorByCode({ code: underlyingErrorCode(code, syscall, path), path, syscall, cause }, directory);
+        : explainErrorByCode({ code, path, syscall, cause }, directory);
   }
 }
 
@@ -98,23 +98,12 @@ export function unreadableFileRemedy(error: unknown, path: string): string | nul
   return `Run raftkv as the file's owner, or change the owner as root: chown ${user} ${shellQuote(path)}`;
 }
 
-/**
- * Recovers the real error code where Node.js hides it. For example, `mkdir` reports ENOENT when it cannot create a
- * directory on a read-only file system.
- */
-function underlyingErrorCode(code: string, syscall: string, path: string): string {
-  if (code === 'ERR_FS_EISDIR') return 'EISDIR';
-  if (code !== 'ENOENT' || syscall !== 'mkdir') return code;
-  return accessErrorCode(nearestExistingPath(path).path, constants.W_OK) ?? code;
-}
-
-/** Returns the error code if this process cannot access `path` with `mode`, or undefined if it can. */
-function accessErrorCode(path: string, mode: number): string | undefined {
+function canEnter(directory: string): boolean {
   try {
-    accessSync(path, mode);
-    return undefined;
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code;
+    accessSync(directory, constants.X_OK);
+    return true;
+  } catch {
+    return false;
   }
 }
 
@@ -148,6 +137,7 @@ function explainErrorByCode(failure: FileErrorDetails, directory: string): Raftk
     case 'ENOTDIR':
     case 'EEXIST':
     case 'EISDIR':
+    case 'ERR_FS_EISDIR':
     case 'ENOTEMPTY':
       return pathConflictError(failure);
     case 'EBUSY':
@@ -198,8 +188,7 @@ function accessDeniedError({ code, path, cause }: FileErrorDetails, directory: s
 function suggestRootCommand(blocked: string, directory: string, user: number): string {
   const command = `chown -R ${user} ${shellQuote(directory)}`;
   if (directory !== '' && `${blocked}/`.startsWith(`${directory}/`)) return `as root: ${command}`;
-  if (directory !== '' && accessErrorCode(blocked, constants.X_OK) === undefined)
-    return `as root: mkdir -p ${shellQuote(directory)} && ${command}`;
+  if (directory !== '' && canEnter(blocked)) return `as root: mkdir -p ${shellQuote(directory)} && ${command}`;
   return `give user ${user} access to ${blocked}, or choose another path.`;
 }
 

@@ -301,7 +301,9 @@ export function createReadOnlyDisk(onRead: (bytes: number) => void): Disk {
     async makeDirectory() {},
     list: (path) => fileDisk.list(path),
     async open(path, { create }) {
-      return create ? EMPTY_FILE : readOnlyFile(await promises.open(path, 'r'), onRead);
+      return create
+        ? EMPTY_FILE
+        : readOnlyFile(await fileDisk.open(path, { create, dataSync: false, readOnly: true }), onRead);
     },
     async rename() {},
     async remove() {},
@@ -321,20 +323,15 @@ const EMPTY_FILE: DiskFile = {
   async close() {},
 };
 
-function readOnlyFile(handle: promises.FileHandle, onRead: (bytes: number) => void): DiskFile {
+function readOnlyFile(file: DiskFile, onRead: (bytes: number) => void): DiskFile {
   return {
     ...noOpWriteMethods,
     async read(buffer, offset, length, position) {
-      let total = 0;
-      while (total < length) {
-        const { bytesRead } = await handle.read(buffer, offset + total, length - total, position + total);
-        if (bytesRead === 0) break;
-        total += bytesRead;
-      }
+      const total = await file.read(buffer, offset, length, position);
       onRead(total);
       return total;
     },
-    size: async () => (await handle.stat()).size,
-    close: () => handle.close(),
+    size: () => file.size(),
+    close: () => file.close(),
   };
 }

@@ -137,7 +137,11 @@ export function keepOpen(lockDirectory: string): () => void {
 
 /** Returns the file operations for a lock directory, creating the directory if necessary. */
 export function lockFiles(lockDirectory: string): LockFiles {
-  fs.mkdirSync(lockDirectory, { recursive: true, mode: 0o700 });
+  try {
+    fs.mkdirSync(lockDirectory, 0o700);
+  } catch (error) {
+    if (!fs.statSync(lockDirectory, { throwIfNoEntry: false })?.isDirectory()) throw error;
+  }
   return {
     perform: (operation) =>
       retryWhileBusy(() => performAsync(lockDirectory, operation)).catch((error) =>
