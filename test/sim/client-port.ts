@@ -7,6 +7,7 @@ import type { Permissions } from '../../src/server/access/grants.ts';
 import { createConnectionHost } from '../../src/server/clients/client-port.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
 import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
+import type { AdvertisedMembers } from '../../src/server/protocols/protocols.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
 
@@ -14,6 +15,8 @@ import type { NodeSocket } from './socket.ts';
 export interface Access {
   readonly logins: readonly Credential[];
   readonly permissions: Permissions | null;
+  /** What the node tells the clients about its cluster. */
+  readonly notice?: { readonly cluster: string; members(): AdvertisedMembers };
 }
 
 /** A node's client port without the listening socket: the production connection code on simulated sockets. */
@@ -39,7 +42,7 @@ export function openSimClientPort(
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
   const credentials = access && createCredentials(access.logins, access.permissions);
-  const host = createConnectionHost({ ...port, clock, replica, credentials }, limits, clients);
+  const host = createConnectionHost({ ...port, ...access?.notice, clock, replica, credentials }, limits, clients);
   return {
     reload({ logins, permissions }) {
       credentials?.replace(logins, permissions);

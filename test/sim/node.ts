@@ -57,6 +57,8 @@ export class SimNode {
   /** Whether the node has exited after reporting its removal from the cluster. */
   isRemoved = false;
   starts = 0;
+  /** Whether the invariants are checked after each of its steps. */
+  isObserved = true;
   /** Whether the data directory belongs to a different cluster, or may hold data from corrupted memory. */
   #isForeign = false;
   /** Whether a bit was flipped in the node's memory. */
@@ -348,7 +350,7 @@ export class SimNode {
     const random = this.#random.fork(incarnation.nodeId);
     const initial = this.#initial;
     const peers = initial.nodes.map(({ id }) => id);
-    const checks = this.#isForeign ? null : this.#checks;
+    const checks = this.#isForeign || !this.isObserved ? null : this.#checks;
     const observer = new ObservedReplica(incarnation, this.disk, checks, ({ core }) => {
       this.core = core;
       this.#checkNoFalseCorruption();

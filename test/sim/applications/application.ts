@@ -1,7 +1,9 @@
 import { type Client, connect, type RaftkvClient, RaftkvError } from '../../../src/client/main.ts';
 import type { Random } from '../../support/random.ts';
 import { describe } from '../incarnation.ts';
+import { addressOf } from '../node.ts';
 import { ALL_KINDS, type DisturbanceKind } from './disturbances.ts';
+import { CLUSTER_HOST } from './link.ts';
 import { hostOf, SimProcess } from './process.ts';
 import type { Stage } from './stage.ts';
 
@@ -67,10 +69,14 @@ export class Application {
     this.process = process;
     this.random = process.random;
     this.timeoutMs = name === 'operator' ? 15_000 : this.random.pick([1_000, 4_000, 15_000, 15_000]);
-    const nodes = cluster.nodes.map(hostOf);
+    const nodes = this.random.pick([
+      cluster.nodes.map(hostOf),
+      cluster.nodes.map(({ id }) => addressOf(id).host),
+      [CLUSTER_HOST],
+    ]);
     const password = () => cluster.passwords[name] ?? '';
-    this.store = connect({ nodes, user: name, password, keyPrefix, timeoutMs: this.timeoutMs, discovery: false });
-    this.client = stage.hasWrappers && this.random.chance(0.6) ? this.#wrap() : this.store;
+    this.store = connect({ nodes, user: name, password, keyPrefix, timeoutMs: this.timeoutMs });
+    this.client = stage.hasWrappers && this.random.chance(0.6) ? this.wrap(this.store) : this.store;
   }
 
   get nowMs(): number {
@@ -175,9 +181,10 @@ export class Application {
     this.trace(`closes its client${drain ? ' and drains it' : ''}`);
     const closing = this.call('close', () => this.store.close({ drain }));
     if (drain) await Promise.race([closing, this.sleep(this.timeoutMs)]);
-    await this.sleep(CLOSE_MS_MAX);
-    if (this.disturbedMs(startMs, ['frozen']) > 0) return;
     const { sockets, libraryTimers } = this.process;
+    const isBusy = () => this.pendingCalls.size + sockets.size + libraryTimers.size > 0;
+    for (let left = 10; left > 0 && isBusy(); left--) await this.sleep(CLOSE_MS_MAX / 10);
+    if (this.disturbedMs(startMs, ['frozen']) > 0) return;
     const [call] = this.pendingCalls;
     this.check('cleanup', call === undefined, () => `${call?.name} is still pending after close()`);
     this.check('cleanup', sockets.size === 0, () => `${sockets.size} sockets are open after close()`);
@@ -201,14 +208,14 @@ export class Application {
   }
 
   /** As for tracing or rate limiting, some methods await something before they call the client. */
-  #wrap(): Client {
-    const wrapper: Client = { ...this.store };
+  wrap(store: RaftkvClient): Client {
+    const wrapper: Client = { ...store };
     const delays = [async () => {}, () => this.sleep(this.random.between(0, WRAPPER_DELAY_MS_MAX))];
     for (const name of ASYNC_METHODS.filter(() => this.random.chance(0.5))) {
       const delay = this.random.pick(delays);
       Reflect.set(wrapper, name, async (...args: unknown[]) => {
         await delay();
-        return Reflect.apply(this.store[name], undefined, args);
+        return Reflect.apply(store[name], undefined, args);
       });
     }
     return wrapper;

@@ -21,5 +21,16 @@ it('a hundred seeds check every property, and replay exactly', { tags: 'long' },
   }
   const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota'];
   const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost'];
-  expect([...safety, ...progress].filter((property) => !counted.has(`checked: ${property}`))).toEqual([]);
+  const scenes = [
+    'items',
+    'methods',
+    'transactions',
+    'outcomes',
+    'connections',
+    'coordination',
+    'adapters',
+    'sessions',
+    'load',
+  ];
+  expect([...safety, ...progress, ...scenes].filter((property) => !counted.has(`checked: ${property}`))).toEqual([]);
 });

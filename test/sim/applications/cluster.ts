@@ -4,13 +4,13 @@ import { passwordOf, permissionsOf, type UserTable } from '../../support/users.t
 import { newer } from '../binaries.ts';
 import { ClusterChecks } from '../checks.ts';
 import { Network } from '../network.ts';
-import { SimNode } from '../node.ts';
+import { addressOf, SimNode } from '../node.ts';
 import { type Plan, planOf } from '../plan.ts';
 import type { World } from '../world.ts';
 
 const KIB = 1024;
 /** More than the clients of any run, and few enough for a fault to fill the table. */
-const SESSIONS_MAX = 24;
+const SESSIONS_MAX = 40;
 
 /** Three nodes with the default timing, on a fast network, so that the manual's promises about time apply. */
 function clusterPlanOf(seed: number, random: Random): Plan {
@@ -126,7 +126,13 @@ export class Cluster {
   reload(): void {
     const logins = Object.entries(this.passwords).map(([user, password]) => ({ user, password }));
     const permissions = permissionsOf(this.grants, true, this.quotas);
-    for (const node of this.nodes) node.setAccess({ logins, permissions });
+    const addresses = this.nodes.map(({ id }) => `${addressOf(id).host}:${addressOf(id).clientPort}`);
+    const notice = { cluster: 'simulated', members: () => ({ index: 1, addresses }) };
+    for (const node of this.nodes) node.setAccess({ logins, permissions, notice });
+  }
+
+  get leader(): SimNode | undefined {
+    return this.nodes.find(({ running }) => running?.replica.core.role === 'leader');
   }
 
   get isReady(): boolean {

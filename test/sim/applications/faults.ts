@@ -21,6 +21,11 @@ const NODE_FAULTS = {
     node.kill();
     return () => node.start();
   },
+  /** The node shuts down gracefully, and starts again by itself. */
+  restartNode(node) {
+    node.stop(() => {});
+    return () => {};
+  },
   freezeNode(node) {
     node.pause();
     return () => node.resume();
@@ -121,6 +126,7 @@ export class Faults {
     const { name, process } = application;
     switch (kind) {
       case 'killNode':
+      case 'restartNode':
       case 'freezeNode':
       case 'isolateNode':
       case 'deafenNode':
@@ -182,7 +188,7 @@ export class Faults {
   #beginNodeFault(kind: keyof typeof NODE_FAULTS, durationMs: number): (() => void) | 'never' {
     const { cluster, random } = this.#stage;
     const isPermanent = random.chance(0.15);
-    const leader = cluster.nodes.find(({ running }) => running?.replica.core.role === 'leader');
+    const { leader } = cluster;
     const node = leader !== undefined && random.chance(0.5) ? leader : random.pick(cluster.nodes);
     const noticedMs = kind === 'killNode' ? 0 : Math.min(durationMs, HEARTBEAT_TIMEOUT_MS);
     this.#disturb('outage', null, RECOVERY_MS);

@@ -1,6 +1,8 @@
 import crypto from 'node:crypto';
+import dns from 'node:dns';
 import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
+import tls from 'node:tls';
 import { systemClock } from '../../../src/base/clock.ts';
 import { describe } from '../incarnation.ts';
 import type { World } from '../world.ts';
@@ -12,6 +14,7 @@ import { runningProcess } from './process.ts';
  */
 export function withSimulatedPlatform<Result>(world: World, run: () => Result): Result {
   const randomBytes = (length: number) => Buffer.from(Array.from({ length }, () => runningProcess().random.below(256)));
+  const lookup: net.LookupFunction = (host, _, callback) => callback(null, runningProcess().resolve(host));
   const realRandomBytes = crypto.randomBytes;
   const replacements: readonly (readonly [object, object])[] = [
     [
@@ -25,7 +28,10 @@ export function withSimulatedPlatform<Result>(world: World, run: () => Result): 
       },
     ],
     [Date, { now: () => runningProcess().clock.wallMs() }],
-    [net, { connect: ({ host }: { host: string }) => runningProcess().dial(host) }],
+    [net, { connect: (options: net.TcpNetConnectOpts) => runningProcess().dial(options) }],
+    // After a hangup, a client checks whether the node requires TLS. That handshake never completes.
+    [tls, { connect: () => new net.Socket().destroy() }],
+    [dns, { lookup }],
     [
       crypto,
       {

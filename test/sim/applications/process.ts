@@ -1,10 +1,16 @@
+import type { LookupAddress } from 'node:dns';
 import { EventEmitter } from 'node:events';
+import { isIP, type TcpNetConnectOpts } from 'node:net';
 import type { Random } from '../../support/random.ts';
 import { newer } from '../binaries.ts';
 import { Incarnation } from '../incarnation.ts';
-import { type SimNode, WALL_START_MS } from '../node.ts';
+import { addressOf, type SimNode, WALL_START_MS } from '../node.ts';
 import type { NodeSocket } from '../socket.ts';
 import type { World } from '../world.ts';
+import { CLUSTER_HOST, DIRECT_PORT, Link } from './link.ts';
+
+/** The share of responses that arrive in two parts. */
+const SPLIT_SHARE = 0.1;
 
 let running: SimProcess | null = null;
 
@@ -20,6 +26,7 @@ export const hostOf = (node: SimNode): string => `10.0.0.${node.id}`;
 /** The process of an application: its event loop, and the timers and sockets that the client library has open. */
 export class SimProcess extends Incarnation {
   readonly random: Random;
+  readonly link = new Link();
   readonly sockets = new Set<ProcessSocket>();
   /** The delays of the library's timers that would keep the process alive. */
   readonly libraryTimers = new Set<{ readonly delayMs: number }>();
@@ -51,8 +58,17 @@ export class SimProcess extends Incarnation {
     };
   }
 
-  dial(host: string): ProcessSocket {
-    return new ProcessSocket(this, this.#nodes.find((node) => hostOf(node) === host) ?? null);
+  dial({ host = '', port, lookup }: TcpNetConnectOpts): ProcessSocket {
+    const socket = new ProcessSocket(this, port === DIRECT_PORT ? new Link() : this.link);
+    const open = (ip: unknown) => socket.open(this.#nodes.find((node) => hostOf(node) === ip));
+    this.post(0, () => (isIP(host) ? open(host) : lookup?.(host, {}, (_, ip) => open(ip))));
+    return socket;
+  }
+
+  resolve(host: string): LookupAddress[] {
+    const nodes = this.#nodes.filter(({ id }) => host === CLUSTER_HOST || host === addressOf(id).host);
+    const addresses = nodes.map((node) => ({ address: hostOf(node), family: 4 }));
+    return this.random.chance(0.5) ? addresses : addresses.reverse();
   }
 
   kill(): void {
@@ -61,28 +77,46 @@ export class SimProcess extends Incarnation {
   }
 }
 
+interface Direction {
+  /** What is crossing the link, oldest first. */
+  readonly arrivals: (() => void)[];
+  busyUntilMs: number;
+}
+
 /** An application's end of a connection: the subset of a node:net socket that the library uses. */
 class ProcessSocket extends EventEmitter {
   destroyed = false;
   readableEnded = false;
   writableCorked = 0;
+  readonly link: Link;
   readonly #process: SimProcess;
+  readonly #inbound: Direction = { arrivals: [], busyUntilMs: 0 };
+  readonly #outbound: Direction = { arrivals: [], busyUntilMs: 0 };
+  nodeId = 0;
   #connection: NodeSocket | null = null;
   #unsent: Buffer[] = [];
   #isForgotten = false;
 
-  constructor(owner: SimProcess, node: SimNode | null) {
+  constructor(owner: SimProcess, link: Link) {
     super();
     this.#process = owner;
+    this.link = link;
+    link.dialCount++;
     owner.sockets.add(this);
-    owner.post(0, () => {
-      if (this.destroyed) return;
-      const onBytes = (bytes: Buffer) => this.#receive(() => this.emit('data', bytes));
-      this.#connection = node?.connect({ onBytes, onClosed: () => this.#receive(() => this.destroy()) }) ?? null;
-      if (this.#connection === null) return this.reset('ECONNREFUSED');
-      this.emit('connect');
-      this.#flush();
-    });
+  }
+
+  open(node: SimNode | undefined): void {
+    if (this.destroyed) return;
+    this.nodeId = node?.id ?? 0;
+    const onBytes = (bytes: Buffer) => {
+      for (const packet of this.link.carryResponse(bytes, this.nodeId))
+        this.#cross(this.#inbound, () => this.#receiveBytes(packet), packet.length);
+    };
+    const onClosed = () => this.#cross(this.#inbound, () => this.#receive(() => this.destroy()));
+    if (!this.link.refusing.includes(this.nodeId)) this.#connection = node?.connect({ onBytes, onClosed }) ?? null;
+    if (this.#connection === null) this.reset('ECONNREFUSED');
+    else this.emit('connect');
+    this.#flush();
   }
 
   setNoDelay(): void {}
@@ -110,13 +144,14 @@ class ProcessSocket extends EventEmitter {
     this.destroyed = true;
     this.#process.sockets.delete(this);
     // The node may still read what was sent before, however late.
-    if (this.#process.random.chance(0.7)) this.#connection?.halfClose();
-    else this.#connection?.abort();
+    const ending = this.#process.random.chance(0.7) ? 'halfClose' : 'abort';
+    this.#cross(this.#outbound, () => this.#connection?.[ending]());
     this.#process.post(0, () => this.emit('close'));
   }
 
   reset(code = 'ECONNRESET'): void {
-    this.#receive(() => {
+    this.#process.post(0, () => {
+      if (this.destroyed) return;
       this.emit('error', Object.assign(new Error(code), { code }));
       this.destroy();
     });
@@ -125,6 +160,25 @@ class ProcessSocket extends EventEmitter {
   /** Drops all further data in both directions, as a NAT does after it has forgotten a connection. */
   forget(): void {
     this.#isForgotten = true;
+  }
+
+  #cross(direction: Direction, arrive: () => void, bytes = 0): void {
+    const { world } = this.#process;
+    const { silent, stalledUntilMs, bytesPerMs, roundTripMs } = this.link;
+    if (silent.includes(this.nodeId)) this.forget();
+    direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, world.nowMs) + bytes / bytesPerMs;
+    const delayMs = direction.busyUntilMs - world.nowMs + roundTripMs / 2;
+    direction.arrivals.push(arrive);
+    if (delayMs === 0) direction.arrivals.shift()?.();
+    else world.after(delayMs, () => direction.arrivals.shift()?.());
+  }
+
+  #receiveBytes(bytes: Buffer): void {
+    const { random } = this.#process;
+    if (this.link.losesResponses) this.forget();
+    const cut = random.chance(SPLIT_SHARE) ? random.below(bytes.length) : 0;
+    if (cut > 0) this.#receive(() => this.emit('data', bytes.subarray(0, cut)));
+    this.#receive(() => this.emit('data', bytes.subarray(cut)));
   }
 
   #receive(event: () => void): void {
@@ -136,7 +190,7 @@ class ProcessSocket extends EventEmitter {
 
   #flush(): void {
     if (this.#connection === null || this.writableCorked > 0 || this.destroyed || this.#unsent.length === 0) return;
-    const bytes = Buffer.concat(this.#unsent.splice(0));
-    if (!this.#isForgotten) this.#connection.send(bytes);
+    for (const packet of this.link.carryRequest(Buffer.concat(this.#unsent.splice(0)), this.nodeId))
+      this.#cross(this.#outbound, () => this.#isForgotten || this.#connection?.send(packet), packet.length);
   }
 }

@@ -12,6 +12,7 @@ import { counters } from './workloads/counters.ts';
 import { holds } from './workloads/holds.ts';
 import { locks } from './workloads/locks.ts';
 import { quotas } from './workloads/quotas.ts';
+import { loadScenes, SEEDS_PER_SCRIPTED_RUN, scenes } from './workloads/scenes.ts';
 import { sessions } from './workloads/sessions.ts';
 import { sharedLists } from './workloads/shared-lists.ts';
 import { sharedOrder } from './workloads/shared-order.ts';
@@ -21,6 +22,7 @@ import { sharedOrder } from './workloads/shared-order.ts';
  *
  * ```
  *  run.ts ─▶ workloads/  what the applications do, and what the manual promises them
+ *            scenes/  scripts that each set up one situation, with faults from link.ts
  *            application.ts  one client; checks that every call settles with a true error
  *            process.ts, platform.ts  its event loop, timers, sockets and random numbers
  *            faults.ts ─▶ disturbances.ts  when a failure or a delay is excused
@@ -44,6 +46,9 @@ const WORKLOADS = [
   caches,
 ];
 
+/** Of the runs that play no other scenes. */
+const LOAD_SHARE = 0.18;
+
 /** Far longer than any workload's last step, including all its timeouts. */
 const SETTLE_MS_MAX = 120_000;
 
@@ -53,6 +58,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const stage = new Stage(world, seed);
   const faultCounts = new FaultCounts();
   withSimulatedPlatform(world, () => stage.cluster.withSettings(() => run(stage, faultCounts)));
+  for (const cleanup of stage.cleanups) cleanup();
   const { violation } = world;
   const { elections, entriesCommitted, truncations } = stage.cluster.checks;
   const { user, system } = process.cpuUsage(startedAt);
@@ -75,16 +81,25 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   };
 }
 
+function chooseWorkloads({ seed, random }: Stage): typeof WORKLOADS {
+  if (seed % SEEDS_PER_SCRIPTED_RUN === 0) return [scenes];
+  if (random.chance(LOAD_SHARE)) return [loadScenes];
+  return [...new Set(Array.from({ length: random.pick([1, 1, 1, 2]) }, () => random.pick(WORKLOADS)))];
+}
+
 function run(stage: Stage, faultCounts: FaultCounts): void {
   const { world, cluster, random, applications } = stage;
-  const chosen = new Set(Array.from({ length: random.pick([1, 1, 1, 2]) }, () => random.pick(WORKLOADS)));
-  world.trace(() => `workloads: ${[...chosen].map(({ name }) => name).join(', ')}`);
-  const workloads = [...chosen].map((create): Workload => create(stage));
+  const chosen = chooseWorkloads(stage);
+  world.trace(() => `workloads: ${chosen.map(({ name }) => name).join(', ')}`);
+  const workloads = chosen.map((create): Workload => create(stage));
+  const sceneCount = workloads[0]?.sceneCount;
+  // Scenes leave the nodes healthy, so checking each of their steps would only cost time.
+  for (const node of cluster.nodes) node.isObserved = sceneCount === undefined;
   startApplication(stage, 'operator', () => {});
   for (const node of cluster.nodes) node.start();
   world.stabilize(SETTLE_MS_MAX, () => cluster.isReady);
   const faultsMs = random.pick([1_500, 4_000]);
-  stage.workUntilMs = world.nowMs + faultsMs + random.pick([1_000, 6_000]);
+  stage.workUntilMs = world.nowMs + faultsMs + random.pick([1_000, 1_000, 6_000]);
   runAsOperator(stage, async (operator) => {
     for (const workload of workloads) await workload.setUp?.(operator);
   });
@@ -95,12 +110,15 @@ function run(stage: Stage, faultCounts: FaultCounts): void {
     });
   const faults = new Faults(stage, faultCounts, addApplication);
   const counts = [random.pick([1, 2, 2, 3]), ...workloads.map(({ applicationsMin = 1 }) => applicationsMin)];
-  for (let left = Math.max(...counts); left > 0; left--) addApplication();
-  faults.schedule(faultsMs);
-  world.run(stage.workUntilMs, () => false);
+  for (let left = sceneCount ?? Math.max(...counts); left > 0; left--) addApplication();
+  if (sceneCount === undefined) {
+    faults.schedule(faultsMs);
+    world.run(stage.workUntilMs, () => false);
+  }
   settle(stage);
 
-  world.run(stage.disturbances.outageUntilMs, () => world.nowMs >= stage.disturbances.outageUntilMs);
+  if (workloads.some(({ finish }) => finish))
+    world.run(stage.disturbances.outageUntilMs, () => world.nowMs >= stage.disturbances.outageUntilMs);
   runAsOperator(stage, async (operator) => {
     for (const workload of workloads) await workload.finish?.(operator);
   });

@@ -8,6 +8,8 @@ import type { Faults } from './faults.ts';
 /** One use of the library by all applications of a run, with the checks of what the manual promises for it. */
 export interface Workload {
   readonly applicationsMin?: number;
+  /** Set if the workload has the run to itself, with this many applications and no random faults. */
+  readonly sceneCount?: number;
   /** Runs in the operator's application, before the others start. */
   setUp?(operator: Application): Promise<unknown>;
   /** Starts the tasks of one application. */
@@ -19,6 +21,7 @@ export interface Workload {
 /** What the applications, workloads and faults of one run share. */
 export class Stage {
   readonly world: World;
+  readonly seed: number;
   readonly random: Random;
   readonly cluster: Cluster;
   readonly disturbances = new Disturbances();
@@ -30,11 +33,14 @@ export class Stage {
    * How often each property was checked and each rare path was reached. A count of 0 means that nothing was checked.
    */
   readonly counts: Record<string, number> = {};
+  /** Called when the run ends, even by a violation. */
+  readonly cleanups: (() => unknown)[] = [];
   /** Applications start no new work after this time. */
   workUntilMs = Number.POSITIVE_INFINITY;
 
   constructor(world: World, seed: number) {
     this.world = world;
+    this.seed = seed;
     this.random = new Random(seed, 41);
     this.cluster = new Cluster(world, seed);
     this.keyPrefix = this.random.pick(['', 'app:']);

@@ -86,9 +86,7 @@ const METHODS: Readonly<Record<string, Method>> = {
   largeSet: { exceedsQuota: true, call: ({ store, key }) => store.set(key, `0${LARGE_PADDING}`) },
   largeUpdate: {
     exceedsQuota: true,
-    // It succeeds if it shares its write with a later update, which removes the padding.
     call: ({ store, key, change }) => store.update(key, (text) => change(text) + LARGE_PADDING),
-    effect: scramble,
   },
 };
 
@@ -198,6 +196,8 @@ export function sharedOrder(stage: Stage): Workload {
   const others = Object.entries(METHODS).filter(([, { exceedsQuota }]) => exceedsQuota && hasQuota);
   const ordinary = Object.entries(METHODS).filter(([, { exceedsQuota }]) => !exceedsQuota);
   others.push(...stage.someOf(ordinary, random.pick([0.15, 0.4])));
+  // A `get` can join the batch of an update, and so has paths of its own.
+  if (random.chance(0.5)) others.push(...ordinary.filter(([name]) => name === 'get'));
   const methods = [...others, ...others.slice(others.length / 2).map(() => ['update', UPDATE] as const)];
   const faultShare = random.pick([0, 0.15, 0.3]);
   const faultKinds = stage.someOf(['forgetConnections', 'resetConnections', 'evictSession', 'killNode'] as const);

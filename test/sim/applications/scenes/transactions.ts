@@ -1,0 +1,212 @@
+import { RaftkvError, type TransactionContext } from '../../../../src/client/main.ts';
+import { OwnError } from '../application.ts';
+import { ALL_NODES, range, type Scripts, SETTLE_MS } from './scene.ts';
+
+/** What `transact` and `update` promise when another write gets in between their reads and their commit. */
+
+/** The ways in which a function that has read `a` can end. Each has a commit of its own. */
+const ENDINGS: Readonly<Record<string, (transaction: TransactionContext) => unknown>> = {
+  set: ({ set }) => set('a', '9'),
+  setKeepingTtl: ({ set }) => set('a', '9', { keepTtl: true }),
+  delete: (transaction) => transaction.delete('a'),
+  deleteBoth: (transaction) => ['a', 'b'].map(transaction.delete),
+  setBoth: ({ set }) => [set('a', '9'), set('b', '9')],
+  setOther: ({ set }) => set('b', '9'),
+  sum: ({ sum }) => sum('a', 1),
+  sumOther: ({ sum }) => sum('b', 1),
+  readOther: ({ get }) => get('b'),
+};
+
+export const transactionScripts: Scripts = {
+  async 'a transaction runs again if an item that it read has changed'(s) {
+    const write = (text: string | null) => (text === null ? s.other.delete('a') : s.other.set('a', text));
+    for (const [name, end] of Object.entries(ENDINGS)) {
+      const before = s.random.pick([null, '1']);
+      const after = before === null ? '2' : s.random.pick([null, '2']);
+      let runCount = 0;
+      await write(before);
+      const seen = await s.store.transact(async (transaction) => {
+        const text = await transaction.get('a');
+        if (runCount++ === 0) await write(after);
+        s.equal('a repeated read', await transaction.get('a'), text);
+        await end(transaction);
+        return text;
+      });
+      s.equal(`the read before ${name}`, seen, after);
+    }
+  },
+
+  async 'a run that saw inconsistent data is retried even if it threw'(s) {
+    let runCount = 0;
+    const seen = await s.store.transact(async ({ get }) => {
+      const first = await get('a');
+      if (runCount++ === 0) await s.other.transact(async ({ set }) => [set('a', '1'), set('b', '1')]);
+      if (first !== (await get('b'))) throw new OwnError('inconsistent');
+      return first;
+    });
+    s.equal('the result', seen, '1');
+  },
+
+  async "the function's error passes through unchanged, even if its reads cannot be checked"(s) {
+    const store = s.connect({ timeoutMs: 500 });
+    const error = new RaftkvError('REQUEST_REFUSED', 'of the application');
+    const isSame = (thrown: unknown) => thrown === error;
+    const fail = (): never => {
+      throw error;
+    };
+    s.equal('the identity of the error of update', await store.update('a', fail).catch(isSame), true);
+    const work = async ({ get }: TransactionContext) => {
+      await Promise.all([get('a'), get('b')]);
+      s.disconnect(ALL_NODES);
+      fail();
+    };
+    s.equal('the identity of the error of transact', await store.transact(work).catch(isSame), true);
+  },
+
+  async 'an update never loses a write that gets in after its read'(s) {
+    const { store, other, random } = s;
+    await Promise.all([s.warmUp(), s.warmUp(other)]);
+    s.link.roundTripMs = 100;
+    const race = async (key: string) => {
+      const [before, outdated] = random.pick([
+        ['1', null],
+        ['1', '5'],
+        [null, '5'],
+      ] as const);
+      const text = before !== null && outdated !== null && random.chance(0.3) ? before : '2';
+      if (before !== null) await other.set(key, before);
+      let rival: Promise<void> | undefined;
+      const change = (old: string | null) => {
+        if (rival !== undefined) return `${old}0`;
+        rival = other.set(key, text, { flags: 3 });
+        return outdated;
+      };
+      await Promise.all([store.update(key, change), random.chance(0.5) && store.touch(key)]);
+      const item = await other.getItem(key);
+      s.equal(`a change from ${before} to ${outdated}`, [`${item?.value}`, item?.flags], [`${text}0`, 3]);
+    };
+    for (const key of ['a', 'b', 'c', 'd']) await race(key);
+  },
+
+  async 'the calls behind an update that conflicts take effect once and in order'(s) {
+    const { store, other, random, link } = s;
+    await Promise.all([s.warmUp(), s.warmUp(other)]);
+    link.roundTripMs = 100;
+    const double = (text: string | null) => `${2 * Number(text)}`;
+    for (const key of ['a', 'b', 'c']) {
+      // The other calls queue behind the first, and then form one round.
+      const first = store.update(key, () => '1');
+      let rival: Promise<unknown> | undefined;
+      const losing = store.update(key, (text) => {
+        rival ??= other.set(key, '5');
+        return double(text);
+      });
+      const calls = [losing, store.get(key), store.incr(key), store.update(key, double), store.getJson(key)];
+      await first;
+      await s.sleep(random.between(100, 250));
+      const unrelated = [store.incr(`${key}2`), store.getJson(`${key}2`), store.incr(`${key}2`)];
+      const isReconnected = random.chance(0.6);
+      if (isReconnected) await s.sleep(random.between(0, 100)).then(() => s.disconnect());
+      const results = (await Promise.all([...calls, ...unrelated])).map(Number);
+      await rival;
+      // A read that is resent may see later writes.
+      s.equal('the results', results, [10, 10, 11, 22, 22, 1, isReconnected && results[6] === 2 ? 2 : 1, 2]);
+    }
+  },
+
+  async 'consecutive updates share one read and one write'(s) {
+    const store = await s.warmUp();
+    let sentBytes = 0;
+    s.link.onRequest = (request) => (sentBytes += request.length);
+    await Promise.all(range(50).map(() => store.update('a', (text) => `${Number(text) + 1}`)));
+    s.between('the bytes sent', sentBytes, 1, 400);
+    s.equal('the total', await store.get('a'), '50');
+  },
+
+  async 'clients that write one key nonstop all get to commit'(s) {
+    const stores = await Promise.all([s.store, s.connect(), s.connect()].map((store) => s.warmUp(store)));
+    s.link.roundTripMs = 20;
+    const isUpdate = s.random.chance(0.5);
+    const waiting = new Set(stores);
+    const write = async (store: (typeof stores)[number]) => {
+      while (waiting.size > 0) {
+        await (isUpdate ? store.update('a', (text) => `${Number(text) + 1}`) : store.transact(({ incr }) => incr('a')));
+        waiting.delete(store);
+      }
+    };
+    await s.ends('the writes', Promise.all([...stores, ...stores].map(write)), 'done', 8_000);
+  },
+
+  async 'a call that still conflicts after timeoutMs rejects with NOT_DONE'(s) {
+    const [store] = await Promise.all([s.warmUp(s.connect({ timeoutMs: 700 })), s.warmUp(s.other)]);
+    s.link.roundTripMs = 100;
+    const provoke = (key: string) => {
+      void s.other.incr(key).catch(() => {});
+      return 'lost';
+    };
+    const updating = store.update('a', () => provoke('a'));
+    const transacting = store.transact(async ({ get, set }) => [await get('b'), set('b', provoke('b'))]);
+    await Promise.all([updating, transacting].map((call) => s.ends('the call', call, 'NOT_DONE', 1_600, 700)));
+  },
+
+  async 'a signal cancels a transaction until its commit has been sent'(s) {
+    const store = await s.warmUp();
+    const reason = new OwnError('aborted');
+    s.link.roundTripMs = 100;
+    for (const key of ['running', 'sent', 'queued', 'disconnected']) {
+      const controller = new AbortController();
+      const earlier = key === 'queued' && store.update(key, () => null);
+      if (key === 'disconnected') s.disconnect(ALL_NODES);
+      await s.sleep(key === 'disconnected' ? SETTLE_MS : 0);
+      const work = async ({ set }: TransactionContext) => [set(key, '1'), key === 'running' && (await s.sleep(50))];
+      const call = store.transact(work, { signal: controller.signal });
+      await s.sleep(20);
+      controller.abort(reason);
+      s.link.refusing = [];
+      await s.ends(`a ${key} transaction`, call, key === 'sent' ? 'done' : reason, key === 'sent' ? 200 : 1);
+      await earlier;
+      s.equal(`the write of a ${key} transaction`, await store.get(key), key === 'sent' ? '1' : null);
+    }
+  },
+
+  async 'a transaction that hangs during its turn delays the others only briefly'(s) {
+    const store = await s.warmUp();
+    let runCount = 0;
+    const slow = store.transact(async ({ incr }) => {
+      await incr('a');
+      if (++runCount === 1) await store.incr('a');
+      else if (runCount === 2) await s.sleep(1_500);
+    });
+    await s.sleep();
+    await s.ends('the others', Promise.all(range(3).map(() => store.transact(({ incr }) => incr('a')))), 'done', 800);
+    await slow;
+    s.equal('the total', await store.get('a'), '5');
+  },
+
+  async 'counters wrap around, and an item that is no number fails the whole transaction'(s) {
+    const { store } = s;
+    for (const method of ['sum', 'incr'] as const) {
+      const text = s.random.pick(['x', '-1', `${2n ** 64n}`]);
+      await Promise.all([store.set('text', text), store.set('a', `${2n ** 64n - 1n}`)]);
+      const failing = store.transact(async (transaction) => [
+        transaction.set('b', '1'),
+        transaction[method]('text', 1),
+      ]);
+      await s.ends(`${method} on ${text}`, failing, 'REQUEST_REFUSED');
+      await store.transact(async (transaction) => transaction[method]('a', 3n));
+      s.equal('the items', await Promise.all([store.getJson('a'), store.get('b')]), [2, null]);
+    }
+  },
+
+  async 'a transaction copies its values, and accepts no write after its end'(s) {
+    const buffer = Buffer.from('1');
+    const ended = await s.store.transact(async (transaction) => {
+      transaction.set('a', buffer);
+      await transaction.add('b', buffer);
+      buffer.fill('2');
+      return transaction;
+    });
+    await s.ends('a late write', () => ended.set('a', '3'), 'REQUEST_INVALID');
+    s.equal('the values', [...(await s.store.getMany(['a', 'b'])).values()], ['1', '1']);
+  },
+};
