@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { NAMESPACES, scenarioRunner } from '../support/namespaces.ts';
 import type { Report } from './drive.ts';
 
-/** How often the nodes lose power on each file system. Their drives have space for about 50 cuts. */
+/** How often the nodes lose power on each file system. Far more than 25 cuts would fill their drives. */
 const CUTS = Number(process.env['POWER_CUTS'] ?? 2);
 /** Generous enough that it expires only if a scenario hangs. */
 const TIMEOUT_MS = 300_000 + CUTS * 30_000;
