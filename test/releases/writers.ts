@@ -2,7 +2,7 @@ import { type Client, connect as connectLibrary } from '../../src/client/main.ts
 import { type Cluster, until } from '../support/cluster.ts';
 import { type MemcachedClient, NodeStoppingError, OutcomeUnknown } from '../support/memcached-client.ts';
 import { findMismatches } from '../support/stored-data.ts';
-import { Mixes } from './mixes.ts';
+import { sendMixes } from './mixes.ts';
 
 /**
  * Applications that write to a cluster while its nodes restart. They use `incr`, `add` and `cas`, which are not safe to
@@ -11,7 +11,7 @@ import { Mixes } from './mixes.ts';
  */
 export interface Writers {
   readonly all: readonly Writer[];
-  /** Resolves when every writer has made `WRITES_BETWEEN` more writes. Rejects if a writer got a wrong reply. */
+  /** Resolves when every writer has made `writesBetween` more writes. Rejects if a writer got a wrong reply. */
   progress(): Promise<void>;
   stop(): Promise<void>;
   /** Describes the acknowledged writes that the cluster does not reflect. Call after `stop`. */
@@ -44,9 +44,11 @@ interface WriterOptions {
 /** Receives the name of the writer and the number of the attempt. */
 type Write = (name: string, round: number) => Promise<unknown>;
 
-/** Every writer except those that use `add` counts its writes in the item named after it. */
-const isCounter = (name: string) => !name.endsWith('.add');
-const WRITES_BETWEEN = 20;
+const MIXES = 'library.mixes';
+/** Whether a writer counts its writes in the item named after it. */
+const isCounter = (name: string) => !name.endsWith('.add') && name !== MIXES;
+/** A round of mixes counts as one write, but takes many round trips. */
+const writesBetween = (name: string) => (name === MIXES ? 2 : 20);
 /** The writers only need to detect failures, not to generate load. */
 const PAUSE_MS = 2;
 /** Longer than a busy machine takes to restart all nodes. */
@@ -101,11 +103,8 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
     writes.set(`${prefix}.add`, (name, round) => add(client, `${name}.${round}`));
     writes.set(`${prefix}.cas`, (key) => replace(client, key));
     if (withTransactions) writes.set(`${prefix}.update`, (key) => client.update(key, (text) => `${Number(text) + 1}`));
-    if (!withMixes) continue;
-    const mixes = new Mixes(client, expected);
-    writes.set(`${prefix}.sums`, (name, round) => mixes.sums(name, round));
-    writes.set(`${prefix}.updates`, (name) => mixes.updates(name));
   }
+  if (withMixes) writes.set(MIXES, (_, round) => sendMixes([...libraries.values()], round, expected));
   for (const name of [...writes.keys()].filter(isCounter)) await library.set(name, '0');
   const running = Promise.all(Array.from(writes, ([name, write]) => run(name, write))).catch((error) => {
     failure = error;
@@ -114,7 +113,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
   return {
     all,
     async progress() {
-      const targets = all.map((writer) => ({ writer, target: writer.acknowledged + WRITES_BETWEEN }));
+      const targets = all.map((writer) => ({ writer, target: writer.acknowledged + writesBetween(writer.name) }));
       await until('all programs to write on', async () => {
         if (failure !== null) throw failure;
         return targets.every(({ writer, target }) => writer.acknowledged >= target) || undefined;
