@@ -170,10 +170,10 @@ async function expectEveryWriteOnce(running: Writers): Promise<void> {
 
 it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
   'a cluster on $commit is upgraded node by node, rolled back, and upgraded permanently (run $run)',
-  async ({ release, level }) => {
+  async ({ release, commit, level }) => {
     await startAll(release);
     await untilLevel(level);
-    const library = pathToFileURL(join(folder, release, 'dist/library.js')).href;
+    const library = pathToFileURL(join(await builtRelease(commit), 'dist/library.js')).href;
     const released: { connect: typeof connect } = await import(library);
     const withMixes = release === 'previous';
     writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, withMixes });
@@ -210,7 +210,7 @@ it('a cluster with logins can be rolled back until the level rises, and then rec
   const pem = (name: string) => readFileSync(join(cluster.folder, 'certs', name));
   const tls = { ca: pem('ca.crt'), cert: pem('client.crt'), key: pem('client.key') };
   const released: { connect: typeof connect } = await import(
-    pathToFileURL(join(folder, 'second/dist/library.js')).href
+    pathToFileURL(join(await builtRelease(SECOND.commit), 'dist/library.js')).href
   );
   const access = { tls, user: USER, password: PASSWORD };
   writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, access });

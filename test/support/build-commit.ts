@@ -25,9 +25,10 @@ export async function buildCommit(commit: string, folder: string): Promise<void>
   await run('npm', ['run', 'build'], within);
 }
 
-/** Returns a folder with `bin` and `dist` of a release. It stays in `build/`, so that all test files share one build. */
+/** Returns a folder with `bin` and `dist` of a release. It stays in `build/`, so that test files share one build. */
 export async function builtRelease(commit: string): Promise<string> {
-  const folder = join(root, 'build/releases', commit);
+  // Under `node_modules`, vitest loads the library unchanged, and does not look for the sources of its source maps.
+  const folder = join(root, 'build/releases/node_modules', commit);
   if (existsSync(folder)) return folder;
   const project = mkdtempSync(join(tmpdir(), 'raftkv-release-'));
   const unfinished = `${folder}-${basename(project)}`;
