@@ -21,6 +21,9 @@ export interface KeyspaceOptions {
   readonly prefix?: string | undefined;
 }
 
+/** A null value deletes the item. */
+export type Write = { readonly value: string | null; readonly options: WriteOptions };
+
 /** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
 export interface Keyspace {
   /** The prefix as it appears in the cluster, including the client's `keyPrefix`. */
@@ -28,16 +31,8 @@ export interface Keyspace {
   keyOf(name: string): string;
   get(name: string): Promise<Item | null>;
   set(name: string, value: string | Uint8Array, options: WriteOptions): Promise<void>;
-  /**
-   * Atomically replaces the value of an existing item, or deletes the item if `change` returns null. Returns false if
-   * the item is missing. `known` is an earlier result of `get`, which saves a read unless the item has changed.
-   */
-  update(
-    name: string,
-    change: (item: Item) => Promise<string | null>,
-    options: WriteOptions,
-    known: Item | null,
-  ): Promise<boolean>;
+  /** Atomically changes an existing item, unless `change` returns null. Returns false if the item is missing. */
+  update(name: string, change: (item: Item) => Promise<Write | null>): Promise<boolean>;
   /** Sets the TTL of an item returned by `get`. Returns false if the item has been written or deleted since. */
   renew(name: string, item: Item, options: WriteOptions): Promise<boolean>;
   /** Like `renew`, but also replaces the value. */
@@ -74,11 +69,6 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     }
   }
 
-  async function replace(name: string, item: Item, value: string, options: WriteOptions) {
-    const [key, encoded, encodedOptions] = encode(name, value, options);
-    return client.cas(key, encoded, item.unique, encodedOptions);
-  }
-
   return {
     fullPrefix,
     keyOf,
@@ -88,16 +78,14 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       return item && decode(key, item)[1];
     },
     set: async (name, value, options) => client.set(...encode(name, value, options)),
-    async update(name, change, options, known) {
+    async update(name, change) {
       const key = keyOf(name);
-      const value = known && (await change(known));
-      if (known && typeof value === 'string' && (await replace(name, known, value, options))) return true;
       return client.transact(async (transaction) => {
         const item = await transaction.getItem(key);
         if (item === null) return false;
         const next = await change(decode(key, item)[1]);
-        if (next === null) transaction.delete(key);
-        else transaction.set(...encode(name, next, options));
+        if (next?.value === null) transaction.delete(key);
+        else if (next) transaction.set(...encode(name, next.value, next.options));
         return true;
       });
     },
@@ -105,7 +93,10 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       const [key, value] = encode(name, item.value, {});
       return (await extendItem(client, key, { ...item, value: Buffer.from(value) }, ttlSeconds)) !== 'changed';
     },
-    replace,
+    async replace(name, item, value, options) {
+      const [key, encoded, encodedOptions] = encode(name, value, options);
+      return client.cas(key, encoded, item.unique, encodedOptions);
+    },
     delete: async (name) => client.delete(keyOf(name)),
     async *entries(namePrefix) {
       for await (const [key, item] of listEntries(client, keyPrefixOf(namePrefix).head)) {

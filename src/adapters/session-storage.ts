@@ -10,9 +10,8 @@ import { isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from '../client/main.ts';
-import { notDoneError } from '../client/nodes/outcomes.ts';
 import { internalsOf } from '../client/wrappers.ts';
-import { type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
+import { type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions, type Write } from './keyspace.ts';
 import {
   type CookieSettings,
   cookieMsLeft,
@@ -28,6 +27,7 @@ import {
   stringifyPadded,
   withRenewedCookie,
 } from './session-cookie.ts';
+import { createSessionQueue, type Stored } from './session-queue.ts';
 import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
@@ -58,13 +58,14 @@ export interface SessionStoreOptions extends KeyspaceOptions {
 }
 
 const DAY_SECONDS = 24 * 3600;
-
-type Mode = 'pipelined' | 'exclusive';
+const DELETION: Write = { value: null, options: {} };
 
 /** A request's session object as it was loaded or last saved. */
 interface Origin {
   readonly cookie: CookieSettings;
   readonly read?: (SessionRead & { readonly endMs: number }) | undefined;
+  /** The application has set `cookie.expires` or `maxAge` on this object. */
+  readonly hasOwnDate: boolean;
 }
 
 export function openSessions(client: Client, options: SessionStoreOptions) {
@@ -77,13 +78,13 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
   const latestReads = new LatestReads();
-  const inOrder = createCallQueue();
+  const queue = createSessionQueue(items, latestReads, internalsOf(client) !== undefined);
 
-  const track = <Data extends SessionData>(data: Data, read?: Origin['read']): Data => {
-    origins.set(data, { cookie: cookieSettingsOf(data), read });
+  const track = <Data extends SessionData>(data: Data, read?: Origin['read'], hasOwnDate = false): Data => {
+    origins.set(data, { cookie: cookieSettingsOf(data), read, hasOwnDate });
     return data;
   };
-  const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
+  const parse = async (item: Stored): Promise<SessionData> => serializer.parse(item.value.toString());
   const load = async (item: Item) => (expiresWithCookie ? refreshCookieExpiry(await parse(item), item) : parse(item));
   const lifetimeMs = (data: SessionData): number => {
     if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
@@ -95,12 +96,16 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     );
   };
   const ttlMsOf = (ms: number) => (disableTTL ? Number.POSITIVE_INFINITY : ms);
-  const write = (id: string, mode: Mode, call: () => Promise<unknown>) =>
-    inOrder(id, internalsOf(client) ? mode : 'exclusive', async () => {
-      latestReads.delete(id);
-      await call();
-    });
-  const destroy = (id: string) => write(id, 'pipelined', () => items.delete(id));
+  const writeOf = (data: SessionData, ms = lifetimeMs(data)): Write =>
+    ms <= 0 ? DELETION : { value: serializer.stringify(data), options: ttlOptions(ttlMsOf(ms)) };
+  const saveCookie = (id: string, data: SessionData, known?: Item | null) => {
+    const change = async (item: Stored | null) => {
+      const stored = item && (await parse(item));
+      if (!stored || isSameCookie(cookieSettingsOf(stored), cookieSettingsOf(data))) return null;
+      return writeOf({ ...stored, cookie: data.cookie });
+    };
+    return queue.save(id, change, known);
+  };
   /** When the session in `item` ends, unless it is renewed. */
   const endMsOf = (stored: SessionData, item: Item): number => {
     const msLeft = expiresWithCookie ? renewedCookieMsLeft(stored, item) : null;
@@ -147,11 +152,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     const isChanged = !isSameCookie(given, current) && (known ? !isSameCookie(given, known) : isExtension);
     if (!isChanged && isRecent(endMsOf(stored, item), ms)) return true;
     if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
-    if (isChanged) {
-      const replaceCookie = async (latest: Item) => serializer.stringify({ ...(await parse(latest)), cookie });
-      await (ms <= 0 ? items.delete(id) : items.update(id, replaceCookie, ttlOptions(ms), item));
-      return true;
-    }
+    if (isChanged) return saveCookie(id, data, item);
     if (!isExtension || !isSameMaxAge(given, current)) return false;
     if (!isPadded || !outlivesStoredDate(data, item)) return items.renew(id, item, renewal);
     Object.assign(stored.cookie, { expires: cookie.expires });
@@ -172,47 +173,38 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       if (read !== undefined) latestReads.delete(read.id);
       return track(data, read);
     },
-    destroy,
+    destroy: async (id: string) => void (await queue.save(id, DELETION)),
     ids: () => items.names(''),
     clear: () => items.clear('').finally(() => latestReads.clear()),
     async get(id: string) {
-      const read = await inOrder(id, 'pipelined', () => latestReads.read(id, () => items.get(id)));
+      const read = await queue.afterSaves(id, () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
       return data && read.item && track(data, Object.assign(read, { endMs: endMsOf(data, read.item) }));
     },
     async set(id: string, data: SessionData) {
-      const read = origins.get(data)?.read;
+      const origin = origins.get(data);
+      const read = origin?.read;
       const isLoaded = read?.id === id && data instanceof session.Session;
       const wasExpired = isLoaded && lifetimeMs(data) <= 0;
-      const saved = isLoaded ? withRenewedCookie(data) : data;
-      const ms = lifetimeMs(saved);
-      track(data, read && { ...read, item: null });
-      if (ms <= 0) return destroy(id);
-      const [value, expiry] = [serializer.stringify(saved), ttlOptions(ttlMsOf(ms))];
-      const overwrite = () => items.set(id, value, expiry);
-      if (!isLoaded || (touchAfter === 0 && !wasExpired)) return write(id, 'pipelined', overwrite);
-      await write(id, 'exclusive', async () => {
-        if (await items.update(id, async () => value, expiry, read.item)) return;
-        // A missing session that cannot have expired was destroyed, and must not return.
-        if (!wasExpired && read.endMs - TTL_ROUNDING_MS <= Date.now()) await overwrite();
-      });
+      const hasOwnDate = origin && (origin.hasOwnDate || !isSameMaxAge(origin.cookie, cookieSettingsOf(data)));
+      const isRenewal = isLoaded && !hasOwnDate && (wasExpired || !isFromLoad(data));
+      const write = writeOf(isRenewal ? withRenewedCookie(data) : data);
+      track(data, read && { ...read, item: null }, hasOwnDate);
+      if (!isLoaded || write === DELETION || (touchAfter === 0 && !wasExpired))
+        return void (await queue.save(id, write));
+      // A missing session that cannot have expired was destroyed, and must not return.
+      const mayCreate = () => !wasExpired && read.endMs - TTL_ROUNDING_MS <= Date.now();
+      await queue.save(id, async (stored) => (stored || mayCreate() ? write : null), read.item);
     },
     async compareAndSet(id: string, generation: string, data: SessionData) {
       const ms = lifetimeMs(data);
-      const value = ms <= 0 ? null : serializer.stringify(data);
-      const hasGeneration = async (item: Item) => (generationOf(await parse(item)) ?? id) === generation;
-      const replace = async (item: Item) => {
-        if (!(await hasGeneration(item))) throw sessionGoneError();
-        return value;
-      };
-      const save = async () => {
+      const write = writeOf(data, ms);
+      await queue.save(id, async (stored) => {
+        if (!stored || (generationOf(await parse(stored)) ?? id) !== generation) throw sessionGoneError();
         const read = latestReads.get(id);
-        const item = read?.item && (await hasGeneration(read.item)) ? itemAsOfNow(read) : null;
-        if (touchAfter > 0 && item && value !== null && (await isRedundant(item, value, ms))) return true;
-        latestReads.delete(id);
-        return items.update(id, replace, ttlOptions(ttlMsOf(ms)), item);
-      };
-      if (!(await inOrder(id, 'exclusive', save))) throw sessionGoneError();
+        const item = touchAfter > 0 && read?.item === stored && itemAsOfNow(read);
+        return item && write.value !== null && (await isRedundant(item, write.value, ms)) ? null : write;
+      });
     },
     async touch(id: string, data: SessionData) {
       if (disableTouch || disableTTL) return;
@@ -221,7 +213,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const isChanged = cookie && !isSameCookie(cookieSettingsOf(data), cookie);
       // Most page views end here, without parsing the item again.
       if (touchAfter > 0 && isLoaded && !isChanged && isRecent(read.endMs, lifetimeMs(data))) return;
-      await inOrder(id, isChanged ? 'exclusive' : 'pipelined', async () => {
+      if (isChanged && (await saveCookie(id, data, isLoaded ? read.item : null))) return;
+      await queue.afterSaves(id, async () => {
         const known = isLoaded && itemAsOfNow(read);
         if (known && (await renew(id, data, known, false))) return;
         const item = await items.get(id);
@@ -242,26 +235,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   };
 }
 
-/**
- * Makes the calls on a session wait for earlier exclusive ones, because express-session redirects while it is still
- * saving. The client cannot order requests that a save has yet to make, or that a wrapper delays.
- */
-function createCallQueue() {
-  const lastSaves = new Map<string, Promise<unknown>>();
-  return <Result>(id: string, mode: Mode, call: () => Promise<Result>): Promise<Result> => {
-    if (mode === 'pipelined') return lastSaves.get(id)?.then(call, call) ?? call();
-    const afterFailure = (error: unknown) => {
-      // During an outage, the queued saves would otherwise time out one after another.
-      if (error instanceof RaftkvError && (error.code === 'NOT_DONE' || error.code === 'OUTCOME_UNKNOWN'))
-        throw notDoneError('an earlier save of the same session could not be completed');
-      return call();
-    };
-    const result = lastSaves.get(id)?.then(call, afterFailure) ?? call();
-    lastSaves.set(id, result);
-    return result.finally(() => {
-      if (lastSaves.get(id) === result) lastSaves.delete(id);
-    });
-  };
+/** `store.load` makes up a request without headers. Editing a session that way is not a visit. */
+function isFromLoad(data: SessionData): boolean {
+  const request: object = Reflect.get(data, 'req');
+  return 'sessionStore' in request && !('headers' in request);
 }
 
 /** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */

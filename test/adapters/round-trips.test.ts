@@ -74,6 +74,37 @@ describe('sessions', () => {
     expect(await costOf(saveAll)).toEqual({ ...WRITE, writes: 3 });
   });
 
+  describe.each(['a client', 'a wrapper'])('on %s', (kind) => {
+    type Call = (store: SessionStore, data: SessionData, index: number) => Promise<unknown>;
+    const CALLS: Record<string, Call> = {
+      saves: (store, data) => store.set('id', data),
+      'Fastify saves': (store, data) => store.compareAndSet('id', 'id', data),
+      'cookie changes': (store, data, index) => {
+        data.cookie.path = `/${index}`;
+        return store.touch('id', data);
+      },
+      renewals: (store, data) => store.touch('id', data),
+      logouts: (store) => Promise.all([store.destroy('id'), store.set('id', { cookie: cookie() })]),
+    };
+    const mixed: Call = async (store, data, index) => Object.values(CALLS)[index % 5]?.(store, data, index);
+
+    it.each(Object.entries({ ...CALLS, 'mixed calls': mixed }))('share round trips among 100 %s', async (_, call) => {
+      const { client, costOf } = await newMeteredClient();
+      for (const touchAfter of [0, 300]) {
+        const store = sessionStore(kind === 'a client' ? client : { ...client }, { touchAfter });
+        await store.set('id', { cookie: cookie() });
+        const load = () => new Promise<SessionData>((resolve) => store.load('id', (_, data) => data && resolve(data)));
+        const loaded = await Promise.all(Array.from({ length: 100 }, load));
+        const request = (data: SessionData, index: number) => [
+          call(store, Object.assign(data, { cart: 'x'.repeat(100 - index) }), index),
+          store.get('id'),
+        ];
+        const { roundTrips } = await costOf(() => Promise.all(loaded.flatMap(request)));
+        expect(roundTrips).toBeLessThan(30);
+      }
+    });
+  });
+
   it('cost one round trip to list, count or destroy', async () => {
     const { client, costOf } = await newMeteredClient();
     const store = sessionStore(client);

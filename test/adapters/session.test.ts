@@ -528,3 +528,39 @@ it('reads a session although the save that it has waited for fails', async () =>
   const outcomes = await Promise.allSettled([store.compareAndSet('id', 'id', dataOf(null)), store.get('id')]);
   expect(outcomes).toMatchObject([{ reason: { code: 'NOT_DONE' } }, { value: { user: 'ada' } }]);
 });
+
+it('gives each save of a batch its own outcome', async () => {
+  const { store } = await newStore();
+  await store.set('id', dataOf(null));
+  const save = (user: string, generation = 'id') => store.compareAndSet('id', generation, dataOf(null, { user }));
+  const calls = [save('ada'), save('grace'), save('x'.repeat(2 ** 21))];
+  const read = store.get('id');
+  calls.push(save('alan', 'other'), store.destroy('id'), save('bob'));
+  const codes = await Promise.all(calls.map((call) => call.catch(({ code }) => code)));
+  expect(codes).toEqual([undefined, undefined, 'REQUEST_REFUSED', 'ENOENT', undefined, 'ENOENT']);
+  expect(await read).not.toMatchObject({ user: 'ada' });
+  expect(await store.get('id')).toBeNull();
+});
+
+describe.each([{}, { touchAfter: 10 }])('a save keeps the expiration date, with %j', (options) => {
+  it.each(['get', 'load'] as const)('after an edit through %s', async (method) => {
+    const { store, advance, ttlOf } = await newClockedStore(options);
+    await store.set('id', dataOf(MINUTE_MS));
+    advance(40_000);
+    const data = await new Promise((resolve) => store[method]('id', (_: unknown, found: unknown) => resolve(found)));
+    await store.set('id', Object.assign(data as SessionData, { role: 'admin' }));
+    expect(await ttlOf('id')).toBe(20);
+  });
+
+  it('if the request has set it', async () => {
+    const { store, advance, ttlOf } = await newClockedStore(options);
+    await store.set('id', dataOf(DAY_MS));
+    const data = store.createSession({ headers: {} } as express.Request, (await store.get('id')) as SessionData);
+    data.cookie.expires = new Date(Date.now() + MINUTE_MS);
+    for (const ttl of [40, 20, undefined]) {
+      advance(20_000);
+      await store.set('id', data);
+      expect(await ttlOf('id')).toBe(ttl);
+    }
+  });
+});
