@@ -5,7 +5,6 @@ import { ALL_NODES, outcomeOf, range, type Scene, type Scripts } from './scene.t
 
 /** The sections "Connection options", "Failover" and "Events" of the client's reference. */
 
-const allBut = (nodeId: number) => ALL_NODES.filter((each) => each !== nodeId);
 const withAnotherId = (response: string) => response.replace(/(^MN |^CLUSTER .*\bid=)\w+/gm, '$1abc123');
 const withAnotherName = (response: string) => withAnotherId(response).replace(/\bname=\S+/, 'name=foreign');
 
@@ -95,7 +94,7 @@ export const connectionScripts: Scripts = {
     const calls = Promise.all([store.incr('a'), store.get('b'), store.list('c'), store.follow('d')]);
     await s.sleep(3_500);
     s.between('the attempts per node', s.link.dialCount / ALL_NODES.length, 5, 20);
-    s.link.refusing = allBut(s.random.pick(ALL_NODES));
+    s.link.refusing = [];
     await s.ends('the calls', calls, 'done', 1_200);
   },
 

@@ -52,11 +52,13 @@ const PRICED_SUM: Kind = {
 
 /** The longest has more calls than a session can have in flight. */
 const BURST_LENGTHS = [60, 60, 60, 330];
-const burstRoundTripsMax = (length: number) => 8 + length / 30;
+const BURST_CALLS_PER_ROUND_TRIP = 30;
 const STEADY_ROUND_TRIP_MS = 160;
 const ARRIVALS_PER_ROUND_TRIP = 6;
 /** A call may wait for the read and the write of the updates before it, and then need both itself. */
 const NORMAL_ROUND_TRIPS_MAX = 6;
+/** "A call on several keys delays the later calls on all of them", so their updates can wait for each other. */
+const ROUND_TRIPS_PER_CONNECTED_KEY = 4;
 
 const DISTURBANCES = Object.entries<(s: Scene) => unknown>({
   'one other call': (s) => s.random.pick(KINDS)[1].call(s.store, 'k0', 'k1'),
@@ -76,8 +78,12 @@ function chooseMix(s: Scene, from = KINDS) {
   if (random.chance(0.6)) kinds.push(...from.filter(([name]) => name === 'update'));
   const keys = range(random.pick([1, 2, 4])).map((i) => `k${i}`);
   const hasNewKeys = keys.length === 1 || random.chance(0.3);
+  // Such a transaction queues twice, and connects all keys through `prices`.
+  const isPriced = kinds.some(([, kind]) => kind === PRICED_SUM);
+  const connectedKeys = hasNewKeys && !isPriced ? 0 : keys.length - 1;
   return {
     description: `${[...new Set(kinds.map(([name]) => name))]} on ${keys.length} keys`,
+    roundTripsMax: (NORMAL_ROUND_TRIPS_MAX + ROUND_TRIPS_PER_CONNECTED_KEY * connectedKeys) * (isPriced ? 2 : 1),
     next(index: number) {
       const [[name, kind], key] = [random.pick(kinds), random.pick(keys)];
       return { name, kind, key, other: hasNewKeys ? `new${index}` : random.pick(keys.filter((each) => each !== key)) };
@@ -94,7 +100,7 @@ async function countBursts(s: Scene): Promise<void> {
   const model: Model = new Map();
   await s.warmUp();
   for (const length of BURST_LENGTHS) {
-    const { description, next } = chooseMix(s, kindsFor(s, KINDS));
+    const { description, next, roundTripsMax } = chooseMix(s, kindsFor(s, KINDS));
     const roundTrips = await s.countRoundTrips(async () => {
       const calls: Promise<unknown>[] = [];
       for (const index of range(length)) {
@@ -108,13 +114,13 @@ async function countBursts(s: Scene): Promise<void> {
       }
       await Promise.all(calls);
     });
-    s.between(`the round trips of ${description}`, roundTrips, 1, burstRoundTripsMax(length));
+    s.between(`the round trips of ${description}`, roundTrips, 1, roundTripsMax + length / BURST_CALLS_PER_ROUND_TRIP);
   }
 }
 
 /** Calls arrive at a fixed rate, as requests do at a server, so a backlog does not slow them down. */
 async function disturbSteadyArrivals(s: Scene): Promise<void> {
-  const { description, next } = chooseMix(s, kindsFor(s, [...KINDS, ['pricedSum', PRICED_SUM]]));
+  const { description, next, roundTripsMax } = chooseMix(s, kindsFor(s, [...KINDS, ['pricedSum', PRICED_SUM]]));
   const [disturbance, disturb] = s.random.pick(DISTURBANCES);
   await s.warmUp();
   s.link.roundTripMs = STEADY_ROUND_TRIP_MS;
@@ -129,7 +135,7 @@ async function disturbSteadyArrivals(s: Scene): Promise<void> {
   await arriveFor(4);
   await Promise.all([disturb(s), arriveFor(24)]);
   const slowest = Math.max(...(await Promise.all(latencies)).slice(-3 * ARRIVALS_PER_ROUND_TRIP));
-  s.between(`the round trips of ${description} after ${disturbance}`, Math.floor(slowest), 0, NORMAL_ROUND_TRIPS_MAX);
+  s.between(`the round trips of ${description} after ${disturbance}`, Math.floor(slowest), 0, roundTripsMax);
 }
 
 const LARGE_VALUE = 'x'.repeat(2_000);
