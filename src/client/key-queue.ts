@@ -72,11 +72,11 @@ export class KeyQueue {
     if (signal !== undefined) call.abortOn(signal);
     return {
       send: (usedKeys, bytes, effect, shape, options) => {
-        const send = (pipeline?: symbol) => {
+        const send: Request['send'] = (speculation) => {
           const timeoutMs = call.msLeft;
           // Its timer is about to fire, and sending it would make its outcome unknown.
           if (timeoutMs <= 0) return Promise.reject(call.timeoutError());
-          return this.#sender.send(usedKeys, bytes, effect, shape, { ...options, signal, timeoutMs, pipeline });
+          return this.#sender.send(usedKeys, bytes, effect, shape, { ...options, signal, timeoutMs, speculation });
         };
         call.work = { kind: 'request', bytes, effect, send, resolve };
         if (this.#isFirst(call)) this.#advance(call.keys);

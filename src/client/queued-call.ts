@@ -19,8 +19,7 @@ export interface Request {
   readonly kind: 'request';
   readonly bytes: Buffer;
   readonly effect: RequestEffect;
-  /** See `SendOptions` for `pipeline`. */
-  send(pipeline?: symbol): Promise<Reply>;
+  send(speculation?: 'dependent'): Promise<Reply>;
   resolve(reply: Reply | Promise<Reply>): void;
 }
 
@@ -32,7 +31,7 @@ export interface Update {
   readonly options: UpdateOptions;
   /** False after a shared write was refused, to find out whose value was the cause. */
   mayShareWrite: boolean;
-  /** False after a failure. Otherwise a key that keeps losing would keep halting the writes of all other keys. */
+  /** False after its guarded write was refused, which a node may do without checking the guard. */
   mayUseGuard: boolean;
 }
 

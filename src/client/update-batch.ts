@@ -4,6 +4,7 @@ import type { Item, UpdateOptions } from './api.ts';
 import { markApplicationError } from './calls.ts';
 import { buildReplacementWrite, type Write } from './items.ts';
 import { notDoneError } from './nodes/outcomes.ts';
+import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall, Request, Update } from './queued-call.ts';
 
 /** What a call has done. It holds only if the write of its batch succeeds. */
@@ -66,11 +67,7 @@ export class UpdateBatch {
   }
 
   onConflict(): void {
-    for (const { call } of this.#members) {
-      if (call.work.kind !== 'update') continue;
-      call.work.mayUseGuard = false;
-      call.recordConflict();
-    }
+    for (const { call } of this.#members) if (call.work.kind === 'update') call.recordConflict();
   }
 
   /**
@@ -93,22 +90,35 @@ export class UpdateBatch {
         call.fail(notDoneError('the value that the function rejected could not be confirmed'));
       }
     }
-    if (isRefusal(error) && !isShared && !isGuarded) this.#refuseLikewise(round, error);
+    if (isRefusal(error) && !isShared && !isGuarded && this.write) this.#refuseLikewise(round, this.write, error);
   }
 
   /**
-   * Fails the updates that would have been refused in this batch's place, up to the next other write. At a full quota,
-   * each would otherwise take a round to fail, and the reads between them would time out.
+   * Fails the later updates that would have been refused at the same moment. At a full quota, each would otherwise take
+   * a round to fail, and the calls between them would time out. Those calls stay in the queue.
    */
-  #refuseLikewise(round: readonly QueuedCall[], error: RaftkvError): void {
+  #refuseLikewise(round: readonly QueuedCall[], refused: Write, error: RaftkvError): void {
+    let { item } = this;
     for (const call of round.filter(({ isSettled, keys }) => !isSettled && keys.includes(this.key))) {
       const { work } = call;
-      if (work.kind === 'request' && work.effect !== 'once') continue;
-      const next = new UpdateBatch(this.key, this.item);
-      if (work.kind === 'update') next.addUpdate(call, work);
-      if (!next.write || !this.write || !needsAtLeast(next.write, this.write)) return;
-      call.fail(error);
+      // A transaction may free space on its other keys.
+      if (work.kind === 'request' && work.effect === 'once' && call.keys.length > 1) return;
+      const next = new UpdateBatch(this.key, item).#predictWrite(call);
+      if (next === undefined) continue;
+      if (next === null || next.value.length < refused.value.length)
+        item = next && predictedItem(next.value, next.flags);
+      else if (mayPassUnlike(next, refused)) return;
+      else if (work.kind === 'update') call.fail(error);
     }
+  }
+
+  #predictWrite(call: QueuedCall): UpdateBatch['write'] {
+    if (call.work.kind === 'update') this.addUpdate(call, call.work);
+    if (call.work.kind !== 'request') return this.write;
+    const items = new Map([[this.key, this.item]]);
+    predict(call.work.bytes, items);
+    const after = items.get(this.key);
+    return after === this.item ? undefined : after && this.#buildWrite(after.value, {});
   }
 
   #buildWrite(value: Uint8Array, options: UpdateOptions): Write {
@@ -134,9 +144,9 @@ function canSupersede(next: Write | null, earlier: Write): boolean {
   );
 }
 
-/** Whether a node would have refused `next` in the place of `refused`. Quotas exempt the change of a counter. */
-function needsAtLeast(next: Write, refused: Write): boolean {
-  const isExempt = ({ keepTtl, value }: Write) => keepTtl !== 'no' && /^\d{1,20}$/.test(Buffer.from(value).toString());
-  const isAsLarge = next.value.length >= refused.value.length && next.ttlSeconds >= refused.ttlSeconds;
-  return isAsLarge && (isExempt(refused) || !isExempt(next));
+/** Whether a node may accept `next`, although it is no smaller. Quotas exempt the change of a counter. */
+function mayPassUnlike(next: Write, refused: Write): boolean {
+  const isExempt = ({ keepTtl, value }: Write) =>
+    keepTtl !== 'no' && /^\d{1,20} *$/.test(Buffer.from(value).toString());
+  return refused.ttlSeconds > ALWAYS_VALID_TTL_SECONDS || (isExempt(next) && !isExempt(refused));
 }

@@ -4,7 +4,9 @@
  * If no batch of updates follows another call on its key, each is a plain conditional write. Otherwise everything is
  * sent as a pipeline. Each function then runs on the value that the earlier calls are predicted to leave, and its write
  * is *guarded* by that value. If a guard fails, the cluster applies nothing after it, and the rest stays in the queue.
- * A prediction thus affects only speed, never a result.
+ * A prediction thus never affects what is stored or read.
+ *
+ * Retries are pipelined too. Otherwise a client would have to win twice in a row to clear its backlog on a hot key.
  */
 import type { Clock } from '../base/clock.ts';
 import { digestValue } from '../base/value-digest.ts';
@@ -42,11 +44,10 @@ export class UpdateRounds {
     const { level, hasSession } = this.#sender;
     const mayUseGuards = round.every(({ work }) => work.kind !== 'update' || work.mayUseGuard);
     const { steps, needsPipeline } = plan(round, items, level >= PIPELINING_LEVEL && hasSession && mayUseGuards);
-    const pipeline = needsPipeline ? Symbol('pipeline') : undefined;
     const outcomes = new Map<string, WriteOutcome>();
     const commit = async (batch: UpdateBatch) => {
       try {
-        const isCommitted = await (pipeline ? this.#writeGuarded(batch, pipeline) : this.#writeIfUnchanged(batch));
+        const isCommitted = await (needsPipeline ? this.#writeGuarded(batch) : this.#writeIfUnchanged(batch));
         outcomes.set(batch.key, isCommitted ? 'committed' : 'conflict');
         if (isCommitted) batch.onCommitted();
         else batch.onConflict();
@@ -55,9 +56,7 @@ export class UpdateRounds {
       }
     };
     // Without a pipeline, the requests stay in the queue until the round has ended.
-    await Promise.all(
-      steps.map((step) => (step instanceof UpdateBatch ? commit(step) : pipeline && send(step, pipeline))),
-    );
+    await Promise.all(steps.map((step) => (step instanceof UpdateBatch ? commit(step) : needsPipeline && send(step))));
     for (const call of updates) call.resumeWaiting();
     return outcomes;
   }
@@ -81,21 +80,21 @@ export class UpdateRounds {
     return write === undefined || item === null || this.#commands.delete(key, item.unique);
   }
 
-  #writeGuarded({ key, item, write }: UpdateBatch, pipeline: symbol): Promise<boolean> {
+  #writeGuarded({ key, item, write }: UpdateBatch): Promise<boolean> {
     const guard = item === null ? `guard ${key}` : `guard ${key} ${item.flags} ${digestValue(item.value)}`;
     const commands: Command[] = [{ key, parts: [guard] }];
     if (write !== undefined)
       commands.push({ key, parts: write ? storeCommand(key, write, undefined, this.#clock) : [`delete ${key}`] });
-    return this.#commands.withOptions({ pipeline, isGuarded: true }).commit(commands);
+    return this.#commands.withOptions({ speculation: 'guarded' }).commit(commands);
   }
 }
 
-async function send(call: QueuedCall, pipeline: symbol): Promise<void> {
+async function send(call: QueuedCall): Promise<void> {
   const { work } = call;
   if (work.kind !== 'request' || call.isSettled) return;
   call.startRunning();
   try {
-    const reply = await work.send(pipeline);
+    const reply = await work.send('dependent');
     call.settle(() => work.resolve(reply));
   } catch (error) {
     if (error === WITHDRAWN) call.resumeWaiting();

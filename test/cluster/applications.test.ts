@@ -144,6 +144,15 @@ describe('unawaited calls on one key are pipelined', () => {
     expect(iterations).toBeLessThan(CALLS / 4);
   });
 
+  it('while a quota refuses both the updates and the increments between them', async () => {
+    const store = connectAs('shop');
+    await lowerQuotaBelowUse('closed:');
+    const call = (i: number) => (i % 2 ? store.incr('closed:n') : store.update('closed:n', increment));
+    const { results, iterations } = await runCountingIterations((i) => call(i).catch(({ code }) => code));
+    expect(new Set(results)).toEqual(new Set(['QUOTA_EXCEEDED']));
+    expect(iterations).toBeLessThan(CALLS / 4);
+  });
+
   it.each([100, 2])('while one in %i is an update that exceeds a quota', async (period) => {
     const store = connectAs('shop');
     const key = `full${period}:cart`;

@@ -20,11 +20,10 @@ export interface SendOptions {
   /** Lets the request skip the session's queue, unless there are earlier calls for its keys. */
   readonly isUrgent?: boolean;
   /**
-   * Shared by requests that are sent together, in a session. If one that `isGuarded` does not commit, those after it
-   * have no effect, and reject with `WITHDRAWN`.
+   * Requires a session. If a `guarded` write does not commit, the speculative requests after it have no effect, and
+   * reject with `WITHDRAWN`.
    */
-  readonly pipeline?: symbol | undefined;
-  readonly isGuarded?: boolean;
+  readonly speculation?: 'guarded' | 'dependent' | undefined;
 }
 
 /** Never reaches the application. */

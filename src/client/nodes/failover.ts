@@ -226,7 +226,7 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleCallReply(channel: Channel<Call>, call: Call, reply: Reply): void {
-    if (call.options.isGuarded && isRejectedCommit(reply.line)) {
+    if (call.options.speculation === 'guarded' && isRejectedCommit(reply.line)) {
       // The cluster does not remember this outcome, so a later attempt may still commit.
       if (call.channel !== channel) return;
       // An earlier attempt was applied, but this node refuses the write, for example because its limits are lower.

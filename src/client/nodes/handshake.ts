@@ -117,7 +117,7 @@ export class Handshake {
     this.#calls.startWriteEpoch();
     for (const call of this.#window.reset()) if (call.isInDoubt) this.#calls.fail(call, reason);
     // There may be no next session, and without one, a failed guard would not stop the requests after it.
-    for (const call of this.#calls) if (call.options.pipeline !== undefined) this.#calls.withdraw(call);
+    for (const call of this.#calls) if (call.options.speculation !== undefined) this.#calls.withdraw(call);
     return { kind: 'session-lost' };
   }
 

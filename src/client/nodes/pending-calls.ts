@@ -88,15 +88,18 @@ export class PendingCalls {
     for (const call of this.#window.values()) if (call.isRead) call.endAttempt('voided');
   }
 
-  /** Withdraws the rest of the pipeline of a guarded write that has left a gap in the session's sequence. */
+  /**
+   * Withdraws the speculative calls after a guarded write that has left a gap in the session's sequence. That includes
+   * those on other keys. If they were resent, each outdated guard would halt the client's plain writes once more.
+   */
   withdrawAfter(guarded: Call): void {
     const sent = [...this.#window.values()];
     const unsent = [...this].filter((call) => !this.#window.has(call));
     for (const call of [...sent.slice(sent.indexOf(guarded) + 1), ...unsent])
-      if (call.options.pipeline === guarded.options.pipeline) this.withdraw(call);
+      if (call.options.speculation !== undefined) this.withdraw(call);
   }
 
-  /** Returns a call to its pipeline's owner. None of its attempts may have taken effect, or be able to. */
+  /** Returns a call to the key queue. None of its attempts may have taken effect, or be able to. */
   withdraw(call: Call): void {
     call.endAttempt('fenced');
     this.#window.markSettled(call);

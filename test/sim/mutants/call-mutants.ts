@@ -248,8 +248,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'accepts the responses to the reads after a failed guard',
     file: 'client/nodes/pending-calls.ts',
     within: 'withdrawAfter',
-    find: 'if (call.options.pipeline',
-    replace: 'if (!call.isRead && call.options.pipeline',
+    find: 'if (call.options.speculation',
+    replace: 'if (!call.isRead && call.options.speculation',
     applications: true,
   },
   {
