@@ -116,8 +116,11 @@ Then run ./push.sh, and copy the directories in clients again.
 async function moveArchiver(operator: OperatorDirectory, host: string): Promise<string> {
   const { path, config, settings, manifest } = operator;
   const previous = manifest.archiver;
-  if (isSameHost(host, previous)) return `${host} already has the archiver.\n`;
   const archive = z.looseObject({}).parse(settings['archive'] ?? {});
+  const directory = archive['dir'] ?? UNIT_ARCHIVE.dir;
+  // An interrupted run may have saved the change without printing the steps.
+  if (isSameHost(host, previous))
+    return `${host} already has the archiver. If the backups are still on OLD_HOST, move them\n${describeMove('OLD_HOST', host, directory)}`;
   // Any other address was chosen by the operator.
   if (archive['metricsListenHost'] === listenHostFor(previous)) {
     const moved = { ...archive, metricsListenHost: listenHostFor(host) };
@@ -126,8 +129,11 @@ async function moveArchiver(operator: OperatorDirectory, host: string): Promise<
   await save(join(path, MANIFEST_FILE), jsonText({ ...manifest, archiver: host }));
   if (mayBeSameHost(host, previous))
     return `If ${previous} and ${host} are one machine, just run ./push.sh. Otherwise, also move the archive.\n`;
-  const directory = archive['dir'] ?? UNIT_ARCHIVE.dir;
-  return `The existing backups are still on ${previous}. Move them (skip 2 and 3 if it is lost):
+  return `The existing backups are still on ${previous}. Move them ${describeMove(previous, host, directory)}`;
+}
+
+function describeMove(previous: string, host: string, directory: unknown): string {
+  return `(skip 2 and 3 if it is lost):
 
   1. ./push.sh --package TARBALL ${host}
   2. ssh ${previous} sudo systemctl disable --now raftkv-archiver
