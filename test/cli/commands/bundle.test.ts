@@ -93,6 +93,7 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () 
 
   it("removes the archiver's machine only after the archiver has moved", async () => {
     await bundle('--archiver', 'c');
+    expect((await bundle('--archiver', 'c')).stdout).toContain('./push.sh --start c');
     const before = contents();
     expect(await bundle('--remove', 'c')).toMatchObject({ code: 2, stderr: expect.stringContaining('--archiver') });
     expect(contents()).toEqual(before);
