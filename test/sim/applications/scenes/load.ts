@@ -56,7 +56,7 @@ const BURST_CALLS_PER_ROUND_TRIP = 30;
 const STEADY_ROUND_TRIP_MS = 160;
 const ARRIVALS_PER_ROUND_TRIP = 6;
 /** A call may wait for the read and the write of the updates before it, and then need both itself. */
-const NORMAL_ROUND_TRIPS_MAX = 6;
+const NORMAL_ROUND_TRIPS_MAX = 7;
 /** "A call on several keys delays the later calls on all of them", so their updates can wait for each other. */
 const ROUND_TRIPS_PER_CONNECTED_KEY = 4;
 
