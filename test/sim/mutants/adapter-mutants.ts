@@ -88,7 +88,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/session-queue.ts',
     find: 'queues.get(id)?.done.then(call) ?? call()',
     replace: 'call()',
-    test: 'test/adapters/ordering.test.ts',
+    applications: true,
   },
   {
     name: 'session-read-fails-with-save',
@@ -104,7 +104,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/session-storage.ts',
     find: 'internalsOf(client) !== undefined',
     replace: 'true',
-    test: 'test/adapters/ordering.test.ts',
+    applications: true,
   },
   {
     name: 'session-read-overtakes-cookie',
@@ -120,7 +120,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/session-storage.ts',
     find: 'expiresWithCookie ? null : cookieMsLeft(saved)',
     replace: 'null',
-    test: 'test/adapters/session.test.ts',
+    applications: true,
   },
   {
     name: 'session-saved-with-old-date',
@@ -128,7 +128,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/session-storage.ts',
     find: 'isRenewal ? withRenewedCookie(data) : data',
     replace: 'data',
-    test: 'test/adapters/session.test.ts',
+    applications: true,
   },
   {
     name: 'expired-request-undoes-logout',

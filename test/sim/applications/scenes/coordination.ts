@@ -92,6 +92,7 @@ const lockScripts: Scripts = {
     const cas: Client['cas'] = (key, value, unique, { ttlSeconds } = {}) =>
       store.cas(key, value, unique, { ttlSeconds });
     const wrapper = { ...store, cas, closeSignal: undefined };
+    const released = await hold(wrapper, 'd', 'up', SHORT);
     const [first, ...others] = await Promise.all([
       lock(wrapper, 'a', SHORT),
       lock(wrapper, 'b', SHORT),
@@ -102,8 +103,19 @@ const lockScripts: Scripts = {
     await first.release();
     s.equal('the released lock', [await s.other.get('a'), first.signal.aborted], [null, false]);
     s.equal('the TTLs', [await s.ttlOf('b'), await s.ttlOf('c')], [1, 1]);
+    await released.release();
+    s.equal('the released item', await s.other.get('d'), null);
     void store.close();
     await s.ends('the aborts', Promise.all(others.map(({ signal }) => whenAborted(signal))), 'done', NOTICE_MS);
+  },
+
+  async 'taking a free lock skips a backlog, but not an earlier write to its key'(s) {
+    const store = await s.warmUp();
+    s.link.roundTripMs = 100;
+    const writes = [...range(520).map(() => store.delete('row')), store.set('a', 'taken')];
+    const [taken] = await Promise.all([tryLock(store, 'a', LONG), s.ends('lock', lock(store, 'b', LONG), 'done', 299)]);
+    s.equal('tryLock', taken, null);
+    await Promise.all(writes);
   },
 
   async 'a lost lock lets the next call of its client in'(s) {

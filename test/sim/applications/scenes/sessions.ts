@@ -82,7 +82,7 @@ export const sessionScripts: Scripts = {
     const { random } = s;
     const visit = async (index: number) => {
       const [isFastify, seconds] = [random.chance(0.5), random.pick([2, 3])];
-      const options = { ...anyOptions(s, seconds), disableTTL: random.chance(0.3), prefix: `s${index}:` };
+      const options = { ...anyOptions(s, seconds), disableTTL: random.chance(0.4), prefix: `s${index}:` };
       if (typeof options.ttl === 'function' && random.chance(0.5)) options.ttl = () => 60;
       const store = sessionStore(s.client, options);
       await store.set(ID, newSession(random.chance(0.8) ? seconds * 1000 : null));
@@ -92,7 +92,7 @@ export const sessionScripts: Scripts = {
         await s.ends(`a view with ${JSON.stringify({ isFastify, ...options })}`, view, 'done');
       }
     };
-    await Promise.all(range(3).map(visit));
+    await Promise.all(range(6).map(visit));
   },
 
   async 'a save in the middle of a request renews the session'(s) {
@@ -105,6 +105,9 @@ export const sessionScripts: Scripts = {
     await store.set(ID, data);
     await s.sleep(450);
     s.equal('the step', await stepIn(store), 0);
+    await store.destroy(ID);
+    await store.set(ID, data);
+    s.equal('a session that was saved with an expired cookie after its logout', await store.get(ID), null);
   },
 
   async 'saves fail together during an outage, and a get does not fail with them'(s) {

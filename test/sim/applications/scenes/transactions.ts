@@ -114,6 +114,40 @@ export const transactionScripts: Scripts = {
     }
   },
 
+  async 'a conflict leaves the pipelines of other keys intact, even if its response comes after a failover'(s) {
+    const { other, random, link } = s;
+    const [store] = await Promise.all([s.warmUp(s.connect({ nodeTimeoutMs: 240 })), s.warmUp(other)]);
+    link.roundTripMs = 40;
+    const runPipeline = async (key: string, rivals: string[]) => {
+      const start = Number(rivals[0] ?? 1);
+      const double = (text: string | null) => {
+        for (const value of rivals.splice(0)) void other.set(key, value);
+        return `${2 * Number(text)}`;
+      };
+      const [, , item, ...results] = await Promise.all([
+        ...([store.update(key, () => '1'), store.update(key, double), store.getItem(key)] as const),
+        ...[store.incr(key), store.update(key, double)],
+      ]);
+      s.equal(`the results on ${key}`, results.map(Number), [2 * start + 1, 4 * start + 2]);
+      s.between(`the read of ${key}`, Number(item?.value), 2 * start, 4 * start + 2);
+    };
+    const delayConflict = (response: string) => {
+      if (!response.includes('NOT_COMMITTED')) return response;
+      Object.assign(link, { editResponse: null, stalledUntilMs: s.app.nowMs + random.between(200, 440) });
+      s.stage.world.after(0, () => (link.stalledUntilMs = 0));
+      return response;
+    };
+    for (const round of range(4)) {
+      link.editResponse = round === 0 ? null : delayConflict;
+      const losing = runPipeline(`a${round}`, ['5']);
+      const between = s.sleep(10).then(async () => {
+        for (const _ of range(2)) await store.update('count', (text) => `${Number(text) + 1}`);
+      });
+      await Promise.all([losing, between, s.sleep(20).then(() => runPipeline(`b${round}`, []))]);
+    }
+    s.equal('the count', await other.get('count'), '8');
+  },
+
   async 'consecutive updates share one read and one write'(s) {
     const store = await s.warmUp();
     let sentBytes = 0;
