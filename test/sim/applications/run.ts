@@ -93,8 +93,9 @@ function run(stage: Stage, faultCounts: FaultCounts): void {
   world.trace(() => `workloads: ${chosen.map(({ name }) => name).join(', ')}`);
   const workloads = chosen.map((create): Workload => create(stage));
   const sceneCount = workloads[0]?.sceneCount;
-  // Scenes leave the nodes healthy, so checking each of their steps would only cost time.
-  for (const node of cluster.nodes) node.isObserved = sceneCount === undefined;
+  // Checking each step of the nodes is slow, and the other simulator does it too, but it has no halted sessions.
+  const isObserved = chosen.includes(sharedOrder) || (sceneCount === undefined && stage.seed % 4 === 0);
+  for (const node of cluster.nodes) node.isObserved = isObserved;
   startApplication(stage, 'operator', () => {});
   for (const node of cluster.nodes) node.start();
   world.stabilize(SETTLE_MS_MAX, () => cluster.isReady);

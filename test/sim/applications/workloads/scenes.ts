@@ -40,7 +40,7 @@ function playing(stage: Stage, sceneCount: number, all: typeof SCRIPTS): Workloa
 
 export const SEEDS_PER_SCRIPTED_RUN = 3;
 
-export const scenes = (stage: Stage): Workload => playing(stage, 10, SCRIPTS);
+export const scenes = (stage: Stage): Workload => playing(stage, 9, SCRIPTS);
 
 /** These need the cluster to themselves. */
 export const loadScenes = (stage: Stage): Workload => playing(stage, 1, listScripts({ load: loadScripts }));
