@@ -164,7 +164,7 @@ export class Application {
       const code = error instanceof OwnError ? 'own error' : String(Object(error).code);
       this.trace(`${name} fails: ${code} ${Object(error).message}`);
       this.#stage.count(`failed with ${code}`);
-      const isExplained = error instanceof OwnError || this.#explains(code, pending.startMs, options);
+      const isExplained = error instanceof OwnError || this.#explains(code, `${error}`, pending.startMs, options);
       const property = code === 'NOT_DONE' || code === 'OUTCOME_UNKNOWN' ? 'completion' : 'true errors';
       this.check(property, isExplained, () => `${name} failed without a cause: ${code} ${Object(error).message}`);
       return { status: error instanceof RaftkvError && code === 'OUTCOME_UNKNOWN' ? 'unknown' : 'failed', error };
@@ -192,12 +192,18 @@ export class Application {
     this.check('cleanup', timer === undefined, () => `a timer of ${timer?.delayMs} ms is left after close()`);
   }
 
-  #explains(code: string, sinceMs: number, { mayFailWith = [], isExcused, key }: CallOptions): boolean {
+  #explains(
+    code: string,
+    message: string,
+    sinceMs: number,
+    { mayFailWith = [], isExcused, key }: CallOptions,
+  ): boolean {
     if (mayFailWith.includes(code) || isExcused?.(code)) return true;
     if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
     // "A write's response is lost, and its session has ended."
-    if (code === 'OUTCOME_UNKNOWN' && this.mayLoseSession && !this.isCalmSince(sinceMs)) return true;
+    const isLostResponse = code === 'OUTCOME_UNKNOWN' || message.includes('could not be confirmed');
+    if (isLostResponse && this.mayLoseSession && !this.isCalmSince(sinceMs)) return true;
     // During these faults a write may have no session, or be refused after an attempt whose response was lost.
     const lastRequestMs = Math.max(sinceMs, this.nowMs - this.timeoutMs);
     if (this.endedAtMs !== null || this.disturbedMs(lastRequestMs, ['denied', 'full']) > 0) return true;

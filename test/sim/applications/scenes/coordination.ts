@@ -39,6 +39,13 @@ const lockScripts: Scripts = {
     s.equal('the signal after the release', held?.signal.aborted, false);
   },
 
+  async 'a holder that polls notices an overwrite'(s) {
+    const [store] = await Promise.all([s.warmUp(), s.warmUp(s.other)]);
+    const held = await lock({ ...store }, 'a', LONG);
+    await s.other.set('a', 'taken');
+    await s.ends('the abort', whenAborted(held.signal), 'done', NOTICE_MS);
+  },
+
   async 'a holder that cannot renew gives up before the lock expires'(s) {
     await s.warmUp();
     s.link.roundTripMs = s.client === s.store ? s.random.pick([0, 500]) : 0;

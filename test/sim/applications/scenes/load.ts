@@ -176,8 +176,24 @@ async function holdDuringBacklog(s: Scene): Promise<void> {
   });
 }
 
+/** Another client writes the key during every second round of updates, so this one never wins twice in a row. */
+async function loseEveryOtherRound(s: Scene): Promise<void> {
+  if (s.stage.cluster.version !== 'newest') return;
+  const [store] = await Promise.all([s.warmUp(), s.warmUp(s.other)]);
+  let [rounds, lastRunMs] = [0, -Infinity];
+  const increment = (text: string | null) => {
+    if (s.app.nowMs > lastRunMs + 1 && ++rounds % 2 === 0) void s.other.incr('k', 100);
+    lastRunMs = s.app.nowMs;
+    return `${Number(text) + 1}`;
+  };
+  const burst = () => Promise.all(range(30).map((i) => (i % 2 ? store.incr('k') : store.update('k', increment))));
+  s.between('the round trips', await s.countRoundTrips(burst), 1, 12);
+  s.equal('the total', await store.get('k'), '130');
+}
+
 export const loadScripts: Scripts = {
   'a burst of any calls takes a few round trips': countBursts,
   'latency returns to normal after a disturbance': disturbSteadyArrivals,
+  'one won conflict clears the backlog of a contended key': loseEveryOtherRound,
   'a backlog costs no lock, leadership or hold': holdDuringBacklog,
 };
