@@ -104,7 +104,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/session-storage.ts',
     find: 'internalsOf(client) !== undefined',
     replace: 'true',
-    applications: true,
+    test: 'test/adapters/ordering.test.ts',
   },
   {
     name: 'session-read-overtakes-cookie',
@@ -144,7 +144,7 @@ export const adapterMutants: readonly Mutant[] = [
     file: 'adapters/rate-limit.ts',
     find: 'track(client.incr(key, 1, windowTtl))',
     replace: 'client.incr(key, 1, windowTtl)',
-    applications: true,
+    test: 'test/adapters/partial-failures.test.ts',
   },
   {
     name: 'watch-ends-with-its-grant',
