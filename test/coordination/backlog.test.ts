@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { systemClock } from '../../src/base/clock.ts';
 import type { Client, RaftkvClient } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
+import { createClient } from '../../src/client/client.ts';
 import { tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { until } from '../support/cluster.ts';
@@ -62,7 +63,9 @@ describe.each<[string, (store: RaftkvClient) => Client]>([
   it('a lock is renewed while earlier requests clog the connections', async () => {
     const { port, replica, advance } = await newStore();
     const proxy = await startProxy(port);
-    const store = connect({ nodes: [proxy.address], timeoutMs: Infinity, nodeTimeoutMs: Infinity });
+    const options = { nodes: [proxy.address], timeoutMs: Infinity, nodeTimeoutMs: Infinity };
+    // A health check would take the clogged connections for dropped ones, and replace them.
+    const store = createClient(options, systemClock, () => 0, { probeDelayMs: 3_600_000 });
     onTestFinished(() => store.close());
     const time = createManualClock();
     await takeLock(wrap(store), 'job', TTL, time.clock);
