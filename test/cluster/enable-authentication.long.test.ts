@@ -38,8 +38,12 @@ it.each([
   let isDone = false;
   const writeUntilDone = async () => {
     for (let n = 1; !isDone; n++) {
-      await store.set('n', `${n}`);
-      expect(await store.get('n')).toBe(`${n}`);
+      const write = () => store.set(`n${n}`, `${n}`);
+      // Version 0.1.0 has no sessions, and a stopping node may close the connection while a write is on its way.
+      await write().catch((error) =>
+        commit === '06fd9c8' && error.code === 'OUTCOME_UNKNOWN' ? write() : Promise.reject(error),
+      );
+      expect(await store.get(`n${n}`)).toBe(`${n}`);
     }
   };
   const restartAll = async () => {
