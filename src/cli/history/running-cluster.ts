@@ -2,6 +2,8 @@ import { type Catalog, chainsOf } from '../../archive/catalog.ts';
 import { type Comparison, compareWithCluster } from '../../archive/continuity.ts';
 import { unreachableSourceError } from '../../archive/log-copier.ts';
 import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
+import { pause } from '../../base/abort.ts';
+import { type Clock, systemClock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
@@ -9,6 +11,10 @@ import { unreachableError } from '../admin/node-failure.ts';
 import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
 import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
+
+/** Longer than an election or a leadership transfer, which a working cluster may have at any time. */
+const LEADER_WAIT_MS = 2000;
+const LEADER_POLL_MS = 100;
 
 /** The running cluster, as the commands that read an archive see it. */
 export interface RunningCluster {
@@ -29,10 +35,20 @@ export async function surveyCluster(config: Config): Promise<RunningCluster> {
   };
   const source = createClusterSource(config, () => access, onReports);
   const startedAtMs = Date.now();
-  const survey = await source.survey();
+  const survey = await surveyAfterElection(source, systemClock);
   // Without a leader, the few nodes that respond may be the ones with wrong clocks.
   const skew = hasLeader(survey) ? measureSkew(filterByClusterId(reports, survey.clusterId), startedAtMs) : NO_SKEW;
   return { config, access, source, survey, skew };
+}
+
+/** Waits briefly if nodes respond but none leads. */
+export async function surveyAfterElection(source: Source, clock: Clock): Promise<Survey> {
+  const deadlineMs = clock.monotonicMs() + LEADER_WAIT_MS;
+  for (;;) {
+    const survey = await source.survey();
+    if (survey.nodes.length === 0 || hasLeader(survey) || clock.monotonicMs() >= deadlineMs) return survey;
+    await pause(LEADER_POLL_MS, undefined, clock);
+  }
 }
 
 export function hasLeader({ nodes }: Survey): boolean {
