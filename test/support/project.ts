@@ -5,6 +5,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { onTestFinished, vi } from 'vitest';
+import { QUIET_NPM } from './install-packages.ts';
 
 /** A user's project with the built package installed and a one-node `cluster.json`. Needs /proc. */
 
@@ -41,7 +42,7 @@ export async function createProject(scripts: Record<string, string> = {}) {
     PATH: `${binaries}:${process.env['PATH']}`,
     HOME: directory,
     SHELL: '/bin/sh',
-    npm_config_update_notifier: 'false',
+    ...QUIET_NPM,
   };
   const pids = () =>
     readdirSync('/proc')

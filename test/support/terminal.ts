@@ -2,6 +2,7 @@ import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from 'node:chil
 import { stripVTControlCharacters } from 'node:util';
 import { shellQuote } from '../../src/base/shell.ts';
 import { until } from './cluster.ts';
+import { QUIET_NPM } from './install-packages.ts';
 
 /**
  * Runs a program as a user does: in a real pseudo-terminal, or with pipes. util-linux's `script` provides the terminal,
@@ -71,7 +72,7 @@ export function startPiped(argv: readonly string[], { cwd, env }: ProgramOptions
 /** Omits the test runner's variables, such as `CI`, `NO_COLOR` and `NODE_PATH`, which change how programs behave. */
 function userEnvironment(overrides: NodeJS.ProcessEnv = {}): NodeJS.ProcessEnv {
   const { PATH, HOME, TMPDIR } = process.env;
-  const fixed = { SHELL: '/bin/sh', TERM: 'xterm-256color', npm_config_update_notifier: 'false' };
+  const fixed = { SHELL: '/bin/sh', TERM: 'xterm-256color', ...QUIET_NPM };
   return { PATH, HOME, TMPDIR, ...fixed, ...overrides };
 }
 
