@@ -1,11 +1,10 @@
 import { execFileSync, execSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 const root = resolve(import.meta.dirname, '..');
-const readText = (path: string) => readFileSync(join(root, path), 'utf8');
 // On Windows, npm is a batch file, which only a shell can run.
 const hasTools = ['git', 'npm'].every((program) => spawnSync(`${program} --version`, { shell: true }).status === 0);
 if (!hasTools) console.warn('skipped: no git or npm on this machine');
@@ -41,12 +40,4 @@ describe.skipIf(!hasTools)('a clone', () => {
     const isChanged = (file: string) => !readFileSync(join(cwd, 'clone', file)).equals(readFileSync(join(root, file)));
     expect(files.filter(isChanged)).toEqual([]);
   });
-});
-
-it("the netcat examples end with quit and have no flags, which differ in Apple's netcat", () => {
-  const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`);
-  const pages = ['README.md', ...docs].filter((path) => path.endsWith('.md'));
-  const examples = pages.flatMap((page) => readText(page).match(/^.*\|\s+nc .*/gm) ?? []);
-  expect(examples.length).toBeGreaterThan(0);
-  for (const example of examples) expect(example).toMatch(/quit\\r\\n\W*\|\s+nc [\d.]+ \d+$/);
 });

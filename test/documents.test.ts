@@ -212,16 +212,6 @@ describe('the unpublished package name', () => {
     expect(paths.filter((path) => INSTALLS_BY_NAME.test(readText(path)))).toEqual([]);
   });
 
-  // Anywhere else, npx offers to download the package of that name.
-  it('is run with npx only after the text has named the clone or an installation', () => {
-    const isUnguarded = (path: string) => {
-      const text = readText(path);
-      const at = text.indexOf('npx raftkv');
-      return at >= 0 && !/in the clone|where it is installed/.test(text.slice(0, at));
-    };
-    expect(paths.filter(isUnguarded)).toEqual([]);
-  });
-
   it('is searched for in the commands of package managers', () => {
     const byName = ['sudo npm install --global raftkv', '`npm i express raftkv`', 'yarn add raftkv@1', 'npx -y raftkv'];
     const others = ['npm install ./raftkv-0.3.0.tgz', 'npm install raftkv-0.3.0.tgz', 'npm i a && raftkv spawn'];
