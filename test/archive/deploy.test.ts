@@ -13,7 +13,7 @@ const root = resolve(import.meta.dirname, '../..');
 const readText = (path: string) => readFileSync(join(root, path), 'utf8');
 const RULES = 'deploy/prometheus/raftkv-archive.rules.yml';
 const GUIDE = 'docs/guides/backup-and-restore.md';
-const REFERENCE = 'docs/reference/cli.md';
+const REFERENCE = 'docs/reference/archive-and-undo.md';
 
 function archiveSettings(environment: Record<string, string>) {
   const { config, usageWarnings } = loadConfig({ file: join(root, 'deploy/docker/cluster.json'), environment });
