@@ -1,8 +1,7 @@
 /**
- * The express-rate-limit store (`raftkv/rate-limit`). Each visitor has one counter, which is created by the first hit
+ * The rate-limit store (`raftkv/rate-limit`). Each visitor has one counter, which is created by the first hit
  * and whose TTL is the window. `incr` does not return the TTL, so reset times are read separately and cached.
  */
-import type { Store } from 'express-rate-limit';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
@@ -11,6 +10,22 @@ import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, tt
 /** The default of express-rate-limit. */
 const DEFAULT_WINDOW_MS = 60_000;
 
+type Awaitable<Value> = Value | Promise<Value>;
+type HitCount = { totalHits: number; resetTime: Date | undefined };
+
+/** As loose as express-rate-limit's `Store`, so that a variable of either type can hold the other. */
+export type RateLimitStore = {
+  init?(options: { windowMs: number }): Awaitable<void>;
+  get?(key: string): Awaitable<HitCount | undefined>;
+  increment(key: string): Awaitable<HitCount>;
+  decrement(key: string): Awaitable<void>;
+  resetKey(key: string): Awaitable<void>;
+  resetAll?(): Awaitable<void>;
+  shutdown?(): Awaitable<void>;
+  localKeys?: boolean;
+  prefix?: string;
+};
+
 /** What this process last saw of a visitor's window. */
 interface Window {
   hits: number;
@@ -18,10 +33,10 @@ interface Window {
 }
 
 /**
- * Returns a store for one express-rate-limit limiter. The default `prefix` is `limit:`.
+ * Returns a store for one rate limiter of any framework. The default `prefix` is `limit:`.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): Store {
+export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): RateLimitStore {
   checkOptions(options, KEYSPACE_RULES);
   const { prefix = 'limit:' } = options;
   const items = openKeyspace(client, prefix);
@@ -30,7 +45,13 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): S
   const windows = new Map<string, Window>();
 
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
-  const readResetTime = async (key: string) => resetTimeOf(await client.getItem(key));
+  /** Returns the reset time. A counter that someone has set without a TTL would otherwise block its visitor forever. */
+  const ensureWindow = async (key: string, item: Item | null) => {
+    const { ttlSeconds } = windowTtl;
+    if (item?.ttlSeconds !== null || ttlSeconds === undefined) return resetTimeOf(item);
+    await client.touch(key, ttlSeconds);
+    return resetTimeOf({ ...item, ttlSeconds });
+  };
   const remember = (key: string, window: Window) => {
     const nowMs = Date.now();
     for (const [oldKey, { resetMs }] of windows) {
@@ -48,11 +69,12 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): S
       const [hits, item] = await Promise.all([counted, client.getItem(key)]);
       // A wrapper may have let the read overtake the increment.
       const isCurrent = Number(item?.value) >= hits;
-      return remember(key, { hits, resetMs: isCurrent ? resetTimeOf(item) : await readResetTime(key) });
+      return remember(key, { hits, resetMs: await ensureWindow(key, isCurrent ? item : await client.getItem(key)) });
     }
     const hits = await counted;
     // If the count has not grown, another process may have reset the counter, which starts a new window.
-    if (hits <= cached.hits) return remember(key, { hits, resetMs: await readResetTime(key) });
+    if (hits <= cached.hits)
+      return remember(key, { hits, resetMs: await ensureWindow(key, await client.getItem(key)) });
     cached.hits = hits;
     return { ...cached };
   };

@@ -1,16 +1,16 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import express, { type RequestHandler } from 'express';
-import { type Options, rateLimit } from 'express-rate-limit';
-import { expect, it, onTestFinished, vi } from 'vitest';
-import { rateLimitStore } from '../../src/adapters/rate-limit.ts';
+import { rateLimit, type Store } from 'express-rate-limit';
+import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
+import { type RateLimitStore, rateLimitStore } from '../../src/adapters/rate-limit.ts';
 import { connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 
 async function newStore(windowMs: number) {
   const client = await newLibraryClient();
   const store = rateLimitStore(client, { prefix: 'login:' });
-  store.init?.({ windowMs } as Options);
+  store.init?.({ windowMs });
   return { client, store };
 }
 
@@ -128,4 +128,20 @@ it('keeps the limiters of clients with different key prefixes apart', async () =
   const limiters = clients.map((client) => rateLimit({ limit: 1, store: rateLimitStore(client) }));
   expect(await statusBehind(...limiters)).toBe(200);
   expect(logged).not.toHaveBeenCalled();
+});
+
+it.each([0, 3])('starts a new window for a counter that was set without a TTL after %i hits', async (hits) => {
+  const { client, store } = await newStore(3_600_000);
+  for (let i = 0; i < hits; i++) await store.increment('a');
+  await client.set('login:a', '0');
+  const results = await Promise.all([1, 2, 3].map(() => store.increment('a')));
+  expect(results.map(({ totalHits }) => totalHits)).toEqual([1, 2, 3]);
+  for (const { resetTime } of results) expect(Number(resetTime) - Date.now()).toBeGreaterThan(3_000_000);
+  expect((await client.getItem('login:a'))?.ttlSeconds).toBeGreaterThan(3_000);
+});
+
+it("has a type that is interchangeable with express-rate-limit's", () => {
+  expectTypeOf(rateLimitStore).returns.toExtend<Store>();
+  expectTypeOf<Store>().toExtend<RateLimitStore>();
+  expectTypeOf<keyof Store>().toEqualTypeOf<keyof RateLimitStore>();
 });
