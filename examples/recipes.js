@@ -140,7 +140,8 @@ export async function readCached(store, key, load) {
   if (item === null) await store.add(key, '', { ttlSeconds: 60 });
   const placeholder = await store.getItem(key);
   const value = await load();
-  if (placeholder !== null) await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 });
+  if (placeholder === null || value === undefined) return value;
+  await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 });
   return value;
 }
 

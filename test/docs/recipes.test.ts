@@ -250,6 +250,11 @@ describe('the recipe', () => {
     expect(cache.get('near:a')).toBe('new');
   });
 
+  it('for a cache returns a missing row without caching it', async () => {
+    expect(await recipes.readCached(store, 'missing-row', async () => undefined)).toBeUndefined();
+    expect(await recipes.readCached(store, 'missing-row', async () => 'inserted')).toBe('inserted');
+  });
+
   it('for a cache never keeps a value that was changed while it was loaded', async () => {
     let row = 'old';
     const load = async () => row;
