@@ -1,6 +1,7 @@
 import { accessSync, constants, readFileSync, realpathSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 // Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
 // Only npm may need it, to reach its registry: see test/support/install-packages.ts.
@@ -19,13 +20,14 @@ const HOSTS = 'test/hosts/**';
 /** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
 const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
 
-/** Tests that run raftkv as a process, and check that it starts, survives a crash and restarts. */
+/** Tests that run raftkv as a process, and check that it starts, sizes its heap, survives a crash and restarts. */
 const PROCESSES = [
   'test/bundle.test.ts',
   'test/cli/main.test.ts',
   'test/cluster/crashes.test.ts',
   'test/cluster/quick-start.test.ts',
   'test/library/cluster.test.ts',
+  'test/node/resources.test.ts',
 ];
 
 /**
@@ -104,10 +106,35 @@ const withProcesses = {
   hookTimeout: 180_000,
 };
 
+/**
+ * vitest starts files in order of their size, or of their duration in the previous run, which may have left out the
+ * long tests. These would start late, and keep one worker busy long after the others have finished.
+ */
+const SLOW_FILES = [
+  'test/undo/promises.test.ts',
+  'test/archive/faults.test.ts',
+  'test/cli/files/interruptions.test.ts',
+  'test/sim/applications/applications.test.ts',
+  'test/cluster/benchmarks.test.ts',
+  'test/fuzz/differential.long.test.ts',
+];
+
+class SlowFilesFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const isSlow = ({ moduleId }: TestSpecification) => SLOW_FILES.some((file) => moduleId.endsWith(file));
+    const sorted = await super.sort(files);
+    // A worker is reused only within a project, so each project's files stay together.
+    return [...new Set(sorted.map(({ project }) => project))].flatMap((project) =>
+      sorted.filter((file) => file.project === project).sort((a, b) => Number(isSlow(b)) - Number(isSlow(a))),
+    );
+  }
+}
+
 /** Projects of different `groupOrder` run one after the other. */
 export default defineConfig({
   test: {
     maxWorkers: WORKERS,
+    sequence: { sequencer: SlowFilesFirst },
     projects: [
       {
         test: {

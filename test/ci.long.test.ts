@@ -18,6 +18,7 @@ describe('.ci/run', () => {
   const STUBS = {
     id: 'echo 1000',
     git: '',
+    nice: 'shift 2; "$@"',
     sudo: 'echo "sudo $*"',
     'apt-get': 'echo "apt-get $*"',
     node: `[[ $1 != -v ]] || { [[ $PATH =~ /node([0-9]+)/bin ]]; echo "v\${BASH_REMATCH[1]:-20}.0.0"; }; ${REPORT}`,
@@ -56,6 +57,12 @@ describe('.ci/run', () => {
     const { status, stdout } = run(stubs, ...argv);
     expect(stdout).toMatch(installation);
     expect(stdout).toMatch(/could not install: .*\bjq\b.*\n\d+ passed, 1 failed\n$/);
+    expect(status).toBe(1);
+  });
+
+  it.each(['soak', 'sim -- --mixed'])('fails and shows the output if `npm run %s` fails in the background', (step) => {
+    const { status, stdout } = run({ npm: `${STUBS.npm}; [[ $* != *'${step}'* ]] || { echo 'a bug' >&2; false; }` });
+    expect(stdout).toMatch(/\na bug\n.* passed, 1 failed\n$/s);
     expect(status).toBe(1);
   });
 
