@@ -7,6 +7,7 @@ import { archive } from './archive.ts';
 import type { Size } from './benchmark.ts';
 import { clientFailover } from './client-failover.ts';
 import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
+import { clusterRestart } from './cluster-restart.ts';
 import { costs } from './costs.ts';
 import { idleClients } from './idle-clients.ts';
 import { manyClients } from './many-clients.ts';
@@ -43,6 +44,7 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'idle-clients', summary: 'what idle ephemeral keys and subscriptions cost', run: idleClients },
   { name: 'subscriptions', summary: 'the cost of many subscriptions, and latency beside a copy', run: subscriptions },
   { name: 'many-clients', summary: '10,000 library clients while nodes freeze and die', run: manyClients },
+  { name: 'cluster-restart', summary: '1,000 mutual-TLS clients while all nodes restart', run: clusterRestart },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
   { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },

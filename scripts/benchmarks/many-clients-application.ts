@@ -1,36 +1,50 @@
-/** One process of the `many-clients` benchmark. It responds to each message from its parent with a report. */
+/** One process of `many-clients` or `cluster-restart`. It responds to each message from its parent with a report. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type * as Library from '../../src/client/main.ts';
+import { observeTlsSockets, type SocketReport } from './tls-sockets.ts';
 
 export interface Workload {
-  readonly nodes: readonly string[];
+  readonly options: Library.ClientOptions;
   readonly clients: number;
   /** The time between two increments of one client. */
   readonly intervalMs: number;
 }
 
 /** The calls that have ended since the previous report. */
-export interface Report {
+interface Calls {
   readonly latenciesMs: number[];
   readonly errors: string[];
   /** The counter values that the calls returned. */
   readonly counts: number[];
 }
 
+export interface Report extends Calls, SocketReport {
+  /** The clients whose latest call failed, or that have not completed one yet. */
+  readonly unserved: number;
+}
+
+const reportSockets = observeTlsSockets();
 const { connect }: typeof Library = await import(new URL('../../dist/library.js', import.meta.url).href);
-const { nodes, clients, intervalMs }: Workload = JSON.parse(process.argv[2] ?? '');
-let report: Report = { latenciesMs: [], errors: [], counts: [] };
+const { options, clients, intervalMs }: Workload = JSON.parse(process.argv[2] ?? '');
+let report: Calls = { latenciesMs: [], errors: [], counts: [] };
 let isStopping = false;
+const served = new Set<unknown>();
 const pendingCalls = new Set<Promise<unknown>>();
 
 async function runClient(): Promise<void> {
   await sleep(Math.random() * intervalMs);
-  const client = connect({ nodes });
+  const client = connect(options);
   while (!isStopping) {
     const startMs = performance.now();
     const call = client.incr('counter').then(
-      (count) => report.counts.push(Number(count)),
-      (error) => report.errors.push(String(error)),
+      (count) => {
+        report.counts.push(Number(count));
+        served.add(client);
+      },
+      (error) => {
+        report.errors.push(String(error));
+        served.delete(client);
+      },
     );
     pendingCalls.add(call);
     await call;
@@ -47,6 +61,6 @@ process.on('disconnect', () => process.exit());
 process.on('message', async (message) => {
   isStopping = message === 'stop';
   await Promise.all(pendingCalls);
-  process.send?.(report);
+  process.send?.({ ...report, ...reportSockets(), unserved: clients - served.size } satisfies Report);
   report = { latenciesMs: [], errors: [], counts: [] };
 });

@@ -18,21 +18,30 @@ export async function manyClients(size: Size): Promise<void> {
     console.log(`  ${clients} clients in ${PROCESSES} processes, ${INCREMENTS_PER_SECOND} increments per second`);
     await withCluster({ quickElections: true }, async (cluster) => {
       const intervalMs = (1000 * clients) / INCREMENTS_PER_SECOND;
-      const workload: Workload = { nodes: cluster.addresses, clients: clients / PROCESSES, intervalMs };
       printMemory(cluster, 'without clients');
-      const applications = Array.from({ length: PROCESSES }, () => fork(APPLICATION, [JSON.stringify(workload)]));
-      try {
+      await withApplications({ options: { nodes: cluster.addresses }, clients, intervalMs }, (collect) =>
         // In each phase, every client makes a call.
-        await runPhases(cluster, applications, Math.max(intervalMs, size(4000, 1000)));
-      } finally {
-        for (const application of applications) application.kill();
-      }
+        runPhases(cluster, collect, Math.max(intervalMs, size(4000, 1000))),
+      );
     });
   }
 }
 
-async function runPhases(cluster: Cluster, applications: readonly ChildProcess[], phaseMs: number): Promise<void> {
-  const collect = (message: string) => Promise.all(applications.map((each) => requestReport(each, message)));
+/** Returns each process's report, once the calls that are pending now have ended. */
+export type Collect = (message: 'report' | 'stop') => Promise<Report[]>;
+
+/** Divides the workload's clients among several processes. */
+export async function withApplications(workload: Workload, use: (collect: Collect) => Promise<void>): Promise<void> {
+  const share = JSON.stringify({ ...workload, clients: workload.clients / PROCESSES });
+  const applications = Array.from({ length: PROCESSES }, () => fork(APPLICATION, [share]));
+  try {
+    await use((message) => Promise.all(applications.map((each) => requestReport(each, message))));
+  } finally {
+    for (const application of applications) application.kill();
+  }
+}
+
+async function runPhases(cluster: Cluster, collect: Collect, phaseMs: number): Promise<void> {
   const all = await collect('report');
   const phase = async (label: string) => {
     await sleep(phaseMs);
