@@ -11,7 +11,7 @@ import type { Command } from './commands.ts';
 import { buildWrite, storeCommand, ttlToExptime } from './items.ts';
 import type { GracefulSender } from './nodes/failover.ts';
 import { GREETING } from './nodes/greeting.ts';
-import { PROBE_REQUEST } from './nodes/health-check.ts';
+import { PROBE_REQUEST } from './nodes/probe-round.ts';
 
 /** The combined `sum` calls on one key. */
 export interface Sum {

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
-import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
+import { PROBE_REQUEST } from '../../src/client/nodes/probe-round.ts';
 import { SHARING_PROBE } from '../../src/client/nodes/shared-connection.ts';
 import { createSignal } from '../support/manual-clock.ts';
 

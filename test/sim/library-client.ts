@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { createSender, type Sender } from '../../src/client/nodes/failover.ts';
-import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
+import { PROBE_REQUEST } from '../../src/client/nodes/probe-round.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import {
   type MemcachedInput,

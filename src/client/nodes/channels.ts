@@ -18,6 +18,8 @@ interface ChannelEvents<Call> {
   onTimeout(channel: Channel<Call>, reason: string): void;
   /** The current node has failed a health check. */
   onNodeFailed(channel: Channel<Call>, reason: string): void;
+  /** `reasonToLeave` has been set. */
+  onNodeSlow(): void;
   onClosed(channel: Channel<Call>, info: CloseInfo): void;
   /** `dial` failed earlier, and may succeed now. */
   onRetry(): void;
@@ -29,6 +31,8 @@ export class Channels<Call> {
   /** Each channel is null until it is needed, and after `switchNode`. Only this class assigns them. */
   reads: Channel<Call> | null = null;
   writes: Channel<Call> | null = null;
+  /** While this is set, no further calls are sent to the current node, because another is much faster. */
+  reasonToLeave: string | null = null;
   readonly selector: NodeSelector;
   readonly #events: ChannelEvents<Call>;
   readonly #drainTimeoutMs: number;
@@ -47,6 +51,11 @@ export class Channels<Call> {
       onNodeFailed: (node, reason) => {
         const channel = this.current;
         if (channel?.node === node) events.onNodeFailed(channel, reason);
+      },
+      onNodeSlow: (node, reason) => {
+        if (this.current?.node !== node) return;
+        this.reasonToLeave = reason;
+        events.onNodeSlow();
       },
       onMisconfigured: events.onFatalError,
     });
@@ -81,6 +90,7 @@ export class Channels<Call> {
    */
   switchNode(failure: Failure, isFailure: boolean, busy: readonly Channel<Call>[]): void {
     const { current } = this;
+    this.reasonToLeave = null;
     if (current !== null) this.selector.moveOnFrom(current.node, failure, isFailure);
     for (const channel of this.active) {
       this.retire(channel);

@@ -106,6 +106,8 @@ export interface ConnectionEvents<Request> {
   onReply?(request: Request, reply: Reply): void;
   /** The connection has now waited longer than the probe delay for a response, or has stopped doing so. */
   onSlowChange?(isSlow: boolean): void;
+  /** Reports on a sample of the requests: one at a time is timed. */
+  onResponseTime?(responseMs: number): void;
   /** A response has timed out. The connection stays open, because the response may still arrive. */
   onTimeout?(reason: string): void;
   /** The last event. Pending requests get no response. */
@@ -140,6 +142,9 @@ export class Connection<Request> {
   /** The pending requests, oldest first, start at `#firstPendingIndex`. */
   #requests: Request[] = [];
   #firstPendingIndex = 0;
+  /** The number of responses up to and including that of the timed request; 0 if none is timed. */
+  #responsesUntilTimed = 0;
+  #timedSinceMs = 0;
   #isSlow = false;
   /** Null until the server has sent something. */
   #receivedAtMs: number | null = null;
@@ -210,6 +215,11 @@ export class Connection<Request> {
     if (wasIdle || this.#isStreamIdle) this.#mayBeDropped = this.#hasBeenIdle();
     if (bytes.length > SMALL_REQUEST_BYTES_MAX) this.#mayBeDropped = false;
     this.#requests.push(request);
+    // A stream keeps one request pending, which the response to the next one completes.
+    if (this.#responsesUntilTimed === 0 || this.#isStreamIdle) {
+      this.#responsesUntilTimed = this.#isStreamIdle ? 1 : this.pendingCount;
+      this.#timedSinceMs = this.#settings.clock.monotonicMs();
+    }
     // A system call costs more than a request. While the node is busy with earlier requests anyway, collect those of
     // the whole event loop iteration: in a server, each comes from another callback.
     if (socket.writableCorked === 0) {
@@ -443,6 +453,8 @@ export class Connection<Request> {
       this.#requests = this.#requests.slice(this.#firstPendingIndex);
       this.#firstPendingIndex = 0;
     }
+    if (this.#responsesUntilTimed > 0 && --this.#responsesUntilTimed === 0)
+      this.#events.onResponseTime?.((this.#receivedAtMs ?? 0) - this.#timedSinceMs);
     this.#events.onReply?.(request, reply);
   }
 }

@@ -29,13 +29,13 @@ export class Dispatcher {
 
   /** Sends as many calls from the session's queue as its capacity allows. */
   fillWindow(): void {
-    const { writes } = this.#channels;
-    if (writes?.state !== 'ready') return;
+    const { writes, reasonToLeave } = this.#channels;
+    if (writes?.state !== 'ready' || reasonToLeave !== null) return;
     for (const call of this.#window.admitQueued()) call.startAttempt(writes);
   }
 
   #dispatchOne(call: Call): void {
-    if (!call.needsAttempt) return;
+    if (!call.needsAttempt || this.#channels.reasonToLeave !== null) return;
     const channel = this.#channels[call.route];
     if (channel === null) {
       this.#channels.dial(call.route);

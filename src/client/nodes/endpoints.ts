@@ -64,13 +64,16 @@ export class Endpoints {
     return [...this.#all.slice(index), ...this.#all.slice(0, index)];
   }
 
-  nextAfter(endpoint: Endpoint): Endpoint {
-    return this.#all[(this.#all.indexOf(endpoint) + 1) % this.#all.length] ?? endpoint;
+  /** Returns a random successor for `node`. Other addresses of its name come last: they may be the same machine. */
+  pickOther(node: Endpoint): Endpoint {
+    const others = this.roundRobinFrom(node).filter((each) => each !== node);
+    const elsewhere = others.filter((each) => each.address !== node.address);
+    return this.pick([elsewhere, others].find(({ length }) => length > 0));
   }
 
   /** Returns a random one of the preferred endpoints, so that clients do not all choose the same node. */
-  pick(): Endpoint {
-    const preferred = byStanding(this.#all).filter((each, _, [best]) => each.standing === best?.standing);
+  pick(among: readonly Endpoint[] = this.#all): Endpoint {
+    const preferred = byStanding(among).filter((each, _, [best]) => each.standing === best?.standing);
     const picked = preferred[Math.floor(this.#settings.random() * preferred.length)];
     if (picked === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'the client has no nodes');
     return picked;

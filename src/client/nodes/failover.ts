@@ -114,11 +114,16 @@ class FailoverSender implements GracefulSender {
       onReply: (channel, request, reply) => {
         if (typeof request === 'string') this.#handleControlReply(channel, request, reply.line);
         else this.#handleCallReply(channel, request, reply);
+        this.#leaveSlowNode();
       },
       hasMoreLines: (request, line) => typeof request !== 'string' && request.hasMoreLines(line),
       onTimeout: (channel, reason) => this.#handleNodeTimeout(channel, reason),
       onNodeFailed: (channel, reason) => this.#handleNodeFailed(channel, reason),
-      onClosed: (channel, info) => this.#handleClosed(channel, info),
+      onNodeSlow: () => this.#leaveSlowNode(),
+      onClosed: (channel, info) => {
+        this.#handleClosed(channel, info);
+        this.#leaveSlowNode();
+      },
       onRetry: () => this.#dispatchAll(),
       onFatalError: (error) => this.#handleFatalError(error),
     });
@@ -332,6 +337,15 @@ class FailoverSender implements GracefulSender {
     this.#failOver(channel, reason);
     for (const call of active.flatMap((each) => this.#calls.inFlightOn(each)))
       this.#calls.recover(call, 'node-suspected', reason);
+    this.#dispatchAll();
+  }
+
+  /** Waits for all responses first, so that nothing is resent: a resent read could see later writes. */
+  #leaveSlowNode(): void {
+    const { current, reasonToLeave } = this.#channels;
+    if (reasonToLeave === null || current === null) return;
+    if (this.#channels.active.some(({ connection }) => connection.pendingCount > 0)) return;
+    this.#failOver(current, reasonToLeave);
     this.#dispatchAll();
   }
 

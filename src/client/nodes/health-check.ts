@@ -1,127 +1,206 @@
 /**
- * Decides whether a node that is slow to respond has failed, long before its timeout. The rule is: **a node has
- * failed if another node answers four consecutive probes while it answers none.**
+ * Decides whether the client should leave a node, by comparing it with others. The smaller the difference, the longer
+ * it must last:
  *
- * A probe is a linearizable read on a new connection, so only a node that can reach a leader answers it. The rule
- * compares nodes with each other instead of with a deadline, so the usual causes of slowness do not trigger it:
+ * - **A node has failed if another node answers four consecutive probes while it answers none.**
+ * - **A node is slow if it takes much longer than another to answer most of the probes that both get for a second.**
+ *
+ * A probe is a linearizable read on a new connection, so only a node that can reach a leader answers it. There is no
+ * deadline, so the usual causes of slowness trigger neither rule:
  *
  * - A large value or a slow disk delays the original connection, but not the probe.
- * - A slow network or an overloaded cluster delays all probes alike, and the other node needs four round trips.
+ * - A slow network or an overloaded cluster delays all probes alike.
  * - During an election no node answers, and afterwards all of them do.
  * - A paused application sends no probes, and reads the slow node's sockets between any two of them.
  *
  * A NAT or firewall may also drop an idle connection silently. So if the node answers a probe, while a connection that
  * was idle stays silent for another probe delay, the client reconnects to the same node.
  */
-import { PROBE_KEY } from '../../requests/probe-key.ts';
-import { type ClientSettings, Connection, PROBE_DELAY_MS } from './connection.ts';
+import { type ClientSettings, type Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { isNodeFailure } from './outcomes.ts';
+import { ProbeRound } from './probe-round.ts';
+import { MUCH_SLOWER_FACTOR, ResponseTimes, SLOW_RESPONSE_MS } from './response-times.ts';
 
-/** Every version supports `get`, the key does not need to exist, and every user may request it. */
-export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
 const PROBES_BEFORE_FAILOVER = 4;
 /** The pause between probes is this fraction of the probe delay: 50 ms by default. */
 const PROBE_INTERVAL_RATIO = 1 / 5;
-
 /**
- * A client starts at most one round per this many probe delays: 3 s by default. A round opens a connection to every
+ * Silence starts at most one round per this many probe delays: 3 s by default. A round opens a connection to every
  * node, and an overloaded cluster is slow for all of its clients at once, so frequent rounds would keep it overloaded.
  */
 const ROUND_INTERVAL_RATIO = 12;
-/** When each client may start its next round. This outlives a health check, which ends with the next response. */
-const nextRoundAtMs = new WeakMap<Endpoints, number>();
 
-interface HealthCheckOwner {
-  /** Whether any slow connection was idle before. */
-  mayBeDropped(): boolean;
-  onFailed(alternative: Endpoint): void;
+/** Half a probe delay apart on average, these outlast a garbage collection or an election. */
+const PROBES_PER_COMPARISON = 12;
+/** A comparison that takes longer has met a silent node, which is a case for the other rule. */
+const COMPARISON_MS_MAX = 10_000;
+/** After a comparison, the client waits this many times as long as it took to connect, which grows in an overload. */
+const PAUSE_PER_HANDSHAKE = 40;
+
+type SilentConnection = Pick<Connection<never>, 'mayBeDropped'>;
+
+interface NodeHealth {
+  readonly silentConnections: Set<SilentConnection>;
+  /** Runs for as long as any connection is silent. */
+  round: ProbeRound | null;
+  readonly responseTimes: ResponseTimes;
 }
 
-/** Runs until `suspect` has failed, or until `stop`. */
+interface HealthCheckOwner {
+  clusterId(): string;
+  /** `alternative` is `node` itself if only a connection was dropped. */
+  onFailed(node: Endpoint, alternative: Endpoint): void;
+  onSlow(node: Endpoint, alternative: Endpoint, reason: string): void;
+}
+
 export class HealthCheck {
-  readonly #suspectNode: Endpoint;
   readonly #endpoints: Endpoints;
   readonly #settings: ClientSettings;
   readonly #owner: HealthCheckOwner;
   readonly #probeDelayMs: number;
-  /** Closes the connections and cancels the timers of the current round. */
-  #cleanups: (() => void)[] = [];
+  readonly #nodes = new WeakMap<Endpoint, NodeHealth>();
+  #nextRoundAtMs = Number.NEGATIVE_INFINITY;
+  #comparison: ProbeRound | null = null;
+  #nextComparisonAtMs = Number.NEGATIVE_INFINITY;
+  #lastAlternative: Endpoint | null = null;
 
-  constructor(suspect: Endpoint, endpoints: Endpoints, settings: ClientSettings, owner: HealthCheckOwner) {
-    this.#suspectNode = suspect;
+  constructor(endpoints: Endpoints, settings: ClientSettings, owner: HealthCheckOwner) {
     this.#endpoints = endpoints;
     this.#settings = settings;
     this.#owner = owner;
     this.#probeDelayMs = settings.probeDelayMs ?? PROBE_DELAY_MS;
-    this.#startRound();
   }
 
-  stop(): void {
-    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  recordSilence(node: Endpoint, connection: SilentConnection, isSilent: boolean): void {
+    const health = this.#healthOf(node);
+    if (isSilent) health.silentConnections.add(connection);
+    else health.silentConnections.delete(connection);
+    if (health.silentConnections.size === 0) {
+      endSilence(health);
+    } else if (health.round === null && (this.#endpoints.all.length > 1 || connection.mayBeDropped)) {
+      health.round = this.#createRound();
+      this.#probeSilentNode(node, health.round);
+    }
   }
+
+  recordResponse(node: Endpoint, responseMs: number): void {
+    const { responseTimes } = this.#healthOf(node);
+    if (!responseTimes.record(responseMs) || this.#comparison !== null) return;
+    if (this.#settings.clock.monotonicMs() < this.#nextComparisonAtMs) return;
+    responseTimes.recordComparison();
+    // The other nodes take turns, because any of them may be down or slow too.
+    const turns = this.#endpoints.roundRobinFrom(this.#lastAlternative ?? this.#endpoints.pickOther(node));
+    this.#lastAlternative = turns.findLast((each) => each !== node && each.standing !== 'removed') ?? null;
+    if (this.#lastAlternative !== null) this.#startComparison(node, this.#lastAlternative, responseMs);
+  }
+
+  readonly stopComparison = (): void => {
+    this.#comparison?.stop();
+    this.#comparison = null;
+  };
 
   /** The suspect gets a head start, so that a healthy but busy node causes no load on the others. */
-  #startRound(): void {
+  #probeSilentNode(suspect: Endpoint, round: ProbeRound): void {
     const nowMs = this.#settings.clock.monotonicMs();
-    const waitMs = (nextRoundAtMs.get(this.#endpoints) ?? nowMs) - nowMs;
-    if (waitMs > 0) {
-      this.#scheduleInRound(waitMs, () => this.#startRound());
+    if (nowMs < this.#nextRoundAtMs) {
+      round.after(this.#nextRoundAtMs - nowMs, () => this.#probeSilentNode(suspect, round));
       return;
     }
-    nextRoundAtMs.set(this.#endpoints, nowMs + this.#probeDelayMs * ROUND_INTERVAL_RATIO);
+    this.#nextRoundAtMs = nowMs + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
+    const { silentConnections } = this.#healthOf(suspect);
     const endRound = (hasAnswered: boolean) => {
-      this.stop();
-      this.#scheduleInRound(this.#probeDelayMs, () => {
-        if (hasAnswered && this.#owner.mayBeDropped()) this.#owner.onFailed(this.#suspectNode);
-        else this.#startRound();
+      round.stop();
+      round.after(this.#probeDelayMs, () => {
+        if (hasAnswered && [...silentConnections].some((each) => each.mayBeDropped)) this.#fail(suspect, suspect);
+        else this.#probeSilentNode(suspect, round);
       });
     };
-    // A node that rejects the connection, for example at its connection limit, may still be serving the existing ones.
-    this.#probe(
-      this.#suspectNode,
-      () => endRound(true),
-      () => endRound(false),
-    );
-    this.#scheduleInRound(this.#probeDelayMs * PROBE_INTERVAL_RATIO, () => {
-      for (const other of this.#endpoints.all) if (other !== this.#suspectNode) this.#probeAlternative(other);
-    });
-  }
-
-  #probeAlternative(node: Endpoint): void {
-    let answers = 0;
-    this.#probe(node, (probeAgain) => {
-      if (++answers < PROBES_BEFORE_FAILOVER) {
-        this.#scheduleInRound(this.#probeDelayMs * PROBE_INTERVAL_RATIO, probeAgain);
-        return;
-      }
-      this.stop();
-      this.#owner.onFailed(node);
-    });
-  }
-
-  #probe(node: Endpoint, onAnswer: (probeAgain: () => void) => void, onRejected = () => {}): void {
-    let isStopped = false;
-    const send = () => {
-      if (connection.isOpen) connection.send('probe', Buffer.from(PROBE_REQUEST));
-    };
-    const connection: Connection<'probe'> = new Connection<'probe'>(node, this.#settings, {
-      onReady: send,
-      onReply(_, { line }) {
-        if (!isNodeFailure(line)) onAnswer(send);
+    const probe = round.connect(suspect, {
+      onReady: () => probe(),
+      onAnswer: (responseMs) => {
+        // A comparison would only confirm this.
+        if (responseMs <= SLOW_RESPONSE_MS)
+          this.#nextComparisonAtMs = Math.max(this.#nextComparisonAtMs, this.#nextRoundAtMs);
+        endRound(true);
       },
+      // A node that rejects the connection, for example at its connection limit, may still serve the existing ones.
       onClosed({ cause }) {
-        if (!isStopped && (cause === 'rejected' || cause === 'login-refused')) onRejected();
+        if (cause === 'rejected' || cause === 'login-refused') endRound(false);
       },
     });
-    this.#cleanups.push(() => {
-      isStopped = true;
-      connection.destroy();
+    round.after(this.#probeDelayMs * PROBE_INTERVAL_RATIO, () => {
+      for (const other of this.#endpoints.roundRobinFrom(this.#endpoints.pickOther(suspect)))
+        if (other !== suspect) this.#probeAlternative(suspect, other, round);
     });
   }
 
-  #scheduleInRound(delayMs: number, callback: () => void): void {
-    this.#cleanups.push(this.#settings.clock.after(delayMs, callback));
+  #probeAlternative(suspect: Endpoint, alternative: Endpoint, round: ProbeRound): void {
+    let answers = 0;
+    const probe = round.connect(alternative, {
+      onReady: () => probe(),
+      onAnswer: () => {
+        if (++answers < PROBES_BEFORE_FAILOVER) round.after(this.#probeDelayMs * PROBE_INTERVAL_RATIO, probe);
+        else this.#fail(suspect, alternative);
+      },
+    });
   }
+
+  #fail(node: Endpoint, alternative: Endpoint): void {
+    endSilence(this.#healthOf(node));
+    this.#owner.onFailed(node, alternative);
+  }
+
+  /** The suspect is probed only if the alternative beats the application's `responseMs`, which saves a handshake. */
+  #startComparison(suspect: Endpoint, alternative: Endpoint, responseMs: number): void {
+    const { clock } = this.#settings;
+    const round = this.#createRound();
+    this.#comparison = round;
+    round.after(COMPARISON_MS_MAX, this.stopComparison);
+    round.measure(alternative, this.stopComparison, (alternativeTimes, handshakeMs) => {
+      if (alternativeTimes.length !== PROBES_BEFORE_FAILOVER) return;
+      this.#nextComparisonAtMs = clock.monotonicMs() + PAUSE_PER_HANDSHAKE * handshakeMs;
+      if (!isMuchSlower(responseMs, quantile(alternativeTimes, 1 / 3))) return this.stopComparison();
+      round.measure(suspect, this.stopComparison, (suspectTimes) => {
+        if (suspectTimes.length < PROBES_PER_COMPARISON) return;
+        // Comparing the suspect's better probes with the alternative's worse ones keeps noise from causing a move.
+        this.#endComparison(suspect, quantile(suspectTimes, 1 / 3), alternative, quantile(alternativeTimes, 2 / 3));
+      });
+    });
+  }
+
+  #endComparison(suspect: Endpoint, suspectMs: number, alternative: Endpoint, alternativeMs: number): void {
+    this.stopComparison();
+    if (!isMuchSlower(suspectMs, alternativeMs)) return;
+    this.#healthOf(alternative).responseTimes.recordMoveFrom(this.#healthOf(suspect).responseTimes);
+    const times = `${Math.ceil(suspectMs)} ms, and ${alternative.label} in ${Math.ceil(alternativeMs)} ms`;
+    this.#owner.onSlow(suspect, alternative, `${suspect.label} is slow: it answers in ${times}`);
+  }
+
+  #createRound(): ProbeRound {
+    return new ProbeRound({ ...this.#settings, requiredClusterId: this.#owner.clusterId() });
+  }
+
+  #healthOf(node: Endpoint): NodeHealth {
+    let health = this.#nodes.get(node);
+    if (health === undefined) {
+      health = { silentConnections: new Set(), round: null, responseTimes: new ResponseTimes(this.#settings) };
+      this.#nodes.set(node, health);
+    }
+    return health;
+  }
+}
+
+function endSilence(health: NodeHealth): void {
+  health.silentConnections.clear();
+  health.round?.stop();
+  health.round = null;
+}
+
+function isMuchSlower(ms: number, otherMs: number): boolean {
+  return ms > Math.max(SLOW_RESPONSE_MS, MUCH_SLOWER_FACTOR * otherMs);
+}
+
+function quantile(values: readonly number[], share: number): number {
+  return values.toSorted((a, b) => a - b)[Math.floor(share * values.length)] ?? 0;
 }

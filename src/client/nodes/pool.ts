@@ -29,6 +29,8 @@ export interface PoolListener {
   onConnectFailed?(error: RaftkvError): void;
   /** A health check has found that `node` does not respond, while `alternative` does. It may be the same node. */
   onNodeFailed(node: Endpoint, alternative: Endpoint, reason: string): void;
+  /** A health check has found that `node` responds, but `alternative` is much faster. */
+  onNodeSlow?(node: Endpoint, alternative: Endpoint, reason: string): void;
   /** Retrying will not help: the nodes belong to different clusters, or the TLS options are wrong. */
   onMisconfigured?(error: RaftkvError): void;
 }
@@ -44,9 +46,6 @@ interface NodeState {
   cancelBackoff: () => void;
   /** Whether the observer was last told that the client is connected to this node. */
   isConnected: boolean;
-  /** The health check runs for as long as any connection is slow. */
-  readonly slowConnections: Set<Pick<Connection<never>, 'mayBeDropped'>>;
-  healthCheck: HealthCheck | null;
 }
 
 export function createNodePool(settings: ClientSettings): NodePool {
@@ -60,6 +59,7 @@ export class NodePool {
   /** The highest cluster level that a node has reported. A node that lags may report too low a level. */
   level = 0;
   readonly #clusterCheck: ClusterCheck;
+  readonly #healthCheck: HealthCheck;
   readonly #tlsCheck: TlsCheck;
   readonly #standby: Standby;
   /** The connections that have passed the cluster check, except the standby's. */
@@ -75,6 +75,11 @@ export class NodePool {
     this.endpoints = new Endpoints(settings);
     this.#standby = new Standby(this.endpoints, settings, (node, events) => this.#openVerified(node, events));
     this.#tlsCheck = new TlsCheck(this.endpoints, settings, (error) => this.#reportMisconfiguration(error));
+    this.#healthCheck = new HealthCheck(this.endpoints, settings, {
+      clusterId: () => this.#clusterCheck.clusterId,
+      onFailed: (node, alternative) => this.#handleNodeFailed(node, alternative),
+      onSlow: (node, alternative, reason) => this.#handleNodeSlow(node, alternative, reason),
+    });
     this.#clusterCheck = new ClusterCheck(this.endpoints, settings, {
       onMismatch: (error) => this.#reportMisconfiguration(error),
       onForeign: (message) => this.#reportForeign(message),
@@ -94,6 +99,7 @@ export class NodePool {
       this.#listeners.delete(listener);
       if (this.#listeners.size > 0) return;
       this.#clusterCheck.stop();
+      this.#healthCheck.stopComparison();
       this.#standby.stop();
       for (const state of this.#nodesInBackoff) this.#setStatus(state, 'retryable');
     };
@@ -120,7 +126,8 @@ export class NodePool {
         this.#handleConnected(node);
         if (connection.isOpen) events.onReady(cluster);
       },
-      onSlowChange: (isSlow) => this.#handleSlowChange(node, connection, isSlow),
+      onSlowChange: (isSlow) => this.#healthCheck.recordSilence(node, connection, isSlow),
+      onResponseTime: (responseMs) => this.#healthCheck.recordResponse(node, responseMs),
       onClosed: (info) => {
         this.#readyConnections.delete(connection);
         if (this.#needsStandby()) this.#standby.start();
@@ -228,30 +235,17 @@ export class NodePool {
     for (const listener of this.#listeners) listener.onConnectFailed?.(error);
   }
 
-  #handleSlowChange(node: Endpoint, connection: Pick<Connection<never>, 'mayBeDropped'>, isSlow: boolean): void {
-    const state = this.#stateOf(node);
-    if (isSlow) state.slowConnections.add(connection);
-    else state.slowConnections.delete(connection);
-    if (state.slowConnections.size === 0) {
-      state.healthCheck?.stop();
-      state.healthCheck = null;
-    } else if (state.healthCheck === null && (this.endpoints.all.length > 1 || connection.mayBeDropped)) {
-      const settings = { ...this.settings, requiredClusterId: this.#clusterCheck.clusterId };
-      state.healthCheck = new HealthCheck(node, this.endpoints, settings, {
-        mayBeDropped: () => [...state.slowConnections].some((each) => each.mayBeDropped),
-        onFailed: (alternative) => this.#handleNodeFailed(node, alternative),
-      });
-    }
+  #handleNodeSlow(node: Endpoint, alternative: Endpoint, reason: string): void {
+    this.reportNodeLost(node, { message: reason }, false);
+    this.#makeAvailable(this.#stateOf(alternative), 'up');
+    for (const listener of [...this.#listeners]) listener.onNodeSlow?.(node, alternative, reason);
   }
 
   #handleNodeFailed(node: Endpoint, alternative: Endpoint): void {
-    const state = this.#stateOf(node);
     const reason =
       alternative === node
         ? `${node.label} answers only on new connections`
         : `${node.label} does not answer, while ${alternative.label} does`;
-    state.slowConnections.clear();
-    state.healthCheck = null;
     // A dropped connection is not the node's fault, and no error.
     if (alternative === node) this.reportNodeLost(node, { message: reason }, false);
     else this.#handleConnectFailed(node, unreachableError(reason));
@@ -288,8 +282,6 @@ export class NodePool {
         retries: 0,
         cancelBackoff: () => {},
         isConnected: false,
-        slowConnections: new Set(),
-        healthCheck: null,
       };
       this.#states.set(node, state);
     }

@@ -1,6 +1,6 @@
 /**
- * Chooses the node for one sender or subscription: it stays with a node until that fails, then moves on round-robin.
- * Each round tries the configured addresses before the learned ones.
+ * Chooses the node for one sender or subscription: it stays with a node until that fails, then moves to a random
+ * other one, so that clients stay spread out. Each round tries the configured addresses before the learned ones.
  *
  * There are two kinds of backoff. The pool's applies to a node that accepts no connections, and is shared. The one
  * here applies when all nodes in a row have failed this particular user, for example by rejecting a command that they
@@ -20,6 +20,8 @@ interface SelectorEvents {
   onConnectFailed(error: RaftkvError): void;
   /** `node` has failed a health check. Connections to it should be abandoned. */
   onNodeFailed(node: Endpoint, reason: string): void;
+  /** `node` works, but another is much faster. By default, it is abandoned as if it had failed. */
+  onNodeSlow?(node: Endpoint, reason: string): void;
   onMisconfigured(error: RaftkvError): void;
 }
 
@@ -60,6 +62,10 @@ export class NodeSelector {
         if (node === this.#currentNode) this.#healthyNode = alternative;
         events.onNodeFailed(node, reason);
       },
+      onNodeSlow: (node, alternative, reason) => {
+        if (node === this.#currentNode) this.#healthyNode = alternative;
+        (events.onNodeSlow ?? events.onNodeFailed)(node, reason);
+      },
       onMisconfigured: events.onMisconfigured,
     });
   }
@@ -95,7 +101,7 @@ export class NodeSelector {
   moveOnFrom(node: Endpoint, failure: Failure, isFailure: boolean): void {
     this.lastFailure = failure;
     if (isFailure) this.#failedNodes.push(node);
-    if (node === this.#currentNode) this.#currentNode = this.#pool.endpoints.nextAfter(node);
+    if (node === this.#currentNode) this.#currentNode = this.#pool.endpoints.pickOther(node);
     this.#pool.reportNodeLost(node, failure, isFailure);
   }
 

@@ -3,8 +3,8 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { ClientSettings } from '../../../src/client/nodes/connection.ts';
 import { createSender } from '../../../src/client/nodes/failover.ts';
-import { PROBE_REQUEST } from '../../../src/client/nodes/health-check.ts';
 import { createNodePool } from '../../../src/client/nodes/pool.ts';
+import { PROBE_REQUEST } from '../../../src/client/nodes/probe-round.ts';
 import { Streams } from '../../../src/client/streams.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 

@@ -6,6 +6,8 @@ const PACKET_BYTES = 1_500;
 export class Link {
   /** Added to the time that the cluster needs. */
   roundTripMs = 0;
+  /** Added to the round trip to one node. */
+  extraRoundTripMs: (nodeId: number) => number = () => 0;
   /** For each connection and direction. */
   bytesPerMs = Infinity;
   /** Data in both directions is held back until this time. */

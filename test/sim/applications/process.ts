@@ -164,10 +164,10 @@ class ProcessSocket extends EventEmitter {
 
   #cross(direction: Direction, arrive: () => void, bytes = 0): void {
     const { world } = this.#process;
-    const { silent, stalledUntilMs, bytesPerMs, roundTripMs } = this.link;
+    const { silent, stalledUntilMs, bytesPerMs, roundTripMs, extraRoundTripMs } = this.link;
     if (silent.includes(this.nodeId)) this.forget();
     direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, world.nowMs) + bytes / bytesPerMs;
-    const delayMs = direction.busyUntilMs - world.nowMs + roundTripMs / 2;
+    const delayMs = direction.busyUntilMs - world.nowMs + (roundTripMs + extraRoundTripMs(this.nodeId)) / 2;
     direction.arrivals.push(arrive);
     if (delayMs === 0) direction.arrivals.shift()?.();
     else world.after(delayMs, () => direction.arrivals.shift()?.());

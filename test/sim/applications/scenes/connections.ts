@@ -9,7 +9,7 @@ const withAnotherId = (response: string) => response.replace(/(^MN |^CLUSTER .*\
 const withAnotherName = (response: string) => withAnotherId(response).replace(/\bname=\S+/, 'name=foreign');
 
 /** Collects the names of the client's events, and the codes of its errors. */
-function recordEvents(store: RaftkvClient): string[] {
+export function recordEvents(store: RaftkvClient): string[] {
   const events: string[] = [];
   for (const name of ['connect', 'failover', 'restore'] as const) store.on(name, () => events.push(name));
   store.on('error', ({ code }) => events.push(code));
@@ -17,7 +17,7 @@ function recordEvents(store: RaftkvClient): string[] {
 }
 
 /** Returns the id of the node to which the client sends its writes. */
-async function nodeOf({ link }: Scene, store: RaftkvClient): Promise<number> {
+export async function nodeOf({ link }: Scene, store: RaftkvClient): Promise<number> {
   let found = 0;
   link.onRequest = (request, nodeId) => {
     if (request.includes('marker')) found = nodeId;

@@ -7,6 +7,7 @@ import { methodScripts } from '../scenes/methods.ts';
 import { outcomeScripts } from '../scenes/outcomes.ts';
 import { Scene, type Scripts } from '../scenes/scene.ts';
 import { sessionScripts } from '../scenes/sessions.ts';
+import { slowNodeScripts } from '../scenes/slow-nodes.ts';
 import { subscriptionScripts } from '../scenes/subscriptions.ts';
 import { transactionScripts } from '../scenes/transactions.ts';
 import type { Stage, Workload } from '../stage.ts';
@@ -23,7 +24,7 @@ const SCRIPTS = [
   ...listScripts({ items: itemScripts, methods: methodScripts, transactions: transactionScripts }),
   ...listScripts({ items: itemScripts, outcomes: outcomeScripts, connections: connectionScripts }),
   ...listScripts({ mirrors: subscriptionScripts, coordination: coordinationScripts }),
-  ...listScripts({ adapters: adapterScripts, sessions: sessionScripts }),
+  ...listScripts({ adapters: adapterScripts, sessions: sessionScripts, 'slow nodes': slowNodeScripts }),
 ];
 
 /** Consecutive seeds take turns, so that any range of them plays all scripts equally often. */

@@ -1,0 +1,78 @@
+/** The temporary connections and timers of one round of a health check. */
+import { PROBE_KEY } from '../../requests/probe-key.ts';
+import { type ClientSettings, type CloseInfo, Connection, PROBE_DELAY_MS } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
+import { isNodeFailure } from './outcomes.ts';
+
+/** Every version supports `get`, the key does not need to exist, and every user may request it. */
+export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
+
+interface ProbeEvents {
+  onReady(): void;
+  onAnswer(responseMs: number): void;
+  onClosed?(info: CloseInfo): void;
+}
+
+export class ProbeRound {
+  readonly #settings: ClientSettings;
+  readonly #cleanups: (() => void)[] = [];
+
+  constructor(settings: ClientSettings) {
+    this.#settings = settings;
+  }
+
+  /** Returns a function that sends a probe, to be called after `onReady`. */
+  connect(node: Endpoint, events: ProbeEvents): () => void {
+    const { clock } = this.#settings;
+    let isStopped = false;
+    const connection: Connection<number> = new Connection<number>(node, this.#settings, {
+      onReady: events.onReady,
+      onReply(sentAtMs, { line }) {
+        if (isNodeFailure(line)) connection.fail(line);
+        else events.onAnswer(clock.monotonicMs() - sentAtMs);
+      },
+      onClosed(info) {
+        if (!isStopped) events.onClosed?.(info);
+      },
+    });
+    this.#cleanups.push(() => {
+      isStopped = true;
+      connection.destroy();
+    });
+    return () => {
+      if (connection.isOpen) connection.send(clock.monotonicMs(), Buffer.from(PROBE_REQUEST));
+    };
+  }
+
+  /** Keeps probing `node`. After each answer, `onTimes` gets the growing list of response times. */
+  measure(node: Endpoint, onClosed: () => void, onTimes: (timesMs: number[], handshakeMs: number) => void): void {
+    const { clock, random } = this.#settings;
+    const startMs = clock.monotonicMs();
+    const timesMs: number[] = [];
+    let handshakeMs = 0;
+    const keepProbing = () => {
+      probe();
+      // Regular probes could fall in step with the period of a CPU limit.
+      this.after((PROBE_DELAY_MS * (0.5 + random())) / 2, keepProbing);
+    };
+    const probe = this.connect(node, {
+      onReady() {
+        handshakeMs = clock.monotonicMs() - startMs;
+        keepProbing();
+      },
+      onAnswer(responseMs) {
+        timesMs.push(responseMs);
+        onTimes(timesMs, handshakeMs);
+      },
+      onClosed,
+    });
+  }
+
+  after(delayMs: number, callback: () => void): void {
+    this.#cleanups.push(this.#settings.clock.after(delayMs, callback));
+  }
+
+  stop(): void {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+}
