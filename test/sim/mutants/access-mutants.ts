@@ -47,8 +47,8 @@ export const accessMutants: readonly Mutant[] = [
     name: 'reader-wins-token',
     fault: "lets a user with read access win a stale item's token",
     file: 'requests/commands.ts',
-    find: "[Command.metaPeek]: { displayName: 'mg', kind: 'read', handler: 'read',",
-    replace: "[Command.metaPeek]: { displayName: 'mg', kind: 'read', handler: 'metaGet',",
+    find: "[Command.metaPeek]: variantOf(META_GET, { handler: 'read',",
+    replace: "[Command.metaPeek]: variantOf(META_GET, { handler: 'metaGet',",
     test: ISOLATION,
   },
   {
