@@ -191,7 +191,7 @@ async function openPort(
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
     const { permission, handle } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
-    if ('status' in caller) return sendResponse(request, response, caller);
+    if ('status' in caller) return sendResponse(response, caller);
     const run = () => handle(request, response, caller);
     // Probes are exempt from the request limit, so nothing would bound how many of them wait.
     void runHandler(permission === 'none' ? run : () => runInOrder(run, response), path, response, options.logger);
@@ -231,14 +231,14 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     (request, response, caller) => {
       const replica = getReplica();
       return replica === null
-        ? sendResponse(request, response, REPLICA_UNAVAILABLE)
+        ? sendResponse(response, REPLICA_UNAVAILABLE)
         : handle(replica, request, response, caller);
     };
   const replicaHandler = (
     buildResponse: (replica: AdminReplica, request: IncomingMessage, caller: Caller) => Promise<AdminResponse>,
   ) =>
     withReplica(async (replica, request, response, caller) =>
-      sendResponse(request, response, await buildResponse(replica, request, caller)),
+      sendResponse(response, await buildResponse(replica, request, caller)),
     );
   const leaderHandler = (path: string, action: (replica: AdminReplica, caller: Caller) => object | Promise<object>) =>
     replicaHandler((replica, _, caller) => leaderResponse(replica, context, path, () => action(replica, caller)));
@@ -347,8 +347,7 @@ function readOnlyRoute(
   permission: Endpoint['permission'],
   buildResponse: (caller: Caller) => AdminResponse | Promise<AdminResponse>,
 ): Route {
-  const handle: Handler = async (request, response, caller) =>
-    sendResponse(request, response, await buildResponse(caller));
+  const handle: Handler = async (_, response, caller) => sendResponse(response, await buildResponse(caller));
   return { GET: { permission, handle }, HEAD: { permission, handle } };
 }
 
@@ -357,11 +356,7 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
     const sendReadiness = ({ ready, reason }: Readiness) => {
       request.socket.off('end', respondNow);
       if (response.headersSent) return;
-      sendResponse(
-        request,
-        response,
-        ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } },
-      );
+      sendResponse(response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
     };
     // If the client half-closes after its request, as `nc -N` does, the server closes its side too, so there is no time
     // to wait for a quorum. Respond immediately from local state instead.
@@ -375,7 +370,7 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
 function findEndpoint(routes: ReadonlyMap<string, Route>, path: string, method: string | undefined): Endpoint {
   const failWith = (error: AdminResponse): Endpoint => ({
     permission: PROBE_PATHS.includes(path) ? 'none' : 'monitor',
-    handle: (request, response) => sendResponse(request, response, error),
+    handle: (_, response) => sendResponse(response, error),
   });
   const route = routes.get(path);
   if (route === undefined) {

@@ -40,7 +40,7 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
   const limited =
     (handle: ExportHandler): ExportHandler =>
     async (log, request, response) => {
-      if (activeResponses >= CONCURRENT_RESPONSES_MAX) return sendResponse(request, response, TOO_MANY_READERS);
+      if (activeResponses >= CONCURRENT_RESPONSES_MAX) return sendResponse(response, TOO_MANY_READERS);
       activeResponses++;
       try {
         response.setHeader(CLUSTER_ID_HEADER, log.bounds().clusterId);
@@ -48,7 +48,7 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
       } catch (error) {
         if (response.destroyed) return;
         if (!response.headersSent)
-          return sendResponse(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
+          return sendResponse(response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
         // A node that is stopping ends its streams, which is not worth a warning.
         if (!(error instanceof RaftkvError && error.code === 'BACKUP_INVALID'))
           logger.warn({ err: error }, 'a log stream or snapshot download failed');
@@ -67,16 +67,12 @@ async function sendLog(log: LogExport, request: IncomingMessage, response: Serve
   const from = new URLSearchParams(request.url?.split('?', 2)[1]).get('from') ?? '';
   if (!/^[1-9]\d{0,15}$/.test(from) || !Number.isSafeInteger(Number(from))) {
     const remedy = 'Pass the index of the first entry to send, as in /log?from=1.';
-    return sendResponse(request, response, errorResponse(400, '`from` must be a positive integer', remedy));
+    return sendResponse(response, errorResponse(400, '`from` must be a positive integer', remedy));
   }
   const { firstIndex } = log.bounds();
   if (Number(from) < firstIndex) {
     const problem = `entry ${from} has been compacted; this node's log starts at entry ${firstIndex}`;
-    return sendResponse(
-      request,
-      response,
-      errorResponse(410, problem, 'Use another node, or start from /snapshot/stored.'),
-    );
+    return sendResponse(response, errorResponse(410, problem, 'Use another node, or start from /snapshot/stored.'));
   }
   response.writeHead(200, { 'content-type': 'application/octet-stream' });
   await streamEntries(log, Number(from), response, clock);

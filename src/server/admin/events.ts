@@ -29,7 +29,7 @@ export function createEventsHandler(
   /** All watchers receive the same view object, so it is serialized only once. */
   let lastView: ClusterView | null = null;
   let text = '';
-  return (request, response) => {
+  return (_, response) => {
     let skipped = 0;
     const unwatch = feed.watch((view) => {
       // Skip events for a slow client instead of buffering them. Each event is a complete view, so the next one makes
@@ -41,7 +41,7 @@ export function createEventsHandler(
       else if (skipped > SKIPPED_EVENTS_MAX) response.destroy();
     });
     if (unwatch === null) {
-      sendResponse(request, response, TOO_MANY_WATCHERS);
+      sendResponse(response, TOO_MANY_WATCHERS);
       return;
     }
     response.once('close', unwatch);

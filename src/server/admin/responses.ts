@@ -41,11 +41,8 @@ export const REPLICA_UNAVAILABLE = errorResponse(
   'Try another node.',
 );
 
-export function sendResponse(
-  request: IncomingMessage,
-  response: ServerResponse,
-  { status, body, headers }: AdminResponse,
-): void {
+export function sendResponse(response: ServerResponse, { status, body, headers }: AdminResponse): void {
+  const request = response.req;
   const isText = typeof body === 'string';
   const content = isText || Buffer.isBuffer(body) ? body : `${JSON.stringify(body)}\n`;
   response.writeHead(status, {

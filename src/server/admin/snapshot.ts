@@ -47,7 +47,7 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
         `too many snapshot downloads: ${CONCURRENT_SNAPSHOTS_MAX} snapshots are already being downloaded from this node`,
         'Try again later, or use another node.',
       );
-      return sendResponse(request, response, rejection);
+      return sendResponse(response, rejection);
     }
     const isStale = new URLSearchParams(request.url?.split('?', 2)[1]).has('stale');
     waiting.add(response);
@@ -70,7 +70,7 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
     } catch (error) {
       if (response.destroyed) return;
       if (!response.headersSent)
-        return sendResponse(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
+        return sendResponse(response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
       logger.warn({ err: error }, 'a snapshot download failed');
       // Abort the response, so that the client cannot mistake a partial file for a complete one.
       response.destroy();
