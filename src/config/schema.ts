@@ -31,8 +31,8 @@ function boundedInteger(description: string, { min, max, stepBytes = 1, reason }
   return z.int({ error }).check(z.minimum(min, { error }), z.maximum(max, { error }), ...steps);
 }
 
-function boundedIntegerWithDefault(defaultValue: number, description: string, bounds: Bounds) {
-  return z._default(boundedInteger(description, bounds), defaultValue);
+function boundedIntegerWithDefault(defaultValue: number, unit: string, bounds: Bounds) {
+  return z._default(boundedInteger(`a whole number of ${unit}`, bounds), defaultValue);
 }
 
 function checkedString(rule: string, accepts: (value: string) => boolean) {
@@ -92,7 +92,7 @@ export const nodeSchema = z.strictObject(
 const limitsSchema = z.strictObject(
   {
     /** The maximum item size, counting the key, the value and 59 bytes of overhead, like memcached's -I. */
-    itemBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
+    itemBytesMax: boundedIntegerWithDefault(MIB, 'bytes', {
       min: KIB,
       max: 8 * MIB,
       reason: 'an item is one log entry, which must not delay heartbeats for long',
@@ -100,49 +100,49 @@ const limitsSchema = z.strictObject(
     /**
      * The maximum total size of all items, including overhead. At the limit, writes are rejected; nothing is evicted.
      */
-    storeBytesMax: boundedIntegerWithDefault(GIB, 'a whole number of bytes', {
+    storeBytesMax: boundedIntegerWithDefault(GIB, 'bytes', {
       min: MIB,
       max: 32 * GIB,
       reason: 'the store is held in memory',
     }),
     /** The maximum number of client connections. Each uses a file descriptor. */
-    connectionsMax: boundedIntegerWithDefault(16_384, 'a whole number of connections', {
+    connectionsMax: boundedIntegerWithDefault(16_384, 'connections', {
       min: 1,
       max: 1_000_000,
       reason: 'each uses a file descriptor',
     }),
     /** The maximum size of writes accepted but not yet applied. At the limit, the node stops reading from clients. */
-    pendingWriteBytesMax: boundedIntegerWithDefault(64 * MIB, 'a whole number of bytes', {
+    pendingWriteBytesMax: boundedIntegerWithDefault(64 * MIB, 'bytes', {
       min: MIB,
       max: GIB,
       reason: 'it limits memory, and must fit at least one batch',
     }),
     /** Closes client connections that are idle for this long, like memcached's idle_timeout. 0 disables the timeout. */
-    connectionIdleMsMax: boundedIntegerWithDefault(0, 'a whole number of milliseconds', {
+    connectionIdleMsMax: boundedIntegerWithDefault(0, 'milliseconds', {
       min: 0,
       max: 7 * 24 * 3600 * 1000,
       reason: '0 disables it; the largest value is about a week',
     }),
     /** The maximum unsent reply bytes per connection. At the limit, the node pauses that client's requests. */
-    unsentBytesMax: boundedIntegerWithDefault(256 * KIB, 'a whole number of bytes', {
+    unsentBytesMax: boundedIntegerWithDefault(256 * KIB, 'bytes', {
       min: 4 * KIB,
       max: GIB,
       reason: 'a smaller buffer would block on every reply, and each client may use this much memory',
     }),
     /** The maximum line length of a multi-key `get`. All other lines are limited to 2048 bytes, as in memcached. */
-    multiGetLineBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
+    multiGetLineBytesMax: boundedIntegerWithDefault(MIB, 'bytes', {
       min: 4 * KIB,
       max: 64 * MIB,
       reason: 'a line is kept in memory until it is complete',
     }),
     /** The maximum number of `watch` connections per node. memcached has the same limit. */
-    watchersMax: boundedIntegerWithDefault(20, 'a whole number of connections', {
+    watchersMax: boundedIntegerWithDefault(20, 'connections', {
       min: 0,
       max: 1_000,
       reason: 'each change costs work for every watcher',
     }),
     /** The output buffer size per watcher. When it is full, lines are dropped and the watcher is told how many. */
-    watchedBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
+    watchedBytesMax: boundedIntegerWithDefault(MIB, 'bytes', {
       min: 4 * KIB,
       max: GIB,
       reason: 'the buffer must hold a few lines, and each watcher may use this much memory',
@@ -198,12 +198,12 @@ const archiveSchema = z.strictObject(
     /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
     dir: z.optional(pathSchema('directory')),
     /** How many days back the archive can restore. Older files are pruned. */
-    keepDays: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.keepDays, 'a whole number of days', { min: 1, max: 36_500 }),
+    keepDays: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.keepDays, 'days', { min: 1, max: 36_500 }),
     /**
      * The size above which the oldest files are pruned, even if they are newer than `keepDays`. The newest base
      * snapshot and the log after it are always kept.
      */
-    bytesMax: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.bytesMax, 'a whole number of bytes', {
+    bytesMax: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.bytesMax, 'bytes', {
       min: MIB,
       max: 1024 * 1024 * GIB,
       reason: 'a smaller limit causes constant base snapshots',
@@ -254,7 +254,7 @@ export const configSchema = z.strictObject(
       }),
     ),
     /** How often the leader sends heartbeats. */
-    heartbeatIntervalMs: boundedIntegerWithDefault(100, 'a whole number of milliseconds', {
+    heartbeatIntervalMs: boundedIntegerWithDefault(100, 'milliseconds', {
       min: 5,
       max: 10_000,
       reason: 'a busy process cannot keep shorter timers accurately',
@@ -263,38 +263,38 @@ export const configSchema = z.strictObject(
      * How long a follower waits without hearing from a leader before it starts an election. Each timeout is randomized
      * between this value and twice this value.
      */
-    electionTimeoutMs: boundedIntegerWithDefault(300, 'a whole number of milliseconds', {
+    electionTimeoutMs: boundedIntegerWithDefault(300, 'milliseconds', {
       min: 30,
       max: 60_000,
       reason: 'a garbage collection pause or disk stall must not cause an election',
     }),
     /** How long a request waits for a quorum before it fails. */
-    requestTimeoutMs: boundedIntegerWithDefault(10_000, 'a whole number of milliseconds', {
+    requestTimeoutMs: boundedIntegerWithDefault(10_000, 'milliseconds', {
       min: 100,
       max: 600_000,
       reason: 'requests must survive an election',
     }),
     /** Requests that take at least this long are recorded for `raftkv slowlog`. */
-    slowRequestMs: boundedIntegerWithDefault(100, 'a whole number of milliseconds', {
+    slowRequestMs: boundedIntegerWithDefault(100, 'milliseconds', {
       min: 20,
       max: 600_000,
       reason: 'requests are timed to within 10 ms',
     }),
     /** The size of each write-ahead log segment file. */
-    walSegmentBytes: boundedIntegerWithDefault(64 * MIB, 'a whole number of bytes, in steps of 4096,', {
+    walSegmentBytes: boundedIntegerWithDefault(64 * MIB, 'bytes, in steps of 4096,', {
       min: 32 * MIB,
       max: GIB,
       stepBytes: 4 * KIB,
       reason: 'a segment holds at least one of the largest entries, in whole sectors',
     }),
     /** How much the log may grow after a snapshot before the node takes another one and compacts the log. */
-    snapshotLogBytes: boundedIntegerWithDefault(128 * MIB, 'a whole number of bytes', {
+    snapshotLogBytes: boundedIntegerWithDefault(128 * MIB, 'bytes', {
       min: MIB,
       max: 64 * GIB,
       reason: 'a smaller value causes constant snapshots, and a larger one slows restarts',
     }),
     /** How often the replicas compare their states to detect divergence. */
-    checkpointIntervalMs: boundedIntegerWithDefault(600_000, 'a whole number of milliseconds', {
+    checkpointIntervalMs: boundedIntegerWithDefault(600_000, 'milliseconds', {
       min: 1_000,
       max: 86_400_000,
       reason: 'each comparison makes every node read its whole state',
