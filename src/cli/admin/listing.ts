@@ -39,7 +39,8 @@ export async function listPage(
 ): Promise<string> {
   let lastLine = '';
   const cursor = after === '' ? '' : ` A${base64Key(after)}`;
-  await server.send(`list ${prefixArgument(prefix)} b ${flags}${cursor}\r\n`, (line) => {
+  const request = `list ${prefixArgument(prefix)} b ${flags}`.trimEnd();
+  await server.send(`${request}${cursor}\r\n`, (line) => {
     const isItem = line.startsWith('HD ');
     if (isItem) onEntry(parseListingLine(line));
     else lastLine = line;

@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer';
-import { encodePrefixArgument } from '../../../client/listing.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { decodeKey } from '../../admin/listing.ts';
+import { decodeKey, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import { quoteWordIfNeeded } from './words.ts';
 
@@ -19,9 +18,10 @@ export async function listKeys(
   prefix: string,
   countMax = Number.POSITIVE_INFINITY,
 ): Promise<string[]> {
+  const start = Buffer.from(prefix).toString('latin1');
   const keys = await withAnyNode(
     nodes,
-    async (server) => (await listPages(server, prefix, countMax)) ?? dumpKeys(server, prefix),
+    async (server) => (await listPages(server, start, countMax)) ?? dumpKeys(server, start),
   );
   return keys.sort().map(formatKey);
 }
@@ -29,15 +29,8 @@ export async function listKeys(
 /** Pages through `list`. Returns null if the node runs an older version that lacks the command. */
 async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
   const keys: string[] = [];
-  for (let last = 'EN m', afterFlag = ''; last === 'EN m' && keys.length <= countMax; ) {
-    await server.send(`list ${encodePrefixArgument(prefix)} b${afterFlag}\r\n`, (line) => {
-      const [, key] = /^HD k([^ ]+)/.exec(line) ?? [];
-      last = line;
-      if (key === undefined) return true;
-      afterFlag = ` A${key}`;
-      keys.push(Buffer.from(key, 'base64').toString('latin1'));
-      return false;
-    });
+  for (let last = MORE_PAGES; last === MORE_PAGES && keys.length <= countMax; ) {
+    last = await listPage(server, prefix, keys.at(-1) ?? '', '', ({ key }) => keys.push(key));
     if (last.startsWith('ERROR')) return null;
     if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
   }
@@ -46,13 +39,12 @@ async function listPages(server: TextConnection, prefix: string, countMax: numbe
 
 async function dumpKeys(server: TextConnection, prefix: string): Promise<string[]> {
   const keys: string[] = [];
-  const start = Buffer.from(prefix).toString('latin1');
   await server.send('lru_crawler metadump all\r\n', (line) => {
     const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
     if (line === 'OK' || line === 'END') return line === 'END';
     if (listed === undefined) throw replyError(line, DENIED_REMEDY);
     const key = decodeKey(listed);
-    if (key.startsWith(start)) keys.push(key);
+    if (key.startsWith(prefix)) keys.push(key);
     return false;
   });
   return keys;
