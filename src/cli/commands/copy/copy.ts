@@ -67,7 +67,7 @@ async function runCopy(
   cluster: string,
 ): Promise<CopySummary> {
   const progress = createProgressLine(process.stderr);
-  const neededBytes = await listItems(job, (what) => progress.show('listing', what));
+  const neededBytes = await listItems({ ...job, onProgress: (what) => progress.show('listing', what) });
   progress.end();
   if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
   if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);

@@ -59,6 +59,10 @@ export interface CopyJob {
   readonly signal: AbortSignal;
 }
 
+interface ListingJob extends CopyJob {
+  onProgress(what: string): void;
+}
+
 /**
  * Writes the source's key listing to the job's file. Returns a lower bound on how much of the target's `storeBytesMax`
  * the items need, excluding oversized ones.
@@ -68,16 +72,16 @@ export interface CopyJob {
  * overflows a buffer if the reader stalls for a second.
  * @throws RaftkvError REQUEST_REFUSED, or any error of `TextConnection.send`
  */
-export async function listItems(job: CopyJob, onProgress: (what: string) => void): Promise<number> {
-  const { file, signal } = job;
-  const prefixBytes = job.prefix === '' ? null : await listPrefix(job, onProgress);
+export async function listItems(job: ListingJob): Promise<number> {
+  const { file, signal, onProgress } = job;
+  const prefixBytes = job.prefix === '' ? null : await listPrefix(job);
   if (prefixBytes !== null) return prefixBytes;
   const scopes = await supportedScopes(job.source);
   let scope = 0;
   let waitedMs = 0;
   while (!signal.aborted) {
     file.clear();
-    const { lastLine, storeBytes } = await listOnce(job, scopes[scope] ?? 'all', onProgress);
+    const { lastLine, storeBytes } = await listOnce(job, scopes[scope] ?? 'all');
     if (lastLine === 'END' || lastLine.startsWith('NOTSTARTED')) return storeBytes;
     if (BUSY_REPLY_PATTERN.test(lastLine) && waitedMs < BUSY_MS_MAX) {
       onProgress(`waiting for the source, which replied "${lastLine}"`);
@@ -109,9 +113,8 @@ async function supportedScopes(source: ServerAccess): Promise<readonly string[]>
 
 /** Requests one listing. `lastLine` is the final reply line, which shows whether the listing is complete. */
 async function listOnce(
-  job: CopyJob,
+  job: ListingJob,
   scope: string,
-  onProgress: (what: string) => void,
 ): Promise<{ readonly lastLine: string; readonly storeBytes: number }> {
   const { source, prefix, signal } = job;
   const server = await connectServer(source);
@@ -125,7 +128,7 @@ async function listOnce(
         return line !== 'OK';
       }
       if (prefix === '' || decodeKey(key).startsWith(prefix))
-        storeBytes += addListedItem(job, key, Number(expiresAt), Number(itemBytes), onProgress);
+        storeBytes += addListedItem(job, key, Number(expiresAt), Number(itemBytes));
       return false;
     });
   } finally {
@@ -138,7 +141,7 @@ async function listOnce(
  * Lists a prefix with `list`, which skips all other keys and needs no permission for them. Returns like `listItems`, or
  * null unless the source is raftkv 0.3.0 or later.
  */
-async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Promise<number | null> {
+async function listPrefix(job: ListingJob): Promise<number | null> {
   const server = await connectServer(job.source);
   try {
     if (!(await readStats(server, 'stats')).has('raftkv_version')) return null;
@@ -148,13 +151,7 @@ async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Pro
       lastLine = await listPage(server, job.prefix, after, 's e', ({ key, valueBytes, expiresAtMs }) => {
         // These are the numbers of `metadump`, so that copies with and without a prefix recognize each other's items.
         const expiresAt = Number.isFinite(expiresAtMs) ? Math.floor(expiresAtMs / 1000) : -1;
-        storeBytes += addListedItem(
-          job,
-          encodeKey(key),
-          expiresAt,
-          key.length + valueBytes + ITEM_OVERHEAD_BYTES,
-          onProgress,
-        );
+        storeBytes += addListedItem(job, encodeKey(key), expiresAt, key.length + valueBytes + ITEM_OVERHEAD_BYTES);
         after = key;
       });
     }
@@ -168,11 +165,10 @@ async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Pro
 
 /** Adds an item to the job's file, and returns a lower bound on the space that it needs in the target. */
 function addListedItem(
-  { file, itemBytesMax }: CopyJob,
+  { file, itemBytesMax, onProgress }: ListingJob,
   encodedKey: string,
   expiresAt: number,
   itemBytes: number,
-  onProgress: (what: string) => void,
 ): number {
   file.add(`${encodedKey} ${expiresAt} ${itemBytes}`);
   if (file.lineCount % PROGRESS_INTERVAL_ITEMS === 0) onProgress(`listing the items: ${file.lineCount}`);

@@ -18,16 +18,14 @@ async function list(script: Script, version = '1.6.9') {
     return script(line, socket);
   });
   const progress: string[] = [];
-  const storeBytes = await listItems(
-    {
-      source: { address: { host: '127.0.0.1', port }, tls: null, login: null },
-      file,
-      prefix: '',
-      itemBytesMax: 1_000_000,
-      signal: new AbortController().signal,
-    },
-    (what) => progress.push(what),
-  );
+  const storeBytes = await listItems({
+    source: { address: { host: '127.0.0.1', port }, tls: null, login: null },
+    file,
+    prefix: '',
+    itemBytesMax: 1_000_000,
+    signal: new AbortController().signal,
+    onProgress: (what) => progress.push(what),
+  });
   return { asked, progress, storeBytes, items: [...file.read()].map(parseListedItem) };
 }
 
