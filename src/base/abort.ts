@@ -80,3 +80,16 @@ export async function settleAll(tasks: readonly Promise<void>[]): Promise<void> 
   const failure = results.find((result) => result.status === 'rejected');
   if (failure !== undefined) throw failure.reason;
 }
+
+/** Like `Promise.withResolvers`, which Node.js 20 lacks. */
+export function createDeferred<Value = void>() {
+  let resolve = (_: Value) => {};
+  let reject = (_: unknown) => {};
+  const promise = new Promise<Value>((succeed, fail) => {
+    resolve = succeed;
+    reject = fail;
+  });
+  // Callers may ignore the promise, which must not cause an unhandled rejection.
+  promise.catch(() => {});
+  return { promise, resolve, reject };
+}

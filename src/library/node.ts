@@ -3,6 +3,7 @@
  * fatal error or removal from the cluster, settle the `ended` promise instead.
  */
 import { isNativeError } from 'node:util/types';
+import { createDeferred } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
@@ -106,16 +107,4 @@ function waitAtMost(ms: number, work: Promise<void>, clock: Clock): Promise<void
     };
     work.then(done, done);
   });
-}
-
-function createDeferred() {
-  let resolve = () => {};
-  let reject = (_: Error) => {};
-  const promise = new Promise<void>((succeed, fail) => {
-    resolve = succeed;
-    reject = fail;
-  });
-  // Applications may ignore the promise, which must not cause an unhandled rejection.
-  promise.catch(() => {});
-  return { promise, resolve, reject };
 }

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { createDeferred } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
@@ -156,12 +157,7 @@ export async function buildDataDirectory(
 async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: InitialState): Promise<void> {
   const { disk, clock, random, directory, clusterName, walSegmentBytes } = node;
   const { index, term, currentTerm } = initial;
-  let fail = (_error: unknown) => {};
-  const failed = new Promise<never>((_resolve, reject) => {
-    fail = reject;
-  });
-  // The race below reports failures. Avoid an unhandled rejection if one arrives outside of it.
-  failed.catch(() => {});
+  const written = createDeferred();
   const { wal } = await openWal({
     disk,
     clock,
@@ -170,16 +166,14 @@ async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: Initia
     directory: join(directory, WAL_DIRECTORY),
     mustExist: false,
     onDamage: null,
-    onFatal: fail,
+    onFatal: written.reject,
     onFull() {},
     logger: silentLogger,
     newSink: async () => ({ snapshotBase: { index, term }, onLogReset() {}, onEntry() {}, onHardState() {} }),
     limits: { walSegmentBytes },
   });
   const hardState = encodeHardState({ term: currentTerm, vote: NO_NODE, commitIndex: index });
-  const written = new Promise<void>((done) => {
-    wal.append({ reset: null, hardState, firstIndex: 0, entries: [], done });
-  });
-  await Promise.race([written, failed]);
+  wal.append({ reset: null, hardState, firstIndex: 0, entries: [], done: written.resolve });
+  await written.promise;
   await wal.close();
 }

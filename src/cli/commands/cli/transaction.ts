@@ -1,3 +1,4 @@
+import { createDeferred } from '../../../base/abort.ts';
 import type { Client, Transaction } from '../../../client/api.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -43,14 +44,8 @@ export class ShellTransaction {
   /** @throws RaftkvError see `Client.transact` */
   async begin(): Promise<void> {
     const stop = new AbortController();
-    let commit = () => {};
-    const committed = new Promise<void>((resolve) => {
-      commit = resolve;
-    });
-    let begin = (_: ItemOperations) => {};
-    const begun = new Promise<ItemOperations>((resolve) => {
-      begin = resolve;
-    });
+    const { promise: committed, resolve: commit } = createDeferred();
+    const { promise: begun, resolve: begin } = createDeferred<ItemOperations>();
     let runs = 0;
     const work = async (transaction: Transaction) => {
       // `transact` reruns the callback after a conflict, but the user's commands cannot be replayed.
