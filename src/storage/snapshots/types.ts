@@ -25,9 +25,6 @@ export interface SnapshotReader {
   end(head: SnapshotHead): void;
 }
 
-/** A reader that discards the content, for callers that only need the file verified. */
-export const VERIFY_ONLY: SnapshotReader = { chunk() {}, end() {} };
-
 /**
  * A node's snapshot files. I/O errors propagate unchanged and are fatal, except for a full disk: the partial file is
  * then removed, and the caller may retry once there is space.

@@ -6,7 +6,6 @@ import { RaftkvError } from '../../../src/base/errors.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
 import { SNAPSHOT_READ_BYTES_MAX, snapshotName } from '../../../src/storage/snapshots/files.ts';
 import { readSnapshotFile, readSnapshotHead } from '../../../src/storage/snapshots/reader.ts';
-import { VERIFY_ONLY } from '../../../src/storage/snapshots/types.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { makeDiskFolder } from '../../support/disk-folder.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
@@ -23,6 +22,7 @@ import {
   newestGood,
   openFolder,
   transfer,
+  VERIFY_ONLY,
   writeSnapshot,
 } from './harness.ts';
 

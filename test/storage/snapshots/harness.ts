@@ -1,8 +1,11 @@
 import { silentLogger } from '../../../src/base/logger.ts';
 import type { Disk } from '../../../src/storage/disk/disk.ts';
 import { openSnapshots, type SnapshotsOptions } from '../../../src/storage/snapshots/files.ts';
-import { type SnapshotInfo, type Snapshots, VERIFY_ONLY } from '../../../src/storage/snapshots/types.ts';
+import type { SnapshotInfo, SnapshotReader, Snapshots } from '../../../src/storage/snapshots/types.ts';
 import { seededRandom } from '../../support/random.ts';
+
+/** Reads a snapshot only to verify its checksums. */
+export const VERIFY_ONLY: SnapshotReader = { chunk() {}, end() {} };
 
 export const DIRECTORY = '/node/snapshots';
 export const ASIDE = '/node/damaged-1';
