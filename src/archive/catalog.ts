@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { isError } from '../base/errors.ts';
+import { systemErrorCode } from '../base/file-errors.ts';
 import type { RestorableRange } from '../replay/history.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { digestsConflict, type Position } from './entries.ts';
@@ -65,7 +65,7 @@ export async function readCatalog(
 }
 
 export function isMissingFile(error: unknown): boolean {
-  return isError(error) && 'code' in error && error.code === 'ENOENT';
+  return systemErrorCode(error) === 'ENOENT';
 }
 
 async function inspectFolder(disk: Disk, folder: string, clusterId: string, fullFromIndex: number): Promise<Catalog> {

@@ -3,7 +3,7 @@ import { closeSync, ftruncateSync, mkdtempSync, openSync, readSync, unlinkSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ErrorCode, RaftkvError } from './errors.ts';
-import { explainFileError } from './file-errors.ts';
+import { explainFileError, systemErrorCode } from './file-errors.ts';
 import { thisPlatform } from './platform.ts';
 
 /** Files and directories in TMPDIR. The user never chose their paths, so errors name that variable. */
@@ -22,7 +22,7 @@ const TMPDIR_REMEDY = `Set ${TMPDIR} to a writable directory with enough free sp
 export function explainTemporaryError(cause: unknown): unknown {
   const error = explainFileError(cause, tmpdir());
   if (error === null) return cause;
-  const isLimit = LIMIT_ERRORS.includes((cause as NodeJS.ErrnoException).code ?? '');
+  const isLimit = LIMIT_ERRORS.includes(systemErrorCode(cause));
   return temporaryError(error.code, error.message, isLimit ? error.remedy : TMPDIR_REMEDY, cause);
 }
 

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
-import { closestMatch, isError, previewValue, RaftkvError } from '../base/errors.ts';
-import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
+import { closestMatch, previewValue, RaftkvError } from '../base/errors.ts';
+import { describeFileError, systemErrorCode, unreadableFileRemedy } from '../base/file-errors.ts';
 import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { locateValues, parseJson } from './json.ts';
@@ -171,7 +171,7 @@ function readConfigFile(path: string, displayName: string): string {
   try {
     return readTextFile(path);
   } catch (cause) {
-    const code = isError(cause) && 'code' in cause ? cause.code : undefined;
+    const code = systemErrorCode(cause);
     if (code === 'ENOENT' || code === 'ENOTDIR') {
       throw new RaftkvError(
         'CONFIG_NOT_FOUND',
