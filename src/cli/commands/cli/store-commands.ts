@@ -4,7 +4,7 @@ import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
-import { outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { formatTable, outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoteWordIfNeeded, type StoreRequest, unquoteWord } from './words.ts';
 
@@ -238,12 +238,13 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesTtl, takesKeepTtl, takesKeyBase64, takesPrefix, takesFile } = parseUsage(command);
+  const { min, max, takesFile } = parseUsage(command);
+  const takes = (option: string) => command.usage.includes(option);
   const hasInvalidOption =
-    (ttlSeconds !== undefined && !takesTtl) ||
-    (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
-    (keyBase64 && !takesKeyBase64) ||
-    (prefix && !takesPrefix) ||
+    (ttlSeconds !== undefined && !takes('--ttl')) ||
+    (keepTtl && (!takes('--keep-ttl') || ttlSeconds !== undefined)) ||
+    (keyBase64 && !takes('--key-base64')) ||
+    (prefix && !takes('--prefix')) ||
     (yes && !prefix) ||
     (fileValue !== undefined && !takesFile);
   if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
@@ -280,10 +281,6 @@ function parseUsage({ usage }: StoreCommand) {
   return {
     min: words.filter((word) => word.startsWith('<')).length,
     max: usage.includes('...') ? Number.POSITIVE_INFINITY : words.length,
-    takesTtl: usage.includes('--ttl'),
-    takesKeepTtl: usage.includes('--keep-ttl'),
-    takesKeyBase64: usage.includes('--key-base64'),
-    takesPrefix: usage.includes('--prefix'),
     takesFile: words.includes('<value>'),
   };
 }
@@ -296,9 +293,7 @@ export function describeCommands(name?: string): string {
     const file = parseUsage(command).takesFile ? '\n--file <path> reads the value from a file instead.' : '';
     return `${usage}\n${summary}${file}\nExample: ${example}`;
   }
-  const rows = Object.values(COMMANDS).map(({ usage, summary }) => [usage, summary] as const);
-  const width = Math.max(...rows.map(([usage]) => usage.length));
-  return rows.map(([usage, summary]) => `${usage.padEnd(width)}  ${summary}`).join('\n');
+  return formatTable(Object.values(COMMANDS).map(({ usage, summary }) => [usage, summary]));
 }
 
 function findCommand(name: string): StoreCommand {
