@@ -6,7 +6,8 @@ import { explainFileError } from '../../../base/file-errors.ts';
 import { printable } from '../../../base/printable.ts';
 import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
 import type { Config } from '../../../config/schema.ts';
-import type { TimeOption } from '../../../replay/times.ts';
+import { writeBackup } from '../../../replay/backup.ts';
+import { formatTime, type TimeOption } from '../../../replay/times.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../../storage/snapshots/reader.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../../admin/admin-client.ts';
@@ -24,11 +25,11 @@ import { publishFile, requireNewFile, writeChunks } from '../../files/output-fil
 import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
-import { readStateAt } from '../../history/state-at.ts';
+import { warnOfPendingFlush } from '../../history/replay-access.ts';
+import { type PastState, readStateAt } from '../../history/state-at.ts';
 import { Command } from '../../terminal/command.ts';
-import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
+import { formatCountWithNoun, pluralize, print, printError, UsageError } from '../../terminal/output.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
-import { saveBackupAt } from './backup-at.ts';
 
 /**
  * `raftkv snapshot save`: backs up a running cluster.
@@ -181,4 +182,16 @@ async function findNewestNodes(config: Config, access: OperatorAccess): Promise<
   return filterByClusterId(reports, mainClusterId(reports))
     .toSorted((a, b) => appliedIndexOf(b) - appliedIndexOf(a))
     .map(({ node }) => node);
+}
+
+/**
+ * Writes a backup of a past moment to `path`, and returns a description of its contents.
+ * @throws I/O errors
+ */
+async function saveBackupAt(path: string, past: PastState, config: Config | null): Promise<string> {
+  const { clusterName, clusterId, timeMs, ...replayed } = past;
+  const { items, appliedIndex, flushAtMs } = replayed.stateMachine;
+  await writeBackup(path, { clusterName, clusterId }, replayed, config?.nodes.map(({ id }) => id) ?? [1]);
+  warnOfPendingFlush(flushAtMs, 'It also fires in a cluster restored from this backup, so choose an earlier time.');
+  return `${formatCountWithNoun(items, 'item')} as of ${formatTime(timeMs)}, up to entry ${appliedIndex}`;
 }
