@@ -27,7 +27,7 @@ export async function downloadRecent(
   archived: Catalog | null,
 ): Promise<TemporaryArchive> {
   const { clusterId } = survey;
-  const { folder, remove } = createTemporaryDirectory();
+  const { folder, remove } = createTemporaryDirectory('raftkv-history-');
   try {
     const resumeAt = archived === null ? undefined : chainsOf(archived).at(-1)?.end;
     const cluster = { clusterName, clusterId };
@@ -51,8 +51,8 @@ async function copyUntil(index: number, source: Source, writer: ArchiveWriter): 
   await writer.finishLog();
 }
 
-function createTemporaryDirectory() {
-  const folder = makeTemporaryDirectory('raftkv-history-');
+export function createTemporaryDirectory(namePrefix: string) {
+  const folder = makeTemporaryDirectory(namePrefix);
   const remove = () => {
     unwatch();
     process.off('exit', remove);

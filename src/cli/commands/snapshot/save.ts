@@ -1,10 +1,9 @@
 import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
-import { removeTree } from '../../../base/busy-files.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
 import { printable } from '../../../base/printable.ts';
-import { explainTemporaryError, makeTemporaryDirectory } from '../../../base/temporary-files.ts';
+import { explainTemporaryError } from '../../../base/temporary-files.ts';
 import type { Config } from '../../../config/schema.ts';
 import { writeBackup } from '../../../replay/backup.ts';
 import { formatTime, type TimeOption } from '../../../replay/times.ts';
@@ -27,9 +26,9 @@ import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';
 import { type PastState, readStateAt } from '../../history/state-at.ts';
+import { createTemporaryDirectory } from '../../history/temporary.ts';
 import { Command } from '../../terminal/command.ts';
 import { formatCountWithNoun, pluralize, print, printError, UsageError } from '../../terminal/output.ts';
-import { beforeInterruption } from '../../terminal/signals.ts';
 
 /**
  * `raftkv snapshot save`: backs up a running cluster.
@@ -107,11 +106,9 @@ async function saveMoment(file: string, at: TimeOption | 'latest', source: Histo
     const { contents, size } = await publishFile(file, write);
     return print(`Saved ${contents}, to ${printable(file)} (${size}).\n`);
   }
-  const directory = makeTemporaryDirectory('raftkv-backup-');
-  const removeDirectory = () => removeTree(directory);
-  const unwatch = beforeInterruption(removeDirectory);
+  const { folder, remove } = createTemporaryDirectory('raftkv-backup-');
   try {
-    const tempFile = join(directory, 'backup');
+    const tempFile = join(folder, 'backup');
     const { contents, size } = await write(tempFile).catch((error) => {
       throw explainTemporaryError(error);
     });
@@ -120,8 +117,7 @@ async function saveMoment(file: string, at: TimeOption | 'latest', source: Histo
     for await (const chunk of createReadStream(tempFile)) await sendChunk(chunk);
     printError(`Sent ${contents}, to standard output (${size}).`);
   } finally {
-    unwatch();
-    removeDirectory();
+    remove();
   }
 }
 
