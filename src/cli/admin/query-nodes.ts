@@ -1,4 +1,5 @@
 import type { Config } from '../../config/schema.ts';
+import type { RespondingNode } from '../../server/admin/responses.ts';
 import { describeServer, type OperatorAccess, readBody, requestChecked } from './admin-client.ts';
 import { discoverMembers, findUnlocated, isSameAddress, type MissingNode, selectNodes } from './members.ts';
 import { type AdminAddress, allFailedError, type FailedNode, failureOf, NodeFailure } from './node-failure.ts';
@@ -13,11 +14,6 @@ interface Scope {
   readonly access: OperatorAccess;
   /** Undefined for all nodes. */
   readonly node: number | undefined;
-}
-
-interface NodeBody {
-  readonly cluster: string;
-  readonly nodeId: number;
 }
 
 interface Query<Body> {
@@ -37,7 +33,10 @@ export interface Responses<Body> {
 type Outcome<Body> = { readonly body: Body } | FailedNode;
 
 /** @throws RaftkvError see `allFailedError`, if no node responds; UsageError for an unknown node */
-export async function queryNodes<Body extends NodeBody>(scope: Scope, query: Query<Body>): Promise<Responses<Body>> {
+export async function queryNodes<Body extends RespondingNode>(
+  scope: Scope,
+  query: Query<Body>,
+): Promise<Responses<Body>> {
   const { outcomes, unlocated } = await queryMembers(scope, (node) => queryNode(scope.access, node, query));
   const bodies = outcomes.flatMap((outcome) => ('body' in outcome ? [outcome.body] : []));
   const failed = outcomes.filter((outcome) => 'failure' in outcome);
@@ -62,7 +61,7 @@ async function queryMembers<Body>(
   return { outcomes: await Promise.all(outcomes), unlocated: id === undefined ? findUnlocated(reports) : [] };
 }
 
-async function queryNode<Body extends NodeBody>(
+async function queryNode<Body extends RespondingNode>(
   access: OperatorAccess,
   node: AdminAddress,
   { path, field, since }: Query<Body>,

@@ -9,7 +9,7 @@ import { examineNode } from '../../offline/examination.ts';
 import { recoverState } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
 import { bootstrapSettings } from '../files/bootstrap-settings.ts';
-import { requireNode } from '../terminal/options.ts';
+import { type CommonOptions, requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { promptForLine } from '../terminal/prompt.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
@@ -22,9 +22,7 @@ import { readWithProgress } from '../terminal/read-progress.ts';
  *                                                          the old files ─▶ node-N/before-recovery-<time>
  */
 
-export interface RecoverOptions {
-  readonly config: string;
-  readonly dataDir?: string;
+export interface RecoverOptions extends CommonOptions {
   readonly id: number;
   readonly forceNewCluster: boolean;
   /** Skip the confirmation prompt. */

@@ -8,6 +8,7 @@ import {
 import type { SlowLogEntry } from '../diagnostics/slow-log.ts';
 import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import type { Stall, StallDetector } from '../diagnostics/stall-detector.ts';
+import type { RespondingNode } from './responses.ts';
 
 /** The responses of `GET /slowlog` and `GET /clients`. */
 
@@ -17,12 +18,7 @@ export interface Diagnostics {
   readonly connections: Iterable<CountedConnection>;
 }
 
-interface Sender {
-  readonly cluster: string;
-  readonly nodeId: number;
-}
-
-export interface SlowLogBody extends Sender {
+export interface SlowLogBody extends RespondingNode {
   readonly thresholdMs: number;
   /** The number of slow requests since the node started, including those that the log has not kept. */
   readonly total: number;
@@ -31,20 +27,20 @@ export interface SlowLogBody extends Sender {
   readonly stalls: readonly Stall[];
 }
 
-export interface ClientsBody extends Sender {
+export interface ClientsBody extends RespondingNode {
   /** The period that the counts cover. */
   readonly sampleMs: number;
   readonly clients: readonly ClientTraffic[];
 }
 
-export function slowLogBody({ cluster, nodeId }: Sender, { stalls, slowRequests }: Diagnostics): SlowLogBody {
+export function slowLogBody({ cluster, nodeId }: RespondingNode, { stalls, slowRequests }: Diagnostics): SlowLogBody {
   const { thresholdMs, log, durations } = slowRequests;
   const total = [...durations.values()].reduce((sum, { count }) => sum + count, 0);
   return { cluster, nodeId, thresholdMs, total, requests: log.entries(), stalls: stalls.recent };
 }
 
 export async function clientsBody(
-  { cluster, nodeId }: Sender,
+  { cluster, nodeId }: RespondingNode,
   { connections }: Diagnostics,
   clock: Clock,
 ): Promise<ClientsBody> {

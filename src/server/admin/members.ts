@@ -6,7 +6,14 @@ import { NODE_ID_MAX } from '../../base/node-names.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
 import { NotLeaderError, RejectedError, type RejectionReason } from '../../replica/admin/leader-requests.ts';
 import type { CheckOutcome, MembersView, Replica } from '../../replica/replica.ts';
-import { type AdminResponse, errorResponse, type FailureBody, readBody, responseFromError } from './responses.ts';
+import {
+  type AdminResponse,
+  errorResponse,
+  type FailureBody,
+  type RespondingNode,
+  readBody,
+  responseFromError,
+} from './responses.ts';
 
 /**
  * The admin routes that only the leader serves:
@@ -24,13 +31,6 @@ import { type AdminResponse, errorResponse, type FailureBody, readBody, response
  */
 
 export type LeaderReplica = Pick<Replica, 'members' | 'changeMembers' | 'status' | 'check' | 'raiseLevel'>;
-
-/** Identifies the responding node in the response bodies of the leader-only routes. */
-interface RespondingNode {
-  readonly cluster: string;
-  /** The id of the responding node. */
-  readonly nodeId: number;
-}
 
 export interface MembersBody extends MembersView, RespondingNode {}
 

@@ -83,3 +83,10 @@ export function readBody(request: IncomingMessage, bytesMax: number): Promise<st
     request.once('close', () => reject(new Error('the connection was lost')));
   });
 }
+
+/** Identifies the responding node in a response body. */
+export interface RespondingNode {
+  readonly cluster: string;
+  /** The id of the responding node. */
+  readonly nodeId: number;
+}

@@ -4,7 +4,7 @@ import { type BootstrapResult, bootstrapCluster } from '../../../offline/bootstr
 import { checkEmpty, replaceData, withLockedDirectory } from '../../../offline/directory.ts';
 import { bootstrapSettings } from '../../files/bootstrap-settings.ts';
 import { type LoadedBackup, readBackup, staleNote } from '../../history/backup-file.ts';
-import { requireNode } from '../../terminal/options.ts';
+import { type CommonOptions, requireNode } from '../../terminal/options.ts';
 import { pluralize, print } from '../../terminal/output.ts';
 
 /**
@@ -15,9 +15,7 @@ import { pluralize, print } from '../../terminal/output.ts';
  *   verify FILE ─▶ node-N/unfinished: snapshot, empty log after it, meta with the new cluster id ─▶ node-N
  */
 
-export interface SnapshotRestoreOptions {
-  readonly config: string;
-  readonly dataDir?: string;
+export interface SnapshotRestoreOptions extends CommonOptions {
   /** The node to restore to. Defaults to the one with the lowest id. */
   readonly id?: number;
 }
