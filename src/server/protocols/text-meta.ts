@@ -95,17 +95,10 @@ function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boole
 
 function writeMetaSetReply(slot: Slot, context: ReplyContext): void {
   const { code, key } = slot;
-  if (writeRejection(code, context) || (code === 'stored' && replyOptionsOf(slot).isQuiet)) return;
+  const { flags, isQuiet, valueBytes } = replyOptionsOf(slot);
+  if (writeRejection(code, context) || (code === 'stored' && isQuiet)) return;
   const item = slot.found?.[0] ?? null;
-  const valueBytes = item === null ? replyOptionsOf(slot).valueBytes : item.valueLength;
-  writeMetaStatus(
-    context.output,
-    metaStatusCodeOf(code),
-    replyOptionsOf(slot).flags,
-    key,
-    item === null ? 0 : item.cas,
-    valueBytes,
-  );
+  writeMetaStatus(context.output, metaStatusCodeOf(code), flags, key, item?.cas ?? 0, item?.valueLength ?? valueBytes);
 }
 
 function writeMetaDeleteReply(slot: Slot, context: ReplyContext): void {

@@ -90,11 +90,10 @@ export function encodeStatus(status: ConnectionReplyStatus): Buffer {
       return Buffer.from(`CLIENT_ERROR ${status.message}\r\n`);
     // Also for `commit`: client libraries take `NOT_COMMITTED` for a result from the log, even from a node they left.
     case 'quotaExceeded':
+    case 'userAtLimit':
       return Buffer.from(`SERVER_ERROR ${status.message}\r\n`);
     case 'needsUpgrade':
       return replies.upgradeRequiredReply(status.action);
-    case 'userAtLimit':
-      return Buffer.from(`SERVER_ERROR ${status.message}\r\n`);
     case 'notCommitted':
       return Buffer.concat([Buffer.from(`NOT_COMMITTED ${status.position} `), encodeStatus(status.cause)]);
     case 'handledByParser':
