@@ -1,11 +1,10 @@
-import { isUtf8 } from 'node:buffer';
 import { bytesText, countText, rateText } from '../../../base/format.ts';
 import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
 import type { SlowCause } from '../../../server/diagnostics/delay-history.ts';
 import { explainStall } from '../../../server/diagnostics/stall-detector.ts';
 import { describeMissing, type MissingNode } from '../../admin/members.ts';
 import type { Responses } from '../../admin/query-nodes.ts';
-import { formatCountWithNoun, formatTable, keyText } from '../../terminal/output.ts';
+import { bytesField, formatCountWithNoun, formatTable } from '../../terminal/output.ts';
 
 /** Merges the nodes' responses into the reports that `--json` prints, and formats those as tables. */
 
@@ -22,7 +21,8 @@ const byTime = (a: { atMs: number }, b: { atMs: number }) => a.atMs - b.atMs;
 
 export function mergeSlowLogs({ cluster, bodies, missing }: Responses<SlowLogBody>, limit: number) {
   const requests = bodies.flatMap(({ nodeId, requests }) =>
-    requests.map(({ key, ...request }) => ({ node: nodeId, ...request, ...keyFields(key) })),
+    // A key that is not valid UTF-8 is also given in base64, because its text is then ambiguous.
+    requests.map(({ key, ...request }) => ({ node: nodeId, ...request, key, ...bytesField('key', key) })),
   );
   return {
     cluster,
@@ -33,12 +33,6 @@ export function mergeSlowLogs({ cluster, bodies, missing }: Responses<SlowLogBod
     omitted: Math.max(0, requests.length - limit),
     stalls: bodies.flatMap(({ nodeId, stalls }) => stalls.map((stall) => ({ node: nodeId, ...stall }))).sort(byTime),
   };
-}
-
-/** A key that is not valid UTF-8 is also given in base64, because its text is then ambiguous. */
-function keyFields(key: string): { key: string; keyBase64?: string } {
-  const bytes = Buffer.from(key, 'latin1');
-  return isUtf8(bytes) ? { key: keyText(key) } : { key, keyBase64: bytes.toString('base64') };
 }
 
 export function describeSlowLog(report: ReturnType<typeof mergeSlowLogs>): string {
