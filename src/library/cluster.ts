@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { json } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { removeTree } from '../base/busy-files.ts';
 import { RaftkvError } from '../base/errors.ts';
@@ -123,7 +123,7 @@ async function readStatus(adminPort: number): Promise<StatusBody['replica']> {
   try {
     const request = get({ host: HOST, port: adminPort, path: '/status', agent: false });
     const [response] = (await once(request, 'response')) as [IncomingMessage];
-    return (JSON.parse(await text(response)) as StatusBody).replica;
+    return ((await json(response)) as StatusBody).replica;
   } catch {
     return null;
   }

@@ -2,10 +2,9 @@
  * Implements `startNode`: a node inside the application's process. Events on which `raftkv node` would exit, such as a
  * fatal error or removal from the cluster, settle the `ended` promise instead.
  */
-import { isNativeError } from 'node:util/types';
 import { createDeferred } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
-import { RaftkvError } from '../base/errors.ts';
+import { isError, RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
 import { loadConfig, nodeDirectory, validateConfigObject } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
@@ -94,7 +93,7 @@ function readConfig(config: NodeOptions['config']) {
 function toError(thrown: unknown, directory: string): Error {
   const error = explainNodeError(thrown, directory);
   // Under Jest, errors from Node.js belong to another realm.
-  return error instanceof Error || isNativeError(error) ? error : new Error(String(error));
+  return isError(error) ? error : new Error(String(error));
 }
 
 /** Resolves when `work` settles or after `ms`, whichever comes first. Never rejects. */

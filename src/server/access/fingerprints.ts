@@ -1,4 +1,4 @@
-import { createHash, scrypt } from 'node:crypto';
+import { hash, scrypt } from 'node:crypto';
 import type { Permissions } from './grants.ts';
 
 /**
@@ -53,9 +53,7 @@ function sortedSet(texts: readonly string[]): string[] {
 }
 
 function hashTextSet(texts: readonly string[]): Buffer {
-  return createHash('sha256')
-    .update(JSON.stringify(sortedSet(texts)))
-    .digest();
+  return hash('sha256', JSON.stringify(sortedSet(texts)), 'buffer');
 }
 
 function toShortHex(digest: Buffer): string {
