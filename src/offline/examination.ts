@@ -261,14 +261,9 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
     for (const bytes of entries) options.onEntry(readEntry(bytes, 0));
     index += entries.length;
   }
-  const endsBeforeSnapshot = locations.isEmpty && locations.lastIndex < snapshotBase.index;
-  const lastIndex = endsBeforeSnapshot ? snapshotBase.index : locations.lastIndex;
-  if (endsBeforeSnapshot) lastTerm = snapshotBase.term;
-  return {
-    firstIndex: endsBeforeSnapshot ? lastIndex + 1 : locations.firstIndex,
-    lastIndex,
-    lastTerm,
-    hardState,
-    report,
-  };
+  if (locations.isEmpty && locations.lastIndex < snapshotBase.index) {
+    const { index, term } = snapshotBase;
+    return { firstIndex: index + 1, lastIndex: index, lastTerm: term, hardState, report };
+  }
+  return { firstIndex: locations.firstIndex, lastIndex: locations.lastIndex, lastTerm, hardState, report };
 }
