@@ -11,14 +11,7 @@ export type Shell = (typeof SHELLS)[number];
 
 export function completionScript(program: Command, shell: Shell): string {
   const scopes = collectScopes(program, '');
-  switch (shell) {
-    case 'bash':
-      return bashScript(scopes);
-    case 'zsh':
-      return zshScript(scopes);
-    case 'fish':
-      return fishScript(scopes);
-  }
+  return { bash: bashScript, zsh: zshScript, fish: fishScript }[shell](scopes);
 }
 
 /** The completions available after a given command. */
@@ -85,8 +78,8 @@ function valueCases(
   );
 }
 
-const pathPattern = (scopes: readonly CompletionScope[]) =>
-  scopes.flatMap(({ path }) => (path === '' ? [] : [shellQuote(path)])).join('|');
+const quotedPaths = (scopes: readonly CompletionScope[]) =>
+  scopes.flatMap(({ path }) => (path === '' ? [] : [shellQuote(path)]));
 
 function bashScript(scopes: readonly CompletionScope[]): string {
   const lists = scopes.map(({ path, words, options, takesFiles }) => {
@@ -106,7 +99,7 @@ _raftkv() {
   for ((i = 1; i < COMP_CWORD; i++)); do
     next="\${place:+$place }\${COMP_WORDS[i]}"
     case $next in
-      ${pathPattern(scopes)}) place=$next ;;
+      ${quotedPaths(scopes).join('|')}) place=$next ;;
     esac
   done
   case "$place:\${COMP_WORDS[COMP_CWORD-1]}" in
@@ -142,7 +135,7 @@ _raftkv() {
   for ((i = 2; i < CURRENT; i++)); do
     next="\${place:+$place }\${words[i]}"
     case $next in
-      ${pathPattern(scopes)}) place=$next ;;
+      ${quotedPaths(scopes).join('|')}) place=$next ;;
     esac
   done
   case "$place:\${words[CURRENT-1]}" in
@@ -178,7 +171,7 @@ function __raftkv_at
   set -l place ''
   for word in (commandline -opc)[2..-1]
     set -l next (string trim -- "$place $word")
-    if contains -- "$next" ${scopes.flatMap(({ path }) => (path === '' ? [] : [shellQuote(path)])).join(' ')}
+    if contains -- "$next" ${quotedPaths(scopes).join(' ')}
       set place "$next"
     end
   end
