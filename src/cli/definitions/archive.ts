@@ -37,7 +37,7 @@ export function addArchiveCommands(program: Command): void {
         'cluster has committed.',
     )
     .option('--quick', 'read only the ends of each file, which finds missing files but not all damage', false)
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv archive status
   $ raftkv archive status --json | jq .ranges
@@ -53,7 +53,7 @@ was rolled back or cannot be reached.`)
         "is running, with the cluster's own state digest. It needs as much memory as a node.",
     )
     .addOption(offlineOption())
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv archive verify
   $ raftkv archive verify --archive /mnt/copy --offline      check a copy on its own

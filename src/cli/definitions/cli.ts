@@ -12,7 +12,7 @@ export function addCliCommand(program: Command): void {
       '[command...]',
       'get, set, add, cas, delete, incr, decr, touch, keys, list, follow, watch or help, and its arguments',
     )
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
     .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)

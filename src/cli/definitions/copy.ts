@@ -19,7 +19,7 @@ export function addCopyCommand(program: Command): void {
     .option('--prefix <prefix>', 'copy only the keys that start with this prefix')
     .option('--overwrite', 'also replace items that clients have written to the cluster', false)
     .option('--dry-run', 'report what would be copied without changing anything', false)
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .rejectRepeats('--from', '--prefix')
     .examples(`
   $ raftkv copy --from 10.0.0.7:11211

@@ -20,7 +20,7 @@ export function addImportCommand(program: Command): void {
     )
     .option('--overwrite', 'replace existing items that have different contents', false)
     .option('--dry-run', 'report what would be imported without changing anything', false)
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv import items.jsonl --dry-run
   $ raftkv import config.jsonl --overwrite

@@ -25,7 +25,7 @@ export function addLogCommands(program: Command): void {
     .summary("check a node's files for corruption")
     .description("Reads a node's metadata, snapshots and log, and reports any corruption and its location.")
     .argument('<directory>', 'data directory of one node, such as data/node-1')
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv log verify data/node-1
 

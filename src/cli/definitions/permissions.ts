@@ -16,7 +16,7 @@ export function addPermissionsCommands(program: Command): void {
     )
     .argument('[user]', 'a user of authFile, or anonymous')
     .argument('[key]', 'a key, or the prefix of a listing')
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv permissions check
   $ raftkv permissions check shop

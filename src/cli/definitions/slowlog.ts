@@ -23,7 +23,7 @@ export function addSlowlogCommands(program: Command): void {
       integerParser(1, LIMIT_MAX),
       LIMIT_DEFAULT,
     )
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv slowlog
   $ raftkv slowlog --clients                       find a client that floods the cluster

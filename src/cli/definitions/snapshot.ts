@@ -57,6 +57,6 @@ export function addSnapshotCommands(program: Command): void {
     .summary('check a backup')
     .description('Verifies a backup and summarizes its contents.')
     .argument('<file>', 'a file written by `raftkv snapshot save`; - for standard input')
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .action(lazyAction(async () => (await import('../commands/snapshot/inspect.ts')).snapshotInspectCommand));
 }

@@ -25,7 +25,7 @@ export function addUsageCommands(program: Command): void {
     )
     .option('--top <number>', 'maximum length of each list', integerParser(1, TOP_MAX), TOP_DEFAULT)
     .option('--separators <characters>', 'characters that end a prefix', SEPARATORS_DEFAULT)
-    .option('--json', 'print the output as JSON', false)
+    .jsonOption()
     .examples(`
   $ raftkv usage
   $ raftkv usage sessions:                         look into one prefix

@@ -29,6 +29,10 @@ export class Command extends PlainCommand {
     return this.addHelpText('after', `\nExamples:${text}`);
   }
 
+  jsonOption(): this {
+    return this.option('--json', 'print the output as JSON', false);
+  }
+
   /** For options where using only the last value would change the wrong data, or leave data out. */
   rejectRepeats(...flags: string[]): this {
     this.unrepeatableFlags = flags;

@@ -111,5 +111,5 @@ export function listParser<Item>(parseItem: (text: string) => Item) {
 }
 
 export function withMemberOptions(command: Command): Command {
-  return withConfigOption(command).addOption(nodeOption()).option('--json', 'print the output as JSON', false);
+  return withConfigOption(command).addOption(nodeOption()).jsonOption();
 }
