@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
-import { findVersionError } from '../base/versions.ts';
+import { checkFormatVersion } from '../base/versions.ts';
 import { NO_DIGEST } from '../raft/state/entry.ts';
 import { type Disk, readFile, withFile } from '../storage/disk/disk.ts';
 import { readFirstChunk, readSnapshotFile, readSnapshotHead } from '../storage/snapshots/reader.ts';
@@ -147,8 +147,7 @@ function readEnds(disk: Disk, path: string) {
 }
 
 function headerMismatch(path: string, header: LogHeader, clusterId: string, firstIndex: number): string {
-  const versionError = findVersionError(path, 'archive format', header.version, ARCHIVE_LOG_VERSIONS, header.writer);
-  if (versionError !== null) throw versionError;
+  checkFormatVersion(path, 'archive format', header.version, ARCHIVE_LOG_VERSIONS, header.writer);
   if (header.clusterId !== clusterId) return foreignProblem(path, header.clusterId);
   return header.start.index + 1 === firstIndex ? '' : misnamedProblem(path, header.start.index + 1);
 }

@@ -68,24 +68,23 @@ export interface FormatVersions {
 }
 
 /**
- * Returns an error if a file's format version is unsupported, otherwise null. Call this before modifying anything.
+ * Throws FORMAT_UNSUPPORTED if a file's format version is unsupported. Call this before modifying anything.
  * @param format the name of the format, such as `log format`
  * @param writer see `newerVersionRemedy`
  */
-export function findVersionError(
+export function checkFormatVersion(
   path: string,
   format: string,
   version: number,
   { oldest, newest }: FormatVersions,
   writer = '',
-): RaftkvError | null {
+): void {
   const unsupported = (reads: string, remedy: string) => {
     const message = `${path} has ${format} ${version}, but this binary reads ${reads}; nothing was changed`;
     return new RaftkvError('FORMAT_UNSUPPORTED', message, remedy);
   };
-  if (version > newest) return unsupported(`up to ${newest}`, newerVersionRemedy(writer));
-  if (version < oldest) return unsupported(`${oldest} and later`, OLDER_DATA_REMEDY);
-  return null;
+  if (version > newest) throw unsupported(`up to ${newest}`, newerVersionRemedy(writer));
+  if (version < oldest) throw unsupported(`${oldest} and later`, OLDER_DATA_REMEDY);
 }
 
 /** The remedy for data older than the first release, which only pre-release builds wrote. */

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
-import { findVersionError, newerVersionRemedy } from '../base/versions.ts';
+import { checkFormatVersion, newerVersionRemedy } from '../base/versions.ts';
 import { SnapshotLoader } from '../kv/snapshot.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { readMeta, WAL_DIRECTORY } from '../storage/meta.ts';
@@ -25,8 +25,7 @@ export async function checkFormatsSupported(disk: Disk, directory: string): Prom
     const path = join(wal, segmentName(number));
     await ignoreNonFormatErrors(async () => {
       const header = readSegmentHeader(await readFile(disk, path, SECTOR_BYTES));
-      const versionError = header && findVersionError(path, 'log format', header.version, LOG_VERSIONS, writer);
-      if (versionError !== null) throw versionError;
+      if (header !== null) checkFormatVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
     });
   }
   for (const path of await snapshotPaths(disk, directory)) {

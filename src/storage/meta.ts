@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../base/errors.ts';
 import { describeVersion } from '../base/package.ts';
 import { printable } from '../base/printable.ts';
-import { type FormatVersions, findVersionError } from '../base/versions.ts';
+import { checkFormatVersion, type FormatVersions } from '../base/versions.ts';
 import { type ClusterId, type Configuration, type LifecycleStatus, NO_CLUSTER } from '../raft/state/types.ts';
 import { type Disk, isDiskFull, moveFiles, readFile, replaceFile } from './disk/disk.ts';
 import { segmentNumbers, WRONG_CLUSTER_REMEDY } from './segments/files.ts';
@@ -224,14 +224,7 @@ export async function readMeta(disk: Disk, directory: string): Promise<MetaConte
 function parse(text: string, path: string): MetaContent {
   const [, firstLine = '', version, body = '', checksum] = /^(raftkv meta (\d+))\n(.*)\n(.*)\n$/s.exec(text) ?? [];
   if (version === undefined || checksum !== checksumOf(firstLine, body)) throw metaCorruptError(path, 'is corrupt');
-  const versionError = findVersionError(
-    path,
-    'meta format',
-    Number(version),
-    META_VERSIONS,
-    extractWriterVersion(body),
-  );
-  if (versionError !== null) throw versionError;
+  checkFormatVersion(path, 'meta format', Number(version), META_VERSIONS, extractWriterVersion(body));
   return JSON.parse(body) as MetaContent;
 }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { findVersionError } from '../../base/versions.ts';
+import { checkFormatVersion } from '../../base/versions.ts';
 import {
   assessHolder,
   describeHolder,
@@ -92,13 +92,7 @@ export function* acquire(contender: Contender): LockSteps<Acquisition> {
       observedText = yield* read(highest);
       // The holder of a higher generation removed the file after we listed it.
       if (observedText === null) continue;
-      const versionError = findVersionError(
-        contender.lockDirectory,
-        'lock format',
-        versionOfRecord(observedText),
-        LOCK_VERSIONS,
-      );
-      if (versionError !== null) throw versionError;
+      checkFormatVersion(contender.lockDirectory, 'lock format', versionOfRecord(observedText), LOCK_VERSIONS);
       const record = parseRecord(observedText);
       const verdict = assessHolder(record, contender.identity.place, contender.stateOf);
       // We already watched this holder in an earlier attempt, and its record has changed since.

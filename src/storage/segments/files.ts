@@ -1,7 +1,7 @@
 import { basename, join } from 'node:path';
 import { isError, RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/printable.ts';
-import { findVersionError } from '../../base/versions.ts';
+import { checkFormatVersion } from '../../base/versions.ts';
 import { type Disk, type DiskFile, isDiskFull, writeFully } from '../disk/disk.ts';
 import {
   encodeSegmentHeader,
@@ -259,8 +259,7 @@ async function readExpectedHeader(
   clusterName: string,
 ): Promise<SegmentHeader> {
   const header = await readHeader(path, file);
-  const versionError = findVersionError(path, 'log format', header.version, LOG_VERSIONS);
-  if (versionError !== null) throw versionError;
+  checkFormatVersion(path, 'log format', header.version, LOG_VERSIONS);
   if (header.clusterName !== clusterName) throw wrongClusterError(path, header.clusterName, clusterName);
   if (header.number !== number)
     throw walCorruptError(path, 16, `the header says segment ${header.number}, which does not match the file name`);

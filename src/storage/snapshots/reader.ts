@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../../base/errors.ts';
-import { findVersionError } from '../../base/versions.ts';
+import { checkFormatVersion } from '../../base/versions.ts';
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
 import {
   CHUNK_HEADER_BYTES,
@@ -144,8 +144,7 @@ function buildFileHead(header: SnapshotHeader, configuration: Buffer, trailer: S
 function readHeader(bytes: Buffer, path: string): SnapshotHeader {
   const header = readSnapshotHeader(bytes);
   if (header === null) throw snapshotCorruptError(path, 0, 'the header is corrupt');
-  const versionError = findVersionError(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
-  if (versionError !== null) throw versionError;
+  checkFormatVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
   if (header.configurationBytes > SNAPSHOT_CONFIGURATION_BYTES_MAX)
     throw snapshotCorruptError(path, 0, 'the length of the configuration is invalid');
   return header;
