@@ -28,10 +28,9 @@ const HEAD_END = Buffer.from('\r\n\r\n');
 const CARRIAGE_RETURN = 0x0d;
 const NEWLINE = 0x0a;
 const NO_BYTES = Buffer.alloc(0);
-/** Errors that are returned instead of the end of a body. */
-const SCAN_TOO_LONG = -1;
-const SCAN_MALFORMED = -2;
-const SCAN_TOO_MANY_CHUNKS = -3;
+
+/** Where a body ends, 0 if it is incomplete, or the response that rejects it. */
+type BodyEnd = number | Buffer;
 
 /** The access checks, which run before a request's body is read. */
 export interface AccessGuard<User> {
@@ -151,10 +150,8 @@ export class HttpParser<User = unknown> extends Request {
       length === 'chunks'
         ? this.#joinChunks(buffer, start, bodyStart, end, scanned, bodyBytesMax)
         : this.#awaitBody(buffer, start, bodyStart, end, length, bodyBytesMax);
-    if (bodyEnd < 0) {
-      const refusal =
-        bodyEnd === SCAN_MALFORMED ? BAD_CHUNKS : bodyEnd === SCAN_TOO_MANY_CHUNKS ? TOO_MANY_CHUNKS : TOO_LARGE;
-      return this.#rejectAndClose(operation.requestBodyType === undefined ? UNEXPECTED_BODY : refusal, end - start);
+    if (typeof bodyEnd !== 'number') {
+      return this.#rejectAndClose(operation.requestBodyType === undefined ? UNEXPECTED_BODY : bodyEnd, end - start);
     }
     if (bodyEnd === 0) {
       // An HTTP/1.0 client would mistake an interim response for the final one.
@@ -171,9 +168,8 @@ export class HttpParser<User = unknown> extends Request {
     return canBeginRequest(buffer.toString('latin1', start, end)) ? 0 : this.replyWith(BAD_HEAD, end - start);
   }
 
-  /** Returns where the body ends; 0 if it is incomplete, `SCAN_TOO_LONG` or `SCAN_MALFORMED`. */
-  #awaitBody(buffer: Buffer, start: number, bodyStart: number, end: number, length: number, bytesMax: number): number {
-    if (length > bytesMax) return SCAN_TOO_LONG;
+  #awaitBody(buffer: Buffer, start: number, bodyStart: number, end: number, length: number, bytesMax: number): BodyEnd {
+    if (length > bytesMax) return TOO_LARGE;
     this.#body = buffer;
     this.valueStart = bodyStart;
     this.valueEnd = bodyStart + length;
@@ -182,7 +178,7 @@ export class HttpParser<User = unknown> extends Request {
     return 0;
   }
 
-  /** Like `#awaitBody`, for a chunked body. It can also return `SCAN_TOO_MANY_CHUNKS`. */
+  /** Like `#awaitBody`, for a chunked body. */
   #joinChunks(
     buffer: Buffer,
     start: number,
@@ -190,18 +186,18 @@ export class HttpParser<User = unknown> extends Request {
     end: number,
     scanned: number,
     bytesMax: number,
-  ): number {
+  ): BodyEnd {
     const { at, state } = findChunkedBodyEnd(buffer, Math.max(bodyStart, start + scanned), end);
     // More requests may follow the body.
     const bytes = (state === 'end' ? at : end) - bodyStart;
-    if (state === 'wrong') return SCAN_MALFORMED;
+    if (state === 'wrong') return BAD_CHUNKS;
     if (state === 'incomplete' && bytes <= bytesMax + FRAMING_BYTES_MAX) {
       this.scannedBytes = at - start;
       return 0;
     }
     const dataBytes = countChunkDataBytes(buffer, bodyStart, at);
-    if (at - bodyStart - dataBytes > FRAMING_BYTES_MAX) return SCAN_TOO_MANY_CHUNKS;
-    if (state === 'incomplete' || dataBytes > bytesMax) return SCAN_TOO_LONG;
+    if (at - bodyStart - dataBytes > FRAMING_BYTES_MAX) return TOO_MANY_CHUNKS;
+    if (state === 'incomplete' || dataBytes > bytesMax) return TOO_LARGE;
     this.#body = joinChunks(buffer, bodyStart, dataBytes);
     this.valueStart = 0;
     this.valueEnd = dataBytes;
