@@ -82,7 +82,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
 /** Whoever edits the file rarely sees the variables that a unit, an image or a manifest sets. */
 function overrideWarnings(raw: unknown, settings: readonly EnvironmentSetting[], file: string): string[] {
   return settings.flatMap(({ name, path, value }) => {
-    const inFile = path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), raw);
+    const inFile = nestedField(raw, path);
     if (inFile === undefined || inFile === value) return [];
     return `${formatPath(path)}: ${previewValue(inFile)} in ${file} has no effect, because ${name} overrides it`;
   });
@@ -131,34 +131,16 @@ function checkConfig(
       parsed.nodes.some(({ id }) => existsSync(resolve(base, path.replaceAll('{id}', `${id}`))));
     return resolve(base, normalizePath(value, { source, isVariable, exists, warn: (text) => warnings.push(text) }));
   };
-  const config = deepFreeze(withAbsolutePaths(parsed, resolvePath));
+  for (const field of PATH_FIELDS) {
+    const value = nestedField(parsed, field.split('.'));
+    if (typeof value === 'string') trySetNestedField(parsed, field.split('.'), resolvePath(field, value));
+  }
+  const config = deepFreeze(parsed);
   return { config, warnings: [...warnings, ...crossFieldWarnings(config)] };
 }
 
-const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
-const PATH_FIELDS = [
-  'dataDir',
-  'authFile',
-  'permissionsFile',
-  'archive.dir',
-  ...TLS_PATHS.map((name) => `tls.${name}`),
-];
-
-type ParsedConfig = ReturnType<typeof configSchema.parse>;
-
-function withAbsolutePaths(parsed: ParsedConfig, resolvePath: (field: string, value: string) => string): ParsedConfig {
-  const { authFile, permissionsFile, tls, archive } = parsed;
-  const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
-  const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, resolvePath(`tls.${name}`, String(value))]));
-  return {
-    ...parsed,
-    dataDir: resolvePath('dataDir', parsed.dataDir),
-    ...(authFile !== undefined && { authFile: resolvePath('authFile', authFile) }),
-    ...(permissionsFile !== undefined && { permissionsFile: resolvePath('permissionsFile', permissionsFile) }),
-    ...(tls !== undefined && { tls: { ...tls, ...tlsPaths } }),
-    ...(archive?.dir !== undefined && { archive: { ...archive, dir: resolvePath('archive.dir', archive.dir) } }),
-  };
-}
+const TLS_PATH_FIELDS = ['tls.ca', 'tls.cert', 'tls.key', 'tls.clientCert', 'tls.clientKey'];
+const PATH_FIELDS = [...TLS_PATH_FIELDS, 'dataDir', 'authFile', 'permissionsFile', 'archive.dir'];
 
 export function findNode(config: Pick<Config, 'nodes'>, id: number): NodeConfig | undefined {
   return config.nodes.find((node) => node.id === id);
@@ -217,6 +199,10 @@ function trySetNestedField(raw: unknown, path: readonly string[], value: unknown
   }
   if (raw[key] === undefined) raw[key] = {};
   return trySetNestedField(raw[key], rest, value);
+}
+
+function nestedField(raw: unknown, path: readonly string[]): unknown {
+  return path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), raw);
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {
