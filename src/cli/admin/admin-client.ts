@@ -1,4 +1,4 @@
-import type { ClientRequest, IncomingMessage, RequestOptions } from 'node:http';
+import type { ClientRequest, IncomingMessage } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
@@ -186,9 +186,9 @@ async function requestHttp(
     keepAliveInitialDelay: KEEPALIVE_DELAY_MS,
     signal,
   };
-  if (tls === null) return sendRequest(request, options, post);
+  if (tls === null) return sendRequest(request(options), post);
   const https = await import('node:https');
-  return sendRequest(https.request, { ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }, post);
+  return sendRequest(https.request({ ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }), post);
 }
 
 /**
@@ -203,13 +203,9 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
   };
 }
 
-function sendRequest<O extends RequestOptions>(
-  sendRequest: (options: O, onResponse: (response: IncomingMessage) => void) => ClientRequest,
-  options: O,
-  post: string | undefined,
-): Promise<IncomingMessage> {
+function sendRequest(tried: ClientRequest, post: string | undefined): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const tried = sendRequest(options, resolve);
+    tried.once('response', resolve);
     tried.on('error', (error) => {
       const isRefused = tried.socket !== null && findTlsMistake(tried.socket, error) !== null;
       reject(isRefused ? new NodeFailure('TLS_REFUSED', error.message) : error);
