@@ -144,11 +144,7 @@ export async function buildDataDirectory(
   // The new cluster's log digests do not continue from the old cluster's entries.
   const logDigest = NO_DIGEST;
   const head = { index, term, logDigest, clusterName, configuration: encodeConfiguration(configuration, 0) };
-  await writeSnapshotFile(disk, join(snapshots, snapshotName(index, term)), head, async (write) => {
-    const iterator = state.beginSnapshot();
-    for (let chunk = iterator.next(SNAPSHOT_CHUNK_BYTES); chunk !== null; chunk = iterator.next(SNAPSHOT_CHUNK_BYTES))
-      await write(chunk);
-  });
+  await writeSnapshotFile(disk, join(snapshots, snapshotName(index, term)), head, (write) => writeState(state, write));
   await createLog(node, initial);
   const { clusterId, voters } = configuration;
   await meta.persist({ logCreated: true, lifecycle: 'normal', clusterId, onlyVoter: voters.length === 1 });
@@ -176,4 +172,10 @@ async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: Initia
   wal.append({ reset: null, hardState, firstIndex: 0, entries: [], done: written.resolve });
   await written.promise;
   await wal.close();
+}
+
+export async function writeState(state: StateMachine, write: (chunk: Buffer) => Promise<void>): Promise<void> {
+  const iterator = state.beginSnapshot();
+  for (let chunk = iterator.next(SNAPSHOT_CHUNK_BYTES); chunk !== null; chunk = iterator.next(SNAPSHOT_CHUNK_BYTES))
+    await write(chunk);
 }

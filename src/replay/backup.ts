@@ -1,12 +1,10 @@
+import { writeState } from '../offline/bootstrap.ts';
 import { createVoterConfiguration, encodeConfiguration } from '../raft/state/configuration.ts';
 import type { NodeId } from '../raft/state/types.ts';
 import { fileDisk } from '../storage/disk/disk.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
 import type { History } from './history.ts';
 import type { Replayed } from './replay.ts';
-
-/** How much state is serialized at a time. This only bounds memory, as no requests are being served. */
-const CHUNK_BYTES = 256 * 1024;
 
 /**
  * Writes a replayed state as an ordinary backup. A failure leaves no file behind.
@@ -26,8 +24,5 @@ export async function writeBackup(
     0,
   );
   const head = { index: stateMachine.appliedIndex, term, logDigest, configuration, clusterName };
-  await writeSnapshotFile(fileDisk, path, head, async (write) => {
-    const iterator = stateMachine.beginSnapshot();
-    for (let chunk = iterator.next(CHUNK_BYTES); chunk !== null; chunk = iterator.next(CHUNK_BYTES)) await write(chunk);
-  });
+  await writeSnapshotFile(fileDisk, path, head, (write) => writeState(stateMachine, write));
 }
