@@ -2,7 +2,7 @@ import { basename } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
 import { checkFormatVersion } from '../base/versions.ts';
 import { NO_DIGEST } from '../raft/state/entry.ts';
-import { type Disk, readFile, withFile } from '../storage/disk/disk.ts';
+import { type Disk, readFile, readUpTo, withFile } from '../storage/disk/disk.ts';
 import { readFirstChunk, readSnapshotFile, readSnapshotHead } from '../storage/snapshots/reader.ts';
 import { advance, type Position } from './entries.ts';
 import {
@@ -137,12 +137,8 @@ function clusterIdIn(configuration: Buffer): string | undefined {
 function readEnds(disk: Disk, path: string) {
   return withFile(disk, path, async (file) => {
     const bytes = await file.size();
-    const readAt = async (position: number, length: number) => {
-      const buffer = Buffer.alloc(length);
-      return buffer.subarray(0, await file.read(buffer, 0, length, Math.max(0, position)));
-    };
-    const head = await readAt(0, LOG_HEADER_BYTES);
-    return { head, tail: await readAt(bytes - BLOCK_HEADER_BYTES, BLOCK_HEADER_BYTES), bytes };
+    const head = await readUpTo(file, LOG_HEADER_BYTES, 0);
+    return { head, tail: await readUpTo(file, BLOCK_HEADER_BYTES, Math.max(0, bytes - BLOCK_HEADER_BYTES)), bytes };
   });
 }
 

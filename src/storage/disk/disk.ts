@@ -97,6 +97,12 @@ export function readFile(disk: Disk, path: string, bytesMax: number): Promise<Bu
   });
 }
 
+/** Returns fewer than `length` bytes only at the end of the file. */
+export async function readUpTo(file: DiskFile, length: number, position: number): Promise<Buffer> {
+  const buffer = Buffer.allocUnsafeSlow(length);
+  return buffer.subarray(0, await file.read(buffer, 0, length, position));
+}
+
 /** Durably moves files to another directory. `nameOf` maps each file name to its name at the destination. */
 export async function moveFiles(
   disk: Disk,

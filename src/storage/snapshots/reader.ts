@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../../base/errors.ts';
 import { checkFormatVersion } from '../../base/versions.ts';
-import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
+import { type Disk, type DiskFile, readUpTo, withFile } from '../disk/disk.ts';
 import {
   CHUNK_HEADER_BYTES,
   chunkLength,
@@ -327,10 +327,4 @@ class StreamSource implements ByteSource {
   async stop(): Promise<void> {
     await this.#iterator.return?.();
   }
-}
-
-/** Returns fewer than `length` bytes only at the end of the file. */
-async function readUpTo(file: DiskFile, length: number, position: number): Promise<Buffer> {
-  const buffer = Buffer.allocUnsafeSlow(length);
-  return buffer.subarray(0, await file.read(buffer, 0, length, position));
 }
