@@ -58,15 +58,18 @@ const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) =
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
   exitWhenOutputCloses();
-  const out = createOutput();
+  let buffered = '';
   const onEntry = (entry: Entry) => {
     if (entry.index < from || entry.index > to) return;
-    out.line(json ? JSON.stringify(describeEntry(entry)) : formatEntry(entry));
+    buffered += `${json ? JSON.stringify(describeEntry(entry)) : formatEntry(entry)}\n`;
+    if (buffered.length < OUTPUT_BYTES_MAX) return;
+    print(buffered);
+    buffered = '';
   };
   const { findings } = await withNodeStopped(directory, () =>
     examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
   );
-  out.end();
+  print(buffered);
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
   if (fault !== null && fault !== undefined) {
     throw new RaftkvError(
@@ -76,21 +79,6 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
       fault,
     );
   }
-}
-
-function createOutput() {
-  let text = '';
-  const flush = () => {
-    print(text);
-    text = '';
-  };
-  return {
-    line(line: string) {
-      text += `${line}\n`;
-      if (text.length >= OUTPUT_BYTES_MAX) flush();
-    },
-    end: flush,
-  };
 }
 
 function describeEntry(dumped: Entry): object {
