@@ -32,13 +32,12 @@ export async function openClientPort(options: ClientPortOptions) {
   const clients = new ConnectionSet();
   const { clock, logger, tls, signal, http } = options;
   const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
-  const address = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
   const noteAccepted = (): void => host.acceptBursts.noteAccepted();
-  const listeners = [
-    await openListener({ ...shared, ...address }, noteAccepted, (socket) =>
-      acceptConnection(socket, host, host.protocols.clientPort, clients),
-    ),
-  ];
+  const open = (setting: 'clientPort' | 'httpPort', portName: string, address: { host: string; port: number }) =>
+    openListener({ ...shared, host: address.host, port: address.port, portName, setting }, noteAccepted, (socket) =>
+      acceptConnection(socket, host, host.protocols[setting], clients),
+    );
+  const listeners = [await open('clientPort', 'client port', options)];
   const port = listeners[0]?.port ?? 0;
   const host = createConnectionHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
@@ -111,11 +110,7 @@ export async function openClientPort(options: ClientPortOptions) {
   };
   if (!http) return clientPort;
   try {
-    const httpAddress = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
-    const open = openListener({ ...shared, ...httpAddress }, noteAccepted, (socket) =>
-      acceptConnection(socket, host, host.protocols.httpPort, clients),
-    );
-    listeners.push(await open);
+    listeners.push(await open('httpPort', 'HTTP port', http));
     return clientPort;
   } catch (error) {
     await clientPort.stop();
