@@ -300,11 +300,7 @@ export class SlotPool {
   readonly largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>;
   readonly #freeSlots: Slot[] = [];
 
-  constructor(
-    replica: Pick<Replica, 'get'>,
-    memory: Pick<PortMemory, 'add' | 'reclaim'>,
-    largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>,
-  ) {
+  constructor(replica: SlotPool['replica'], memory: SlotPool['memory'], largeWrites: SlotPool['largeWrites']) {
     this.replica = replica;
     this.memory = memory;
     this.largeWrites = largeWrites;
