@@ -12,7 +12,8 @@ import {
   formatPath,
   listProblems,
   type Problem,
-  schemaProblems,
+  unwrapSchema,
+  validateAgainstSchema,
 } from './problems.ts';
 import { type Config, configSchema, type NodeConfig } from './schema.ts';
 import { readTextFile } from './text-files.ts';
@@ -118,7 +119,7 @@ function checkConfig(
   const throwIfAny = (problems: readonly Problem[]) => {
     if (problems.length > 0) throw invalidConfigError(displayName, problems, origins);
   };
-  throwIfAny(schemaProblems(raw));
+  throwIfAny(validateAgainstSchema(configSchema, raw));
   const parsed = configSchema.parse(raw);
   throwIfAny(crossFieldProblems(parsed));
   const warnings: string[] = [];
@@ -284,12 +285,6 @@ function parserFor(field: unknown): EnvironmentVariable['parse'] {
   if (field instanceof z.ZodMiniNumber) return (text) => (/^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text);
   if (field instanceof z.ZodMiniBoolean) return (text) => (/^(true|false)$/.test(text) ? text === 'true' : text);
   return (text) => text;
-}
-
-function unwrapSchema(field: unknown): unknown {
-  const isWrapped =
-    field instanceof z.ZodMiniDefault || field instanceof z.ZodMiniPrefault || field instanceof z.ZodMiniOptional;
-  return isWrapped ? field.def.innerType : field;
 }
 
 function variableName(path: readonly string[]): string {

@@ -131,7 +131,7 @@ export function readPermissionsFile(
   };
   throwIfAny([
     ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
-    ...validateAgainstSchema(permissionsSchema, raw, knownFieldsAt).map(withoutUserValue),
+    ...validateAgainstSchema(permissionsSchema, raw).map(withoutUserValue),
   ]);
   const parsed = permissionsSchema.parse(raw);
   const users = new Map(Object.entries(parsed.users));
@@ -158,11 +158,6 @@ function countMisplacedValues(raw: unknown): number {
   return (
     entries.filter((entry) => !isObject(entry)).length + prefixes.filter((prefix) => typeof prefix !== 'string').length
   );
-}
-
-function knownFieldsAt([section]: Problem['path']): string[] {
-  if (section === undefined) return Object.keys(permissionsSchema.shape);
-  return Object.keys((section === 'quotas' ? quotaSchema : userSchema).shape);
 }
 
 /** A user's entry that is not an object may be a password, which must not reach the log. */

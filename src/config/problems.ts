@@ -7,7 +7,7 @@ import { canonicalHost } from '../base/node-names.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
 import { isSamePath } from '../base/user-input.ts';
-import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
+import { type Config, listenHost } from './schema.ts';
 
 /** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */
 
@@ -17,17 +17,8 @@ export interface Problem {
   readonly message: string;
 }
 
-/** Validates `raw` against the schema and returns the errors in readable form; empty if it is valid. */
-export function schemaProblems(raw: unknown): Problem[] {
-  return validateAgainstSchema(configSchema, raw, knownFieldNamesAt);
-}
-
-/** @param knownFieldsAt returns the field names of the object at a path, for suggestions */
-export function validateAgainstSchema(
-  schema: z.ZodMiniType,
-  raw: unknown,
-  knownFieldsAt: (path: Problem['path']) => string[],
-): Problem[] {
+/** Validates `raw` against `schema` and returns the errors in readable form; empty if it is valid. */
+export function validateAgainstSchema(schema: z.ZodMiniType, raw: unknown): Problem[] {
   let result: ReturnType<typeof schema.safeParse>;
   try {
     result = schema.safeParse(raw, { reportInput: true });
@@ -40,7 +31,7 @@ export function validateAgainstSchema(
   return result.error.issues.flatMap((issue, index): Problem[] => {
     const path = issue.path.map((key) => (typeof key === 'number' ? key : String(key)));
     if (issue.code === 'unrecognized_keys') {
-      const known = knownFieldsAt(path);
+      const known = knownFieldsAt(schema, path);
       // Suggestions are slow, so they are only computed for the problems that can be shown.
       const suggest = (key: string, i: number) => (index + i < PROBLEMS_SHOWN_MAX ? didYouMean(key, known) : '');
       return issue.keys.map((key, i) => ({ path: [...path, key], message: `is unknown${suggest(key, i)}` }));
@@ -67,12 +58,18 @@ export function formatPath(path: readonly (string | number)[]): string {
   return printable(path.map((key, i) => (typeof key === 'number' ? `[${key}]` : i === 0 ? key : `.${key}`)).join(''));
 }
 
-function knownFieldNamesAt(path: readonly (string | number)[]): string[] {
-  if (path.length === 0) return Object.keys(configSchema.shape);
-  if (path[0] === 'nodes') return Object.keys(nodeSchema.shape);
-  const { limits, tls, archive } = configSchema.shape;
-  const object = (path[0] === 'tls' ? tls : path[0] === 'archive' ? archive : limits).def.innerType;
-  return object instanceof z.ZodMiniObject ? Object.keys(object.shape) : [];
+function knownFieldsAt(schema: unknown, [key, ...rest]: Problem['path']): string[] {
+  const inner = unwrapSchema(schema);
+  if (inner instanceof z.ZodMiniArray) return knownFieldsAt(inner.def.element, rest);
+  if (inner instanceof z.ZodMiniRecord) return knownFieldsAt(inner.def.valueType, rest);
+  if (!(inner instanceof z.ZodMiniObject)) return [];
+  return key === undefined ? Object.keys(inner.shape) : knownFieldsAt(inner.shape[key], rest);
+}
+
+export function unwrapSchema(field: unknown): unknown {
+  const isWrapped =
+    field instanceof z.ZodMiniDefault || field instanceof z.ZodMiniPrefault || field instanceof z.ZodMiniOptional;
+  return isWrapped ? field.def.innerType : field;
 }
 
 /** The permission bits that let other users read a file, or list or enter a directory. */
