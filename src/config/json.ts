@@ -153,3 +153,7 @@ function skipWhitespace(text: string, index: number): number {
   while (end < text.length && ' \t\r\n'.includes(text.charAt(end))) end++;
   return end;
 }
+
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

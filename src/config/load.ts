@@ -5,7 +5,7 @@ import { closestMatch, previewValue, RaftkvError } from '../base/errors.ts';
 import { describeFileError, systemErrorCode, unreadableFileRemedy } from '../base/file-errors.ts';
 import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
-import { locateValues, parseJson } from './json.ts';
+import { isRecord, locateValues, parseJson } from './json.ts';
 import {
   crossFieldProblems,
   crossFieldWarnings,
@@ -204,10 +204,6 @@ function trySetNestedField(raw: unknown, path: readonly string[], value: unknown
 
 function nestedField(raw: unknown, path: readonly string[]): unknown {
   return path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), raw);
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function deepFreeze<T extends object>(value: T): T {

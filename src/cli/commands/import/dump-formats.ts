@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
+import { isRecord } from '../../../config/json.ts';
 import { type Fields, FLAGS_MAX, type PortableItem, parseItem } from '../../files/export-format.ts';
 import { keyText } from '../../terminal/output.ts';
 import { toUtf8 } from './input-lines.ts';
@@ -136,7 +137,7 @@ function normalizeBase64(value: unknown): unknown {
 
 /** etcd omits every field that is empty or zero, and JSON tools may write null instead. */
 function convertEtcd(document: unknown): Dump | null {
-  if (!isObject(document) || !('header' in document)) return null;
+  if (!isRecord(document) || !('header' in document)) return null;
   const { more, count } = document;
   const kvs = document['kvs'] ?? [];
   if (!isArrayOfObjects(kvs)) return null;
@@ -169,12 +170,8 @@ export function decodeKey(base64: string): string {
   return bytes.toString('base64') === base64 ? keyText(bytes.toString('latin1')) : base64;
 }
 
-function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 function isArrayOfObjects(value: unknown): value is Fields[] {
-  return Array.isArray(value) && value.every(isObject);
+  return Array.isArray(value) && value.every(isRecord);
 }
 
 function dumpError(problem: string, remedy: string): RaftkvError {
