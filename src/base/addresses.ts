@@ -231,3 +231,20 @@ function portUnavailableError(
     cause,
   );
 }
+
+export function occupyPort(host: string, port: number): Promise<Server | null> {
+  return new Promise((resolve) => {
+    const server = createServer((socket) => socket.destroy());
+    server.once('error', () => resolve(null));
+    server.listen({ host, port }, () => {
+      server.unref();
+      resolve(server);
+    });
+  });
+}
+
+export async function isPortFree(host: string, port: number): Promise<boolean> {
+  const server = await occupyPort(host, port);
+  if (server !== null) await new Promise((resolve) => server.close(resolve));
+  return server !== null;
+}

@@ -5,7 +5,7 @@
  * The blocks lie below the default ephemeral port range. If that range is configured to start lower, an outgoing
  * connection can take a reserved port, and the cluster fails to start with PORT_UNAVAILABLE.
  */
-import { createServer, type Server } from 'node:net';
+import { isPortFree, occupyPort } from '../base/addresses.ts';
 import { RaftkvError } from '../base/errors.ts';
 
 const PORTS_PER_BLOCK = 25;
@@ -25,7 +25,7 @@ export async function reservePorts(count: number): Promise<PortBlock> {
   const start = (process.pid * 7) % PORT_BLOCK_COUNT;
   for (let i = 0; i < PORT_BLOCK_COUNT; i++) {
     const base = FIRST_PORT + ((start + i) % PORT_BLOCK_COUNT) * PORTS_PER_BLOCK;
-    const guard = await tryListen(base);
+    const guard = await occupyPort(HOST, base);
     if (guard === null) continue;
     const ports = Array.from({ length: count }, (_, at) => base + 1 + at);
     if (await areAllPortsFree(ports)) return { ports, release: () => void guard.close() };
@@ -39,21 +39,6 @@ export async function reservePorts(count: number): Promise<PortBlock> {
 }
 
 async function areAllPortsFree(ports: readonly number[]): Promise<boolean> {
-  for (const port of ports) {
-    const server = await tryListen(port);
-    if (server === null) return false;
-    await new Promise((resolve) => server.close(resolve));
-  }
+  for (const port of ports) if (!(await isPortFree(HOST, port))) return false;
   return true;
-}
-
-function tryListen(port: number): Promise<Server | null> {
-  return new Promise((resolve) => {
-    const server = createServer((socket) => socket.destroy());
-    server.once('error', () => resolve(null));
-    server.listen({ host: HOST, port }, () => {
-      server.unref();
-      resolve(server);
-    });
-  });
 }

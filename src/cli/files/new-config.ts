@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
-import { createServer } from 'node:net';
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { isPortFree } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import type { NodeConfig } from '../../config/schema.ts';
@@ -89,20 +89,12 @@ export async function allocateLocalNodes(
 /** Returns the lowest port at or above `first` that is not in `taken` and can be bound. */
 async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<number> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
-    if (!taken.has(port) && (await isPortFree(port))) return port;
+    if (!taken.has(port) && (await isPortFree(LOOPBACK, port))) return port;
   throw new RaftkvError(
     'PORT_UNAVAILABLE',
     `no port from ${first} to ${first + PORTS_TRIED_MAX - 1} is free on ${LOOPBACK}`,
     'Write a cluster.json with other ports; docs/reference/configuration.md has an example.',
   );
-}
-
-function isPortFree(port: number): Promise<boolean> {
-  return new Promise((resolveFree) => {
-    const server = createServer();
-    server.once('error', () => resolveFree(false));
-    server.listen({ host: LOOPBACK, port }, () => server.close(() => resolveFree(true)));
-  });
 }
 
 /** Formats the configuration as JSON with one node per line. */
