@@ -253,11 +253,9 @@ export class ClusterFeed implements SampleHandler {
  * node as unresponsive.
  */
 function parseSample(bytes: Buffer): NodeSample | null {
-  let value: unknown;
   try {
-    value = JSON.parse(bytes.toString('utf8'));
+    return nodeSampleSchema.safeParse(JSON.parse(bytes.toString('utf8'))).data ?? null;
   } catch {
     return null;
   }
-  return nodeSampleSchema.safeParse(value).data ?? null;
 }
