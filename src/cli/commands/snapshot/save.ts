@@ -74,12 +74,7 @@ export async function snapshotSaveCommand(
 
 async function saveToFile(source: BackupSource, file: string): Promise<void> {
   const { node, head, state } = await publishFile(file, async (tempFile) => {
-    const { node } = await downloadWithFailover(source, (chunks) =>
-      writeChunks(tempFile, chunks).catch((error) => {
-        // A local failure must not be taken for the node's.
-        throw explainFileError(error, file) ?? error;
-      }),
-    );
+    const { node } = await downloadWithFailover(source, (chunks) => writeChunks(tempFile, chunks));
     const backup = await readBackup(tempFile);
     requireSameCluster(backup.head, node, source.access);
     return { node, ...backup };
