@@ -1,6 +1,8 @@
 /** Opens sockets to nodes, and explains why they fail. */
+import { X509Certificate } from 'node:crypto';
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls, TLSSocket } from 'node:tls';
+import { systemClock } from '../../base/clock.ts';
 import type { NodeAddress } from './greeting.ts';
 
 export function openSocket(
@@ -8,7 +10,25 @@ export function openSocket(
   tls: ConnectionOptions | null,
 ): Socket {
   const target = { ...address, ...(lookup && { lookup }) };
-  return tls === null ? connectTcp(target) : connectTls({ ...tls, ...serverNameOf(address, tls), ...target });
+  if (tls === null) return connectTcp(target);
+  const socket = connectTls({ ...tls, ...serverNameOf(address, tls), ...target }, () => {
+    if (hasUnfitCertificate(socket)) unfitSockets.add(socket);
+  });
+  return socket;
+}
+
+/** Recorded after the handshake, because a closed socket has no certificates. */
+const unfitSockets = new WeakSet<Socket>();
+
+/** Whether the client's certificate has expired or is from another CA than the node's. A proxy may trust any CA. */
+function hasUnfitCertificate(socket: TLSSocket): boolean {
+  const own = socket.getX509Certificate();
+  if (!own) return false;
+  const { subjectaltname, issuerCertificate } = socket.getPeerCertificate(true);
+  if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return false;
+  return (
+    Date.parse(own.validTo) < systemClock.wallMs() || !own.verify(new X509Certificate(issuerCertificate.raw).publicKey)
+  );
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
@@ -36,6 +56,8 @@ export function findTlsMistake(socket: Socket, error: Error | null, hasCertifica
   if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
     return 'the node requires a client certificate: set tls.cert and tls.key';
   if (code.startsWith('ERR_SSL_')) return MISMATCH_CODE.test(code) ? `the TLS handshake failed (${code})` : null;
+  if (isHangUp(error) && hasCertificate && unfitSockets.has(socket))
+    return 'the node does not accept the client certificate';
   if (isHangUp(error)) return socket.authorized && hasCertificate ? AMBIGUOUS_HANG_UP : null;
   return socket.authorizationError
     ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`

@@ -8,7 +8,7 @@ import type { RaftkvError } from '../../../src/base/errors.ts';
 import type { PortTlsOptions } from '../../../src/base/tls.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { lead } from '../../../src/coordination/main.ts';
-import { newAuthority } from '../../support/certificates.ts';
+import { EXPIRED, newAuthority } from '../../support/certificates.ts';
 import { serveStore } from '../../support/client-port.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -102,6 +102,8 @@ describe('a client with the wrong TLS options', async () => {
   const mutual: PortTlsOptions = { identity, clientCertificates: 'required' };
   const serve = async (tls: PortTlsOptions | null) => (await serveStore({}, new FakeReplica(), { tls })).port;
 
+  const expired = await authority.issue({ commonName: 'client', validity: EXPIRED });
+
   it.each([
     ['no tls', mutual, undefined, 'requires TLS, but tls is not set'],
     ['no client certificate', mutual, { ca: own.ca }, 'set tls.cert and tls.key'],
@@ -111,6 +113,8 @@ describe('a client with the wrong TLS options', async () => {
       undefined,
       'requires TLS',
     ],
+    ['a certificate from another CA', mutual, { ...stranger, ca: own.ca }, 'does not accept the client certificate'],
+    ['an expired certificate', mutual, expired, 'does not accept the client certificate'],
     ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
     ['TLS for a plain port', null, own, 'does not use TLS'],
   ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
@@ -120,8 +124,9 @@ describe('a client with the wrong TLS options', async () => {
     await expect(client.follow('a')).rejects.toMatchObject(expected);
   });
 
-  it('names a certificate from another CA as a possible cause of its timeouts', async () => {
-    const { client, errors } = clientOf([await serve(mutual)], { tls: { ...stranger, ca: own.ca }, timeoutMs: 300 });
+  it('names a certificate from another CA as a possible cause of timeouts if the server may be a proxy', async () => {
+    const proxy = { ...mutual, identity: await authority.issue({ commonName: 'proxy', hosts: ['127.0.0.1'] }) };
+    const { client, errors } = clientOf([await serve(proxy)], { tls: { ...stranger, ca: own.ca }, timeoutMs: 300 });
     const message = expect.stringContaining('does not accept the client certificate');
     await expect
       .poll(() => client.get('a').catch((error) => error), PATIENCE)
