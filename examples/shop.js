@@ -2,6 +2,7 @@
 // different ports: `npm start`, then `npm install express express-session express-rate-limit` and
 // `node examples/shop.js 8080`.
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
@@ -104,10 +105,16 @@ const server = app.listen(Number(port), '127.0.0.1', () => {
   console.log(`the shop is open at http://127.0.0.1:${server.address().port}/`);
 });
 
+/** Raise this if your requests or jobs take longer. Closing the client takes up to another second. */
+const SHUTDOWN_GRACE_MS = 1500;
+
 /** Finishes the running requests and jobs, and hands the queue over to the other processes. */
 async function shutDown() {
   stopping.abort();
-  await Promise.all([working, new Promise((resolve) => server.close(resolve))]);
+  const finished = Promise.allSettled([working, new Promise((resolve) => server.close(resolve))]);
+  // Without a cluster, each call would wait for its timeout. Whatever is not released expires by itself.
+  await Promise.race([finished, sleep(SHUTDOWN_GRACE_MS, undefined, { ref: false })]);
   await store.close();
+  server.closeAllConnections();
 }
 process.once('SIGINT', shutDown).once('SIGTERM', shutDown);

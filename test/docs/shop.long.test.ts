@@ -17,9 +17,9 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** Starts an instance and returns its address. */
-async function openShop(): Promise<string> {
-  const program = spawn(process.execPath, ['examples/shop.js', '0', ...cluster.addresses], { cwd: root });
+/** Starts an instance and returns its address and process. */
+async function openShop({ addresses } = cluster) {
+  const program = spawn(process.execPath, ['examples/shop.js', '0', ...addresses], { cwd: root });
   onTestFinished(async () => {
     program.kill();
     if (program.exitCode === null && program.signalCode === null) await once(program, 'exit');
@@ -27,13 +27,13 @@ async function openShop(): Promise<string> {
   program.stderr.pipe(process.stderr);
   for await (const line of createInterface({ input: program.stdout })) {
     const [address] = /http:\S+[^/]/.exec(line) ?? [];
-    if (address !== undefined) return address;
+    if (address !== undefined) return { address, program };
   }
   throw new Error('the shop has ended');
 }
 
 it('sells only its stock, confirms each order, and enforces its rate limit, while the leader dies', async () => {
-  const shops = await Promise.all([openShop(), openShop()]);
+  const shops = (await Promise.all([openShop(), openShop()])).map(({ address }) => address);
   const post = async (shop: number, path: string, cookie = '') =>
     fetch(`${shops[shop]}${path}`, { method: 'POST', headers: { cookie } });
 
@@ -66,4 +66,19 @@ it('sells only its stock, confirms each order, and enforces its rate limit, whil
   const idsUnder = async (prefix: string) => [...(await store.list(prefix)).keys()].map((key) => key.split(':')[1]);
   expect(await idsUnder('confirmed:')).toHaveLength(5);
   expect(await idsUnder('confirmed:')).toEqual(await idsUnder('order:'));
+});
+
+it('stops without waiting for its calls to time out while the cluster is down', async () => {
+  const CALL_TIMEOUT_MS = 15_000;
+  const single = await startCluster({ nodes: 1, inProcess: true });
+  onTestFinished(() => single.stop());
+  const { program } = await openShop(single);
+  const store = connect({ nodes: single.addresses });
+  await until('the worker to start', async () => (await store.list('job-locks:')).size > 0 || undefined);
+  await store.close();
+  await single.kill(1);
+  const startMs = performance.now();
+  program.kill();
+  expect(await once(program, 'exit')).toEqual([0, null]);
+  expect(performance.now() - startMs).toBeLessThan(CALL_TIMEOUT_MS);
 });
