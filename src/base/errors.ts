@@ -60,10 +60,11 @@ export type ErrorCode =
   | 'NODE_ENDED'
   | 'INVARIANT_BROKEN';
 
-/** Which limit caused an error, where its code has several causes. As stable as the codes. */
-export type ErrorReason = 'STORE_FULL' | 'DISK_FULL' | 'CONNECTIONS_FULL';
+type LimitReason = 'STORE_FULL' | 'DISK_FULL' | 'CONNECTIONS_FULL';
+/** What caused an error, where its code has several causes. As stable as the codes. */
+export type ErrorReason = LimitReason | 'UNREACHABLE' | 'NO_QUORUM' | 'CONTENTION' | 'BACKLOG' | 'ABORTED';
 
-export const LIMIT_REMEDIES: Record<ErrorReason, string> = {
+export const LIMIT_REMEDIES: Record<LimitReason, string> = {
   STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
   DISK_FULL: 'Free disk space on the nodes, and try again.',
   CONNECTIONS_FULL:
@@ -78,7 +79,7 @@ export class RaftkvError extends Error {
   readonly code: ErrorCode;
   /** What the operator can do about the error; empty if there is nothing to do. */
   readonly remedy: string;
-  /** Absent unless a limit was reached. An error inherits the reason of its cause. */
+  /** Set if a limit was reached, or a call ran out of time. An error inherits the reason of its cause. */
   declare readonly reason?: ErrorReason;
 
   constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown, reason = reasonOf(cause)) {

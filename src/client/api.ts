@@ -4,7 +4,7 @@
  * `Subscription`, which only this library implements.
  */
 import type { ConnectionOptions } from 'node:tls';
-import type { ErrorCode, RaftkvError } from '../base/errors.ts';
+import type { ErrorCode, ErrorReason, RaftkvError } from '../base/errors.ts';
 
 export interface ClientOptions {
   /** The client addresses of the nodes, such as `10.0.0.1:11211`. */
@@ -40,6 +40,11 @@ export interface ConnectOptions extends Omit<ClientOptions, 'password' | 'tls'> 
   readonly discovery?: boolean | undefined;
 }
 
+export interface CallOptions {
+  /** Rejects the call at once: with `OUTCOME_UNKNOWN` if it may take effect, and otherwise with `NOT_DONE`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 export interface WriteOptions {
   /** The item expires after this many seconds. By default, it never expires. */
   readonly ttlSeconds?: number | undefined;
@@ -60,7 +65,7 @@ export interface IncrOptions {
   readonly ttlSeconds?: number | undefined;
 }
 
-export interface UpdateOptions {
+export interface UpdateOptions extends CallOptions {
   /** The item expires after this many seconds; 0 removes its TTL. By default, it keeps its expiration time. */
   readonly ttlSeconds?: number | undefined;
   /** By default, the item keeps its flags. */
@@ -76,12 +81,12 @@ export interface Item {
   readonly ttlSeconds: number | null;
 }
 
-export interface DeleteAllOptions {
+export interface DeleteAllOptions extends CallOptions {
   /** Allows the prefix `''`, which deletes every item under `keyPrefix`, or without one, in the whole cluster. */
   readonly allowEmptyPrefix?: boolean | undefined;
 }
 
-export interface IterateOptions {
+export interface IterateOptions extends CallOptions {
   /** Starts after this key. */
   readonly after?: string | undefined;
 }
@@ -186,7 +191,7 @@ export interface CloseOptions {
 
 /** The events of a client, and what their listeners receive. Nodes are identified as `host:port`. */
 export interface ClientEvents {
-  /** The client has connected to a node to which it had no connection. */
+  /** The client has connected to a node to which it had no connection, or to any node after a connection error. */
   readonly connect: { readonly node: string };
   /** The client has connected to another node after the previous one failed. */
   readonly failover: { readonly from: string; readonly to: string; readonly reason: string };
@@ -198,16 +203,19 @@ export interface ClientEvents {
 
 /** The message of the tracing channel `raftkv:call`. It never contains values, results or credentials. */
 export interface CallTrace {
-  /** The name of the client's method, such as `get`. */
+  /** The name of the client's method, such as `get`, or `lock` or `tryLock`. */
   readonly operation: string;
   /** The key or prefix, without `keyPrefix`. Undefined for `getMany`, `transact` and `watch`. */
   readonly key: string | undefined;
   readonly keyPrefix: string;
-  /**
-   * Set if the call failed. This is a sanitized error with the same `code` as the original. The original message is
-   * omitted because it could leak a stored value into traces.
-   */
-  readonly error?: Error & { readonly code: ErrorCode | undefined };
+  /** The node to which the call's last request was sent, as `host:port`. */
+  readonly node?: string | undefined;
+  /** How often the call's function ran or one of its requests was sent, whichever is more. */
+  readonly attempts?: number;
+  /** The key of the call's last conflict, or of a lock that another caller had or wanted first. */
+  readonly contendedKey?: string | undefined;
+  /** Set if the call failed. The original message is omitted, because it could leak a stored value into traces. */
+  readonly error?: Error & { readonly code: ErrorCode | undefined; readonly reason?: ErrorReason | undefined };
 }
 
 /**
@@ -235,17 +243,17 @@ export interface Client {
    * that keys with spaces or line breaks are read separately.
    */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
-  set(key: string, value: string | Uint8Array, options?: SetOptions): Promise<void>;
+  set(key: string, value: string | Uint8Array, options?: SetOptions & CallOptions): Promise<void>;
   /** Stores the value as JSON. */
-  setJson(key: string, value: unknown, options?: SetOptions): Promise<void>;
+  setJson(key: string, value: unknown, options?: SetOptions & CallOptions): Promise<void>;
   /** Stores the value only if the key does not exist. Returns whether it was stored. */
-  add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
+  add(key: string, value: string | Uint8Array, options?: WriteOptions & CallOptions): Promise<boolean>;
   /** Stores the value only if the item still has this `unique`. Returns whether it was stored. */
-  cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions): Promise<boolean>;
+  cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions & CallOptions): Promise<boolean>;
   /** Deletes the item; with `unique`, only if it still has that version. Returns whether it was deleted. */
   delete(key: string, unique?: string): Promise<boolean>;
   /** Adds `by` to a counter and returns the result. A missing counter starts at 0, and a counter stops at 0. */
-  incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
+  incr(key: string, by?: number | bigint, options?: IncrOptions & CallOptions): Promise<bigint>;
   /** Sets the item's TTL, or removes it without `ttlSeconds`. Returns whether the item exists. */
   touch(key: string, ttlSeconds?: number): Promise<boolean>;
   /**
@@ -296,15 +304,23 @@ export interface RaftkvClient extends Client {
   readonly keyPrefix: string;
   /** Aborted as soon as `close` is called. */
   readonly closeSignal: AbortSignal;
-  /** See `Client.deleteAll`. The options matter only for the prefix `''`. */
+  // The overloads without options let calls such as `keys.map(store.get)` compile.
+  get(key: string, options?: CallOptions): Promise<string | null>;
+  get(key: string): Promise<string | null>;
+  getJson<Type = unknown>(key: string, options?: CallOptions): Promise<Type | null>;
+  getJson<Type = unknown>(key: string): Promise<Type | null>;
+  getItem(key: string, options?: CallOptions): Promise<Item | null>;
+  getItem(key: string): Promise<Item | null>;
+  getMany(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, string>>;
+  getMany(keys: Iterable<string>): Promise<Map<string, string>>;
+  delete(key: string, unique?: string, options?: CallOptions): Promise<boolean>;
   deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
-  // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
   deleteAll(prefix: string): Promise<number>;
   /**
    * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
    * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
    */
-  touch(key: string, ttlSeconds?: number, unique?: string): Promise<boolean>;
+  touch(key: string, ttlSeconds?: number, unique?: string, options?: CallOptions): Promise<boolean>;
   /** Like `update`, for a JSON value. */
   updateJson<Type = unknown, Result extends Type | null = Type>(
     key: string,

@@ -4,7 +4,7 @@
  */
 import { isUint8Array } from 'node:util/types';
 import { didYouMean, type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
-import type { IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
+import type { CallOptions, IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import type { NodeAddress } from './nodes/connection.ts';
 
 /** The constraint on one option. */
@@ -63,18 +63,20 @@ export function asSecret(rule: OptionRule): OptionRule {
 }
 
 export const WRITE_OPTION_RULES: OptionRules<WriteOptions> = { ttlSeconds: SECONDS_RULE, flags: FLAGS_RULE };
-const SET_OPTION_RULES: OptionRules<SetOptions> = { ...WRITE_OPTION_RULES, keepTtl: BOOLEAN_RULE };
+export const SET_OPTION_RULES: OptionRules<SetOptions> = { ...WRITE_OPTION_RULES, keepTtl: BOOLEAN_RULE };
 export const INCR_OPTION_RULES: OptionRules<IncrOptions> = { ttlSeconds: SECONDS_RULE };
+export const CALL_OPTION_RULES: OptionRules<CallOptions> = { signal: SIGNAL_RULE };
 export const UPDATE_OPTION_RULES: OptionRules<UpdateOptions> = {
   ttlSeconds: {
     expectation: 'a whole number from 1, or 0 for no TTL',
     accepts: (value) => value === 0 || SECONDS_RULE.accepts(value),
   },
   flags: FLAGS_RULE,
+  ...CALL_OPTION_RULES,
 };
 
-export function checkSetOptions(options: SetOptions): void {
-  checkOptions(options, SET_OPTION_RULES);
+export function checkSetOptions(options: SetOptions, rules = SET_OPTION_RULES): void {
+  checkOptions(options, rules);
   if (options.keepTtl && options.ttlSeconds !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'keepTtl cannot be combined with ttlSeconds', 'Pass only one of them.');
 }

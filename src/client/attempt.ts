@@ -20,6 +20,8 @@ import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
   readError: unknown;
+  /** The key on which a commit of several keys has failed. */
+  conflictKey: string | undefined;
   /** The counters that an earlier commit of the transaction has found missing. See `sums.ts`. */
   missingCounters: readonly string[];
   readonly #commands: Commands;
@@ -114,8 +116,13 @@ export class TransactionAttempt {
     if (keys.size <= 1 && writes.size === 0) return true;
     const [key = ''] = keys;
     const item = this.#readResults.get(key);
-    if (keys.size > 1 || item === undefined)
-      return commands.commit(this.#encodeCommands(writes), writes.size === 0 ? 'check' : 'once');
+    if (keys.size > 1 || item === undefined) {
+      const encoded = this.#encodeCommands(writes);
+      return commands.tryCommit(encoded, writes.size === 0 ? 'check' : 'once').then((outcome) => {
+        if (!outcome.isCommitted) this.conflictKey = encoded[outcome.failedIndex]?.key;
+        return outcome.isCommitted;
+      });
+    }
     // Reading and writing a single item needs only a conditional write, which works without transaction support.
     const write = writes.get(key);
     if (write) return commands.store(key, write, item?.unique ?? null);
@@ -130,6 +137,7 @@ export class TransactionAttempt {
     }));
     // The sums go last: after a stale read, the function must run again even if a counter is not a number.
     const outcome = await commands.tryCommit([...others, ...additions]);
+    if (!outcome.isCommitted) this.conflictKey = [...others, ...additions][outcome.failedIndex]?.key;
     if (outcome.isCommitted || outcome.failedIndex < others.length) return outcome.isCommitted;
     const found = await this.#commands.getMany(this.#sums.keys());
     this.missingCounters = [...this.#sums.keys()].filter((key) => !found.has(key));

@@ -5,7 +5,7 @@
  * stays short, and a commit is followed by a cooldown in proportion to the time recently lost to conflicts. That
  * keeps the number of competing clients low, and favors those that have not had their turn.
  */
-import type { RaftkvError } from '../base/errors.ts';
+import { previewValue, type RaftkvError } from '../base/errors.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 
@@ -54,6 +54,8 @@ export class ConflictBackoff {
   }
 }
 
-export function conflictTimeoutError(timeoutMs: number): RaftkvError {
-  return notDoneError(`the transaction conflicted with other writes for ${timeoutMs} ms`);
+/** `key` is undefined for an update, whose errors start with its key. */
+export function conflictTimeoutError(timeoutMs: number, key?: string): RaftkvError {
+  const target = key === undefined ? 'its key' : previewValue(key);
+  return notDoneError(`the transaction conflicted with other writes to ${target} for ${timeoutMs} ms`, 'CONTENTION');
 }

@@ -1,15 +1,28 @@
-/** What all calls of a client have in common: tracking for shutdown, tracing, and errors that identify the call. */
+/** What all calls of a client have in common: draining, tracing, aborting, and errors that identify the call. */
 import { tracingChannel } from 'node:diagnostics_channel';
-import { type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
-import type { CallTrace } from './api.ts';
+import { unlessAborted } from '../base/abort.ts';
+import { type ErrorCode, previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
+import type { CallOptions, CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
-import { ClientClosed, TransactionsUnsupported } from './nodes/outcomes.ts';
+import type { SendOptions } from './nodes/call.ts';
+import { ClientClosed, notDoneError, outcomeUnknownError, TransactionsUnsupported } from './nodes/outcomes.ts';
+
+export type Trace = { -readonly [Field in keyof CallTrace]: CallTrace[Field] };
+
+/** Accompanies the requests of a call that is traced or has a signal. Other calls have none. */
+export interface CallScope extends Required<Pick<SendOptions, 'signal' | 'onAttempt'>> {
+  readonly trace: Trace;
+  mayHaveWritten: boolean;
+}
+
+type Work<Result> = (scope?: CallScope) => Promise<Result>;
 
 /** Runs `work` as the call `operation`. `key` is undefined if the call has no single key or prefix. */
 export type RunCall = <Result>(
   operation: string,
   key: string | undefined,
-  work: () => Promise<Result>,
+  work: Work<Result>,
+  options?: CallOptions,
 ) => Promise<Result>;
 
 const callTracingChannel = tracingChannel<unknown, CallTrace>('raftkv:call');
@@ -33,11 +46,13 @@ export function markApplicationError(error: unknown): void {
 }
 
 export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCall {
-  return async (operation, key, work) => {
+  return async (operation, key, work, options) => {
     lifecycle.onCallStarted();
     try {
       if (lifecycle.closing.aborted) throw new ClientClosed();
-      return await (callTracingChannel.hasSubscribers ? traceCall({ operation, key, keyPrefix }, work) : work());
+      // `keys.map(store.get)` passes an index as the options.
+      const signal = options?.signal instanceof AbortSignal ? options.signal : undefined;
+      return await runInScope(operation, key, keyPrefix, work, signal);
     } catch (error) {
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))
         throw error;
@@ -46,6 +61,36 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCa
       lifecycle.onCallFinished();
     }
   };
+}
+
+export function runInScope<Result>(
+  operation: string,
+  key: string | undefined,
+  keyPrefix: string,
+  work: Work<Result>,
+  signal?: AbortSignal,
+): Promise<Result> {
+  if (signal === undefined && !callTracingChannel.hasSubscribers) return work();
+  const trace: Trace = { operation, key, keyPrefix, attempts: 0 };
+  const onAttempt: CallScope['onAttempt'] = (count, isWrite, node) => {
+    trace.attempts = Math.max(trace.attempts ?? 0, count);
+    if (node !== undefined) trace.node = node;
+    scope.mayHaveWritten ||= isWrite;
+  };
+  const scope: CallScope = { trace, signal, onAttempt, mayHaveWritten: false };
+  return traceCall(trace, () => (signal === undefined ? work(scope) : runUntilAborted(work, scope, signal)));
+}
+
+/** The signal cancels unsent requests. Sent ones run on without their caller, so the calls around them are unaffected. */
+async function runUntilAborted<Result>(work: Work<Result>, scope: CallScope, signal: AbortSignal): Promise<Result> {
+  try {
+    signal.throwIfAborted();
+    return await unlessAborted(work(scope), signal);
+  } catch (error) {
+    if (!signal.aborted || !Object.is(error, signal.reason)) throw error;
+    const createError = scope.mayHaveWritten ? outcomeUnknownError : notDoneError;
+    throw Object.assign(createError('the call was aborted', 'ABORTED'), { cause: error });
+  }
 }
 
 /** Creates a new error, because several calls may share the original, and so that the stack trace shows the caller. */
@@ -65,7 +110,8 @@ function traceCall<Result>(context: CallTrace, work: () => Promise<Result>): Pro
       } catch (error) {
         reject(error);
         const code = error instanceof RaftkvError ? error.code : undefined;
-        throw Object.assign(new Error(`${context.operation} failed${code ? ` with ${code}` : ''}`), { code });
+        const message = `${context.operation} failed${code ? ` with ${code}` : ''}`;
+        throw Object.assign(new Error(message), { code, reason: reasonOf(error) });
       }
     };
     void Promise.allSettled([callTracingChannel.tracePromise(traced, context)]);

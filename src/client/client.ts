@@ -3,9 +3,9 @@
  * applications can destructure it, or wrap it as in `{ ...client, get }`.
  */
 import type { Clock } from '../base/clock.ts';
-import type { ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
+import type { CallOptions, Client, ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
-import { createCallRunner, type RunCall } from './calls.ts';
+import { type CallScope, createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
 import { parseJson } from './items.ts';
@@ -14,7 +14,7 @@ import { Lifecycle } from './lifecycle.ts';
 import { Listings } from './listing.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { createSender } from './nodes/failover.ts';
-import { createNodePool } from './nodes/pool.ts';
+import { NodePool } from './nodes/pool.ts';
 import { resolveOptions } from './options.ts';
 import { Streams } from './streams.ts';
 import { SumEncoder } from './sums.ts';
@@ -23,7 +23,7 @@ import { UpkeepSender } from './upkeep-sender.ts';
 import { asRenewal, markOriginal } from './wrappers.ts';
 
 /** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
-export type Base64Items = Pick<RaftkvClient, 'getItem' | 'delete'>;
+export type Base64Items = Pick<Client, 'getItem' | 'delete'>;
 
 /** See `assembleClient`. */
 export function createClient(...args: Parameters<typeof assembleClient>): RaftkvClient {
@@ -40,10 +40,10 @@ export function assembleClient(
   random: () => number,
   network: Pick<ClientSettings, 'dial' | 'probeDelayMs' | 'isOperator'> = {},
 ): { readonly client: RaftkvClient; readonly base64Items: Base64Items } {
-  const { observer, ...eventMethods } = createEvents();
+  const { observer, hasConnectListener, ...eventMethods } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
-  const pool = createNodePool(settings);
+  const pool = new NodePool(settings, hasConnectListener);
   const createSessionSender = () => createSender({ ...settings, hasSession: true }, pool);
   const sender = createSessionSender();
   const upkeepSender = new UpkeepSender(sender, createSessionSender, clock);
@@ -55,7 +55,6 @@ export function assembleClient(
   const queue = new KeyQueue(sender, settings, lifecycle.closed);
   const commands = new Commands(queue.send, keyPrefix, lifecycle.closed, clock);
   const upkeep = commands.via(upkeepSender.send);
-  const urgent = commands.withOptions({ isUrgent: true });
   const run = createCallRunner(lifecycle, keyPrefix);
   const transactions = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, lifecycle.closed);
   const streams = new Streams(pool, keyPrefix, lifecycle.closing);
@@ -71,7 +70,8 @@ export function assembleClient(
   };
   markOriginal(client, {
     incrIfValid: (key, by, validate) => run('incr', key, () => transactions.incrIfValid(key, by, validate)),
-    createItem: (key, item) => run(item.command, key, () => urgent.createItem(key, item)),
+    createItem: (key, item) =>
+      run(item.command, key, (scope) => commands.withOptions({ ...scope, isUrgent: true }).createItem(key, item)),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
@@ -80,22 +80,30 @@ export function assembleClient(
 }
 
 function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
+  const via = commands.withOptions.bind(commands);
   return {
-    get: (key) => run('get', key, () => commands.get(key)),
-    getJson: (key) => run('getJson', key, async () => parseJson(key, await commands.get(key))),
-    getItem: (key) => run('getItem', key, () => commands.getItem(key)),
-    getMany: (keys) => run('getMany', undefined, () => commands.getMany(keys)),
-    set: (key, value, options) => run('set', key, () => commands.set(key, value, options)),
-    setJson: (key, value, options) => run('setJson', key, () => commands.set(key, toJson(key, value), options)),
-    add: (key, value, options) => run('add', key, () => commands.add(key, value, options)),
-    cas: (key, value, unique, options) =>
-      run('cas', key, () => {
-        const rewrite = () => commands.cas(key, value, unique, options);
+    get: (key: string, options?: CallOptions) => run('get', key, (scope) => via(scope).get(key), options),
+    getJson: (key: string, options?: CallOptions) =>
+      run('getJson', key, async (scope) => parseJson(key, await via(scope).get(key)), options),
+    getItem: (key: string, options?: CallOptions) => run('getItem', key, (scope) => via(scope).getItem(key), options),
+    getMany: (keys: Iterable<string>, options?: CallOptions) =>
+      run('getMany', undefined, (scope) => via(scope).getMany(keys), options),
+    set: (key, value, options) => run('set', key, (scope) => via(scope).set(key, value, options), options),
+    setJson: (key, value, options) =>
+      run('setJson', key, (scope) => via(scope).set(key, toJson(key, value), options), options),
+    add: (key, value, options) => run('add', key, (scope) => via(scope).add(key, value, options), options),
+    cas(key, value, unique, options) {
+      const work = (scope?: CallScope) => {
+        const rewrite = () => via(scope).cas(key, value, unique, options);
         return asRenewal(options)?.(() => upkeep.touch(key, options?.ttlSeconds, unique), rewrite) ?? rewrite();
-      }),
-    delete: (key, unique) => run('delete', key, () => commands.delete(key, unique)),
-    incr: (key, by, options) => run('incr', key, () => commands.incr(key, by, options)),
-    touch: (key, ttlSeconds, unique) => run('touch', key, () => commands.touch(key, ttlSeconds, unique)),
+      };
+      // A wrapper may add its signal to a renewal, which must outlive it.
+      return run('cas', key, work, asRenewal(options) ? undefined : options);
+    },
+    delete: (key, unique, options) => run('delete', key, (scope) => via(scope).delete(key, unique), options),
+    incr: (key, by, options) => run('incr', key, (scope) => via(scope).incr(key, by, options), options),
+    touch: (key, ttlSeconds, unique, options) =>
+      run('touch', key, (scope) => via(scope).touch(key, ttlSeconds, unique), options),
   } satisfies Partial<RaftkvClient>;
 }
 
@@ -108,26 +116,32 @@ function base64Methods(run: RunCall, commands: Commands): Base64Items {
 
 function transactionMethods(run: RunCall, transactions: Transactions) {
   return {
-    transact: (work, options) => run('transact', undefined, () => transactions.transact(work, options)),
-    update: (key, change, options) => run('update', key, () => transactions.update(key, change, options)),
-    updateJson: (key, change, options) => run('updateJson', key, () => transactions.updateJson(key, change, options)),
+    transact: (work, options) => run('transact', undefined, (scope) => transactions.transact(work, options, scope)),
+    update: (key, change, options) =>
+      run('update', key, (scope) => transactions.update(key, change, options, scope), options),
+    updateJson: (key, change, options) =>
+      run('updateJson', key, (scope) => transactions.updateJson(key, change, options, scope), options),
   } satisfies Partial<RaftkvClient>;
 }
 
 function listingMethods(run: RunCall, listings: Listings, commands: Commands) {
   return {
-    list: (prefix, options) => run('list', prefix, () => listings.list(prefix, options)),
-    listJson: (prefix, options) =>
-      run('listJson', prefix, async () => {
-        const items = await listings.list(prefix, options);
+    list: (prefix, options) => run('list', prefix, (scope) => listings.list(prefix, options, scope), options),
+    listJson(prefix, options) {
+      const work = async (scope?: CallScope) => {
+        const items = await listings.list(prefix, options, scope);
         return new Map([...items].map(([key, { value }]) => [key, parseJson(key, value)]));
-      }),
-    entries: (prefix, options = {}) => listings.entries(prefix, options, (request) => run('entries', prefix, request)),
-    keys: (prefix, options = {}) => listings.keys(prefix, options, (request) => run('keys', prefix, request)),
-    deleteAll: (prefix: string, options?: DeleteAllOptions) =>
-      run('deleteAll', prefix, () =>
-        listings.deleteAll(prefix, options, (key, unique) => commands.deleteListed(key, unique)),
-      ),
+      };
+      return run('listJson', prefix, work, options);
+    },
+    entries: (prefix, options = {}) =>
+      listings.entries(prefix, options, (page) => run('entries', prefix, page, options)),
+    keys: (prefix, options = {}) => listings.keys(prefix, options, (page) => run('keys', prefix, page, options)),
+    deleteAll(prefix: string, options?: DeleteAllOptions) {
+      const work = (scope?: CallScope) =>
+        listings.deleteAll(prefix, options, (key, unique) => commands.withOptions(scope).deleteListed(key, unique));
+      return run('deleteAll', prefix, work, options);
+    },
   } satisfies Partial<RaftkvClient>;
 }
 

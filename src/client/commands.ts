@@ -7,6 +7,7 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BAD_LINE, upgradeRequired } from '../memcached/reply-texts.ts';
 import type { IncrOptions, Item, SetOptions, WriteOptions } from './api.ts';
 import {
+  CALL_OPTION_RULES,
   checkCasValue,
   checkDelta,
   checkKey,
@@ -16,6 +17,7 @@ import {
   checkSetOptions,
   INCR_OPTION_RULES,
   needsBase64,
+  SET_OPTION_RULES,
   toBytes,
   WRITE_OPTION_RULES,
 } from './arguments.ts';
@@ -60,6 +62,10 @@ const KEEPS_TTL = /^(set|cas) [^ ]+ \d+ keep /;
 /** How such a line is rejected below cluster level 6: by a node of this version, and by an older one. */
 const KEEP_TTL_UNSUPPORTED = [upgradeRequired('keep the TTL'), BAD_LINE];
 
+const SET_RULES = { ...SET_OPTION_RULES, ...CALL_OPTION_RULES };
+const ADD_RULES = { ...WRITE_OPTION_RULES, ...CALL_OPTION_RULES };
+const INCR_RULES = { ...INCR_OPTION_RULES, ...CALL_OPTION_RULES };
+
 /** All keys that are passed to or returned from this class are the application's, without the key prefix. */
 export class Commands {
   readonly #sendRequest: Send;
@@ -79,7 +85,8 @@ export class Commands {
     return new Commands(send, this.#keyPrefix, this.#closedSignal, this.#clock);
   }
 
-  withOptions(options: SendOptions): Commands {
+  withOptions(options: SendOptions | undefined): Commands {
+    if (options === undefined) return this;
     return this.via((keys, bytes, effect, shape) => this.#sendRequest(keys, bytes, effect, shape, options));
   }
 
@@ -138,17 +145,17 @@ export class Commands {
   }
 
   async set(key: string, value: string | Uint8Array, options: SetOptions = {}): Promise<void> {
-    checkSetOptions(options);
+    checkSetOptions(options, SET_RULES);
     await this.store(key, buildWrite(toBytes(value), options), undefined);
   }
 
   add(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
-    checkOptions(options, WRITE_OPTION_RULES);
+    checkOptions(options, ADD_RULES);
     return this.store(key, buildWrite(toBytes(value), options), null);
   }
 
   cas(key: string, value: string | Uint8Array, unique: string, options: SetOptions = {}): Promise<boolean> {
-    checkSetOptions(options);
+    checkSetOptions(options, SET_RULES);
     return this.store(key, buildWrite(toBytes(value), options), checkCasValue(unique));
   }
 
@@ -183,7 +190,7 @@ export class Commands {
   }
 
   async incr(key: string, by: number | bigint = 1, options: IncrOptions = {}): Promise<bigint> {
-    checkOptions(options, INCR_OPTION_RULES);
+    checkOptions(options, INCR_RULES);
     const stored = this.toPrefixedKey(key);
     const delta = checkDelta(by);
     const change = delta < 0n ? `J0 D${-delta} MD` : `J${delta} D${delta} MI`;
@@ -216,8 +223,8 @@ export class Commands {
   }
 
   /** Sends the commands as one transaction. Returns false if the condition of one of them failed. */
-  async commit(commands: readonly Command[], effect?: RequestEffect): Promise<boolean> {
-    return (await this.tryCommit(commands, effect)).isCommitted;
+  async commit(commands: readonly Command[]): Promise<boolean> {
+    return (await this.tryCommit(commands)).isCommitted;
   }
 
   /** Like `commit`, with the details of the outcome. */

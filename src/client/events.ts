@@ -9,7 +9,7 @@ const EVENT_NAMES: readonly (keyof ClientEvents)[] = ['connect', 'failover', 're
 
 type EventMethods = Pick<RaftkvClient, 'on' | 'once' | 'off' | 'removeListener'>;
 
-export function createEvents(): EventMethods & { readonly observer: ClientObserver } {
+export function createEvents(): EventMethods & { readonly observer: ClientObserver; hasConnectListener(): boolean } {
   // All parts of an application share one client, so many listeners are no sign of a leak.
   const emitter = new EventEmitter().setMaxListeners(0);
   // These errors are informational. Without a listener, an EventEmitter would throw them and crash the process.
@@ -28,6 +28,7 @@ export function createEvents(): EventMethods & { readonly observer: ClientObserv
         emitter.emit('restore', { node, previousClusterId, clusterId }),
       onError: (error) => emitter.emit('error', error),
     },
+    hasConnectListener: () => emitter.listenerCount('connect') > 0,
     on: delegate('on'),
     once: delegate('once'),
     off: delegate('off'),

@@ -10,9 +10,10 @@
 import { pause } from '../base/abort.ts';
 import type { UpdateOptions } from './api.ts';
 import { ConflictBackoff, type RetrySettings } from './backoff.ts';
+import type { CallScope } from './calls.ts';
 import type { GracefulSender, Send } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import { type Change, QueuedCall, type Request, type Update } from './queued-call.ts';
+import { type Change, QueuedCall, type QueueSettings, type Request, type Update } from './queued-call.ts';
 import { UpdateRounds, type WriteOutcome } from './update-round.ts';
 
 /** The place of a call whose request is not known yet. */
@@ -45,14 +46,14 @@ const ROUND_CALLS_MAX = 4096;
 
 export class KeyQueue {
   readonly #sender: GracefulSender;
-  readonly #settings: RetrySettings;
+  readonly #settings: QueueSettings;
   readonly #closedSignal: AbortSignal;
   readonly #rounds: UpdateRounds;
   readonly #lanes = new Map<string, Lane>();
 
   constructor(sender: GracefulSender, settings: RetrySettings, closed: AbortSignal) {
     this.#sender = sender;
-    this.#settings = settings;
+    this.#settings = { ...settings, explainTimeout: () => sender.explainTimeout() };
     this.#closedSignal = closed;
     this.#rounds = new UpdateRounds(sender, closed, settings.clock);
   }
@@ -88,9 +89,13 @@ export class KeyQueue {
     };
   }
 
-  update<Result>(key: string, run: Change<Result>, options: UpdateOptions): Promise<Result> {
+  update<Result>(key: string, run: Change<Result>, options: UpdateOptions, scope?: CallScope): Promise<Result> {
     return new Promise((resolve, reject) => {
+      let runCount = 0;
       const change: Update['change'] = (text) => {
+        // Once the function has run, its value is part of a batch, which an abort cannot take apart.
+        scope?.signal?.throwIfAborted();
+        scope?.onAttempt(++runCount, true);
         const { result, value } = run(text);
         return { result: () => resolve(result), value };
       };
@@ -99,6 +104,8 @@ export class KeyQueue {
         { kind: 'update', key, change, options, mayShareWrite: true, mayUseGuard: true },
         reject,
       );
+      call.scope = scope;
+      if (scope?.signal) call.abortOn(scope.signal);
       if (this.#isFirst(call)) this.#startRound(key);
     });
   }

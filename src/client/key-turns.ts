@@ -112,7 +112,7 @@ export class KeyTurns {
 
   /** Whether a commit would invalidate the reads of a transaction that has a turn or is next in line for one. */
   wouldOvertake(keys: ReadSet): boolean {
-    return this.#contestedKeyOf(keys) !== undefined;
+    return this.contestedKeyOf(keys) !== undefined;
   }
 
   /**
@@ -120,7 +120,7 @@ export class KeyTurns {
    * run. Waiting can deadlock until a turn overruns: a writer's function may call a transaction that is queued next.
    */
   take(keys: ReadSet, limitMs: number, isEager: boolean): Turn {
-    const key = this.#contestedKeyOf(keys);
+    const key = this.contestedKeyOf(keys);
     const last = key === undefined ? undefined : this.#lastInQueue.get(key);
     const ahead = last === undefined ? this.#conflictingClaims(key === undefined ? [] : [[key, true]]) : [last];
     const previous = key === undefined ? undefined : (last ?? this.#claims.get(key)?.writer);
@@ -149,7 +149,7 @@ export class KeyTurns {
     this.#outdatedControllers.delete(key);
   }
 
-  #contestedKeyOf(keys: ReadSet): string | undefined {
+  contestedKeyOf(keys: ReadSet): string | undefined {
     for (const [key, isWritten] of keys)
       if (isWritten && (this.#claims.has(key) || this.#lastInQueue.has(key))) return key;
     return undefined;

@@ -2,7 +2,16 @@
 import { isUtf8 } from 'node:buffer';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { DeleteAllOptions, Item, IterateOptions, ListOptions } from './api.ts';
-import { BOOLEAN_RULE, checkListedKey, checkOptions, checkPrefix, type OptionRules, TEXT_RULE } from './arguments.ts';
+import {
+  BOOLEAN_RULE,
+  checkListedKey,
+  checkOptions,
+  checkPrefix,
+  type OptionRules,
+  SIGNAL_RULE,
+  TEXT_RULE,
+} from './arguments.ts';
+import type { CallScope } from './calls.ts';
 import { itemFromMetaFlags, joinWithCrlf, parseMetaFlags } from './items.ts';
 import { runMultiStep } from './multi-step.ts';
 import type { Sender } from './nodes/failover.ts';
@@ -17,7 +26,7 @@ export interface ListedItem {
 }
 
 /** Wraps each page request of an iterator, which has no single call that could be traced or drained. */
-type RunRequest = (request: () => Promise<Reply>) => Promise<Reply>;
+type RunRequest = (request: (scope?: CallScope) => Promise<Reply>) => Promise<Reply>;
 
 /** The node's own limit. */
 const PAGE_ITEMS_MAX = 1_000;
@@ -26,8 +35,8 @@ const LIST_LAST_LINE_PATTERN = /^EN/;
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';
 
-const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = { allowEmptyPrefix: BOOLEAN_RULE };
-const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE };
+const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = { allowEmptyPrefix: BOOLEAN_RULE, signal: SIGNAL_RULE };
+const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE, signal: SIGNAL_RULE };
 const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   ...ITERATE_OPTION_RULES,
   limit: {
@@ -60,11 +69,11 @@ export class Listings {
   }
 
   /** Skips pages that have only binary keys, since an empty result means the end of the listing. */
-  async list(prefix: string, options: ListOptions = {}): Promise<Map<string, Item>> {
+  async list(prefix: string, options: ListOptions = {}, scope?: CallScope): Promise<Map<string, Item>> {
     checkOptions(options, LIST_OPTION_RULES);
     const { after, limit } = options;
     const firstPage = async (flags: string) => {
-      for await (const page of this.#fetchPages(prefix, flags, after)) {
+      for await (const page of this.#fetchPages(prefix, flags, after, (request) => request(scope))) {
         const entries = this.#decode(page);
         if (entries.length > 0) return new Map(entries.slice(0, limit));
       }
@@ -131,8 +140,8 @@ export class Listings {
     let cursor = after === undefined ? '' : ` A${toBase64(checkListedKey(after, this.#keyPrefix))}`;
     for (let hasMore = true; hasMore; ) {
       const request = joinWithCrlf([command + cursor]);
-      const { line, before = [] } = await run(() =>
-        this.#sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN }),
+      const { line, before = [] } = await run((scope) =>
+        this.#sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN }, scope),
       );
       const page = before.map(parseListedItem);
       hasMore = line === 'EN m';

@@ -3,7 +3,8 @@ import { onAbort } from '../base/abort.ts';
 import type { RaftkvError } from '../base/errors.ts';
 import type { UpdateOptions } from './api.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
-import type { RequestEffect } from './nodes/failover.ts';
+import type { CallScope } from './calls.ts';
+import type { GracefulSender, RequestEffect } from './nodes/failover.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
@@ -35,11 +36,15 @@ export interface Update {
   mayUseGuard: boolean;
 }
 
+export type QueueSettings = RetrySettings & Pick<GracefulSender, 'explainTimeout'>;
+
 export class QueuedCall {
   /** Distinct, and with the key prefix. */
   readonly keys: readonly string[];
   work: Placeholder | Request | Update;
-  readonly #settings: RetrySettings;
+  /** Only for an update. A request carries its scope to the sender. */
+  scope: CallScope | undefined;
+  readonly #settings: QueueSettings;
   readonly #reject: (error: unknown) => void;
   readonly #onGivenUp: () => void;
   /** A `running` call may take effect, so a timeout or abort applies only once it is `waiting` again. */
@@ -55,7 +60,7 @@ export class QueuedCall {
   constructor(
     keys: readonly string[],
     work: Placeholder | Update,
-    settings: RetrySettings,
+    settings: QueueSettings,
     reject: (error: unknown) => void,
     onGivenUp: () => void,
   ) {
@@ -78,9 +83,8 @@ export class QueuedCall {
   }
 
   timeoutError(): RaftkvError {
-    return notDoneError(
-      `no answer within ${this.#settings.timeoutMs} ms; earlier calls for the same key are still pending`,
-    );
+    const { message, reason } = this.#settings.explainTimeout();
+    return notDoneError(message, reason);
   }
 
   isNextOnAllKeys(nextOn: (key: string) => QueuedCall | undefined): boolean {
@@ -110,6 +114,7 @@ export class QueuedCall {
   resumeWaiting(): void {
     if (this.#state !== 'running') return;
     this.#state = 'waiting';
+    if (this.scope) this.scope.mayHaveWritten = false;
     if (this.#interruption !== null) this.interrupt(this.#interruption.error);
   }
 
@@ -118,6 +123,7 @@ export class QueuedCall {
     if (this.#hasConflicted) return;
     const { clock, timeoutMs } = this.#settings;
     this.#hasConflicted = true;
+    if (this.scope) this.scope.trace.contendedKey = this.scope.trace.key;
     this.#interruption = null;
     this.#cancelTimeout();
     this.#cancelTimeout = clock.after(timeoutMs, () => this.interrupt(conflictTimeoutError(timeoutMs)));

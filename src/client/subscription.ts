@@ -129,14 +129,10 @@ class SubscriptionState {
 
   #createWaiter(deferred: Deferred, onTimeout: (error: RaftkvError) => void): Waiter {
     const { clock, timeoutMs } = this.#streams.pool.settings;
-    const timer = new IdleTimer(clock, timeoutMs, () =>
-      onTimeout(
-        notDoneError(
-          `no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`,
-          this.lastError?.reason,
-        ),
-      ),
-    );
+    const timer = new IdleTimer(clock, timeoutMs, () => {
+      const { message, reason } = this.#streams.pool.explainOutage(this.lastError);
+      onTimeout(notDoneError(`no answer within ${timeoutMs} ms; ${message}`, reason));
+    });
     timer.restart();
     return { ...deferred, timer };
   }

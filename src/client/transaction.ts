@@ -8,18 +8,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { TransactionContext, TransactionOptions, UpdateOptions } from './api.ts';
-import {
-  checkFunction,
-  checkOptions,
-  type OptionRules,
-  SIGNAL_RULE,
-  toBytes,
-  toJson,
-  UPDATE_OPTION_RULES,
-} from './arguments.ts';
+import { CALL_OPTION_RULES, checkFunction, checkOptions, toBytes, toJson, UPDATE_OPTION_RULES } from './arguments.ts';
 import { TransactionAttempt } from './attempt.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
-import { markApplicationError } from './calls.ts';
+import { type CallScope, markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { parseJson } from './items.ts';
 import type { KeyQueue, Place } from './key-queue.ts';
@@ -33,8 +25,6 @@ type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
 const TURN_SLACK_MS = 500;
 /** Leaves the transactions that wait for a hung one most of their `timeoutMs`. */
 const TURN_SHARE_OF_TIMEOUT_MAX = 1 / 4;
-
-const TRANSACT_OPTION_RULES: OptionRules<TransactionOptions> = { signal: SIGNAL_RULE };
 
 export class Transactions {
   readonly #commands: Commands;
@@ -53,20 +43,21 @@ export class Transactions {
     this.#turns = new KeyTurns(settings);
   }
 
-  transact<Result>(work: Work<Result>, options: TransactionOptions = {}): Promise<Result> {
+  transact<Result>(work: Work<Result>, options: TransactionOptions = {}, scope?: CallScope): Promise<Result> {
     checkFunction('work', work);
-    checkOptions(options, TRANSACT_OPTION_RULES);
-    return this.#retryOnConflict(work, options.signal);
+    checkOptions(options, CALL_OPTION_RULES);
+    return this.#retryOnConflict(work, options.signal, scope);
   }
 
   update<Text extends string | null>(
     key: string,
     change: (text: string | null) => Text,
     options: UpdateOptions = {},
+    scope?: CallScope,
   ): Promise<Text> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#enqueueUpdate(key, options, (text) => {
+    return this.#enqueueUpdate(key, options, scope, (text) => {
       const result = change(text);
       return { result, value: result === null ? null : toBytes(result) };
     });
@@ -76,10 +67,11 @@ export class Transactions {
     key: string,
     change: (value: Type | null) => Result,
     options: UpdateOptions = {},
+    scope?: CallScope,
   ): Promise<Result> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#enqueueUpdate(key, options, (text) => {
+    return this.#enqueueUpdate(key, options, scope, (text) => {
       const result = change(parseJson(key, text));
       return { result, value: result === null ? null : toBytes(toJson(key, result)) };
     });
@@ -97,31 +89,41 @@ export class Transactions {
   }
 
   /** Copies the options, because the application may change the object before the update runs. */
-  #enqueueUpdate<Result>(key: string, { ttlSeconds, flags }: UpdateOptions, change: Change<Result>): Promise<Result> {
+  #enqueueUpdate<Result>(
+    key: string,
+    { ttlSeconds, flags }: UpdateOptions,
+    scope: CallScope | undefined,
+    change: Change<Result>,
+  ): Promise<Result> {
     const callerContext = new AsyncResource('raftkv.update');
     const changeInContext: Change<Result> = (text) => callerContext.runInAsyncScope(change, undefined, text);
-    return this.#queue.update(this.#commands.toPrefixedKey(key), changeInContext, { ttlSeconds, flags });
+    return this.#queue.update(this.#commands.toPrefixedKey(key), changeInContext, { ttlSeconds, flags }, scope);
   }
 
-  async #retryOnConflict<Result>(work: Work<Result>, signal: AbortSignal | undefined): Promise<Result> {
+  async #retryOnConflict<Result>(work: Work<Result>, signal?: AbortSignal, scope?: CallScope): Promise<Result> {
     const { clock, timeoutMs } = this.#settings;
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
     let earlyRunCount = 0;
     let attempt: TransactionAttempt | undefined;
-    const commands = signal === undefined ? this.#commands : this.#commands.withOptions({ signal });
+    let conflictKey: string | undefined;
+    const commands = this.#commands.withOptions(signal === undefined ? scope : { ...scope, signal });
     try {
-      for (;;) {
+      for (let runCount = 1; ; runCount++) {
         signal?.throwIfAborted();
         this.#closedSignal.throwIfAborted();
         const startMs = clock.monotonicMs();
-        if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs);
+        if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs, conflictKey);
+        scope?.onAttempt(runCount, false);
         attempt = new TransactionAttempt(commands, this.#sumEncoder, clock, attempt?.missingCounters ?? []);
         const outcome = await this.#runAttempt(attempt, work, signal, turn);
         if (outcome !== 'conflict') {
           if (turn !== undefined) this.#turns.finish(turn, attempt.readSet, turn.backoff.recordCommit());
           return outcome.result;
         }
+        conflictKey =
+          attempt.conflictKey ?? this.#turns.contestedKeyOf(attempt.readSet) ?? [...attempt.readSet.keys()][0];
+        if (scope) scope.trace.contendedKey = conflictKey;
         const endMs = clock.monotonicMs();
         deadlineMs = Math.min(deadlineMs, endMs + timeoutMs);
         if (turn?.isStillQueuedFor(attempt.readSet)) {

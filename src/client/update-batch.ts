@@ -3,6 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 import type { Item, UpdateOptions } from './api.ts';
 import { markApplicationError } from './calls.ts';
 import { buildReplacementWrite, type Write } from './items.ts';
+import type { SendOptions } from './nodes/call.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall, Request, Update } from './queued-call.ts';
@@ -31,6 +32,16 @@ export class UpdateBatch {
   constructor(key: string, item: Item | null) {
     this.key = key;
     this.item = item;
+  }
+
+  /** Reports the attempts of the shared write to the updates that are traced. */
+  get sendOptions(): SendOptions | undefined {
+    if (!this.#members.some(({ call }) => call.scope)) return undefined;
+    return {
+      onAttempt: (count, _, node) => {
+        for (const { call } of this.#members) call.scope?.onAttempt(count, false, node);
+      },
+    };
   }
 
   get #value(): Buffer | null {

@@ -75,17 +75,18 @@ export class UpdateRounds {
     return items;
   }
 
-  async #writeIfUnchanged({ key, item, write }: UpdateBatch): Promise<boolean> {
-    if (write) return this.#commands.store(key, write, item?.unique ?? null);
-    return write === undefined || item === null || this.#commands.delete(key, item.unique);
+  async #writeIfUnchanged({ key, item, write, sendOptions }: UpdateBatch): Promise<boolean> {
+    const commands = this.#commands.withOptions(sendOptions);
+    if (write) return commands.store(key, write, item?.unique ?? null);
+    return write === undefined || item === null || commands.delete(key, item.unique);
   }
 
-  #writeGuarded({ key, item, write }: UpdateBatch): Promise<boolean> {
+  #writeGuarded({ key, item, write, sendOptions }: UpdateBatch): Promise<boolean> {
     const guard = item === null ? `guard ${key}` : `guard ${key} ${item.flags} ${digestValue(item.value)}`;
     const commands: Command[] = [{ key, parts: [guard] }];
     if (write !== undefined)
       commands.push({ key, parts: write ? storeCommand(key, write, undefined, this.#clock) : [`delete ${key}`] });
-    return this.#commands.withOptions({ speculation: 'guarded' }).commit(commands);
+    return this.#commands.withOptions({ ...sendOptions, speculation: 'guarded' }).commit(commands);
   }
 }
 

@@ -24,7 +24,7 @@ export class UpkeepSender {
     this.#clock = clock;
   }
 
-  readonly send: Send = (_keys, bytes, effect, shape) =>
+  readonly send: Send = (_keys, bytes, effect, shape, options) =>
     new Promise((resolve, reject) => {
       let hedge: AbortController | undefined;
       const cancelTimer = this.#clock.after(PROBE_DELAY_MS, () => {
@@ -35,7 +35,7 @@ export class UpkeepSender {
         this.#spare.send([], bytes, effect, shape, { signal: hedge.signal }).then(resolve, () => {});
       });
       this.#pendingCount++;
-      const reply = this.#main.send([], bytes, effect, shape, { isUrgent: true });
+      const reply = this.#main.send([], bytes, effect, shape, { ...options, isUrgent: true });
       void reply.then(resolve, reject).then(() => {
         cancelTimer();
         hedge?.abort();

@@ -9,10 +9,7 @@ import { RETRY_DELAY_MS } from './held-items.ts';
 import { awaitRelease, type FencedLock, type WaitOptions } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
-export interface LeadOptions extends WaitOptions {
-  /** Identifies this candidate to callers of `currentLeader`, for example by its address. At most 1,024 bytes. */
-  readonly value?: string | undefined;
-}
+export interface LeadOptions extends WaitOptions {}
 
 /** One term as the leader. */
 export interface Leadership {

@@ -30,6 +30,7 @@ export async function waitForLock(context: WaitContext, key: string, options: Lo
   // A wrapper may escape keys itself.
   if (typeof key !== 'string' || internalsOf(context.client)) checkKey(key, clientPrefixOf(context.client));
   const { contenders } = context;
+  if (options.trace && contenders.has(key)) options.trace.contendedKey = key;
   const contender = contenders.get(key) ?? new Contender(context, key, () => contenders.delete(key));
   contenders.set(key, contender);
   return contender.acquire(options);
@@ -130,6 +131,7 @@ class Contender {
       if (state === null || !this.#hasTicket(state.queue))
         state = await unlessAborted(this.#readAndJoinQueue(request, signal), signal);
       const { isHeld, queue, isConfirmed } = state;
+      if (request.trace && isHeld) request.trace.contendedKey = this.#key;
       let remainingMs = Number.POSITIVE_INFINITY;
       if (isHeld) free = null;
       else {

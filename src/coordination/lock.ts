@@ -9,6 +9,7 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockIdOf } from '../base/lock-id.ts';
 import type { Client, RaftkvClient } from '../client/api.ts';
 import { checkFunction } from '../client/arguments.ts';
+import type { Trace } from '../client/calls.ts';
 import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import { createItem, deleteIfValue, readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
@@ -58,12 +59,12 @@ export interface LockOptions {
 export interface WaitOptions extends LockOptions {
   /** Aborts the call. It does not release a lock that the call has returned. */
   readonly signal?: AbortSignal | undefined;
+  /** Identifies the holder to callers of `currentLeader`, for example by its address. At most 1,024 bytes. */
+  readonly value?: string | undefined;
 }
 
-/** What to store in a lock's item. */
 export interface LockRequest extends WaitOptions {
-  /** Follows the holder's id, after a space. */
-  readonly value?: string | undefined;
+  readonly trace?: Trace | undefined;
 }
 
 /** The holder gives up after this fraction of the TTL, to allow for clock drift between it and the nodes. */
@@ -82,6 +83,7 @@ export async function takeLock(context: Context, key: string, request: LockReque
   const lease = first === 'expired' ? await takeLease(context, key, request) : first;
   if (lease === 'expired')
     throw outcomeUnknownError(`the lock ${previewValue(key)} expired twice while it was being taken`);
+  if (lease === 'taken' && request.trace) request.trace.contendedKey = key;
   if (lease === 'taken') return null;
   // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
   return lockOf(lease, async () => {
@@ -98,8 +100,9 @@ export async function takeLease(
   request: LockRequest,
   unlessExists?: string,
 ): Promise<Attempt> {
-  const { signal } = request;
+  const { signal, trace } = request;
   signal?.throwIfAborted();
+  if (trace) trace.attempts = (trace.attempts ?? 0) + 1;
   const taking = createLease(context, key, request, unlessExists);
   try {
     const lease = await unlessAborted(taking, signal);

@@ -16,6 +16,8 @@ import {
   SIGNAL_RULE,
   TEXT_RULE,
 } from '../client/arguments.ts';
+import { runInScope } from '../client/calls.ts';
+import { clientPrefixOf } from '../client/wrappers.ts';
 import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
@@ -29,9 +31,9 @@ export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions,
 const LEADER_VALUE_BYTES_MAX = 1024;
 
 const HOLD_OPTION_RULES: OptionRules<LockOptions> = { ttlSeconds: asRequired(SECONDS_RULE) };
-const WAIT_OPTION_RULES: OptionRules<WaitOptions> = { ...HOLD_OPTION_RULES, signal: SIGNAL_RULE };
-const LEAD_OPTION_RULES: OptionRules<LeadOptions> = {
-  ...WAIT_OPTION_RULES,
+const WAIT_OPTION_RULES: OptionRules<WaitOptions> = {
+  ...HOLD_OPTION_RULES,
+  signal: SIGNAL_RULE,
   value: {
     expectation: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
     accepts: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
@@ -55,7 +57,10 @@ export async function tryLock<Store extends Client>(
 ): Promise<(Lock & Fenced<Store>) | null> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
-  return takeLock(contextOf(client), key, options);
+  const { ttlSeconds, value, signal } = options;
+  return runInScope('tryLock', key, clientPrefixOf(client), (scope) =>
+    takeLock(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace }),
+  );
 }
 
 /**
@@ -69,7 +74,10 @@ export async function lock<Store extends Client>(
 ): Promise<Lock & Fenced<Store>> {
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
-  return waitForLock(contextOf(client), key, { ttlSeconds: options.ttlSeconds, signal: options.signal });
+  const { ttlSeconds, value, signal } = options;
+  return runInScope('lock', key, clientPrefixOf(client), (scope) =>
+    waitForLock(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace }),
+  );
 }
 
 /**
@@ -85,13 +93,13 @@ export async function lead<Store extends Client>(
   work: (leadership: Leadership & Fenced<Store>) => Promise<void>,
 ): Promise<void> {
   checkClient(client);
-  checkOptions(options, LEAD_OPTION_RULES);
+  checkOptions(options, WAIT_OPTION_RULES);
   checkFunction('work', work);
   const { ttlSeconds, value, signal } = options;
   return runForLeadership(contextOf(client), key, { ttlSeconds, value, signal }, work);
 }
 
-/** Returns the `value` that the leader of the election `key` passed to `lead`: '' for none, null if nobody leads. */
+/** Returns the `value` of whoever leads the election or holds the lock `key`: '' for none, null if nobody does. */
 export async function currentLeader(client: Client, key: string): Promise<string | null> {
   checkClient(client);
   const text = await client.get(key);

@@ -58,17 +58,26 @@ const PREFIXES = LISTED.slice(1);
 const VALUES = [5, 5n, null, undefined, {}, ['a'], Promise.resolve('x'), Symbol('a')];
 const SECONDS = [0, -1, 0.5, '60', null, Number.NaN, Number.POSITIVE_INFINITY];
 const UNIQUES = ['', '0', 'x', '5 noreply', 5, null, {}];
-const WRITE = options<WriteOptions>({ ttlSeconds: SECONDS, flags: [-1, 2 ** 32, 0.5, '7', null] });
+const SIGNALS = [null, 5, {}];
+const WRITE = options<WriteOptions & library.CallOptions>({
+  signal: SIGNALS,
+  ttlSeconds: SECONDS,
+  flags: [-1, 2 ** 32, 0.5, '7', null],
+});
 const SET = [...WRITE, { keepTtl: 1 }, { keepTtl: null }, { keepTtl: true, ttlSeconds: 5 }];
-const UPDATE = options<UpdateOptions>({ ttlSeconds: SECONDS.filter((seconds) => seconds !== 0), flags: [-1, '7'] });
+const UPDATE = options<UpdateOptions>({
+  signal: SIGNALS,
+  ttlSeconds: SECONDS.filter((seconds) => seconds !== 0),
+  flags: [-1, '7'],
+});
 const WAIT = [
   undefined,
   {},
   { ttl: 10 },
-  ...options<WaitOptions>({ ttlSeconds: SECONDS, signal: [null, 5, {}] }, { ttlSeconds: 1 }),
+  ...options<WaitOptions>({ ttlSeconds: SECONDS, signal: SIGNALS, value: [5, 'x'.repeat(1025)] }, { ttlSeconds: 1 }),
 ];
 const AFTER = LISTED.filter((key) => key !== undefined);
-const LIST = options<ListOptions>({ after: AFTER, limit: [0, 1001, 0.5, '5', null] });
+const LIST = options<ListOptions>({ after: AFTER, signal: SIGNALS, limit: [0, 1001, 0.5, '5', null] });
 const FOLLOW = options<FollowOptions>({ signal: [null, 5, {}], exact: ['a', null] });
 const FUNCTIONS = [undefined, null, 5, {}];
 const EVENTS = ['connected', undefined, 5];
@@ -87,7 +96,7 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
   },
   add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, [...WRITE, { keepTtl: true }]] },
   cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, ...UNIQUES], SET] },
-  delete: { right: ['a', '1'], wrong: [LISTED, UNIQUES] },
+  delete: { right: ['a', '1', {}], wrong: [LISTED, UNIQUES, []] },
   incr: {
     right: ['a', 1, {}],
     wrong: [
@@ -96,11 +105,11 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
       options<Pick<WriteOptions, 'ttlSeconds'>>({ ttlSeconds: SECONDS }),
     ],
   },
-  touch: { right: ['a', 1, '1'], wrong: [KEYS, SECONDS, UNIQUES] },
+  touch: { right: ['a', 1, '1', {}], wrong: [KEYS, SECONDS, UNIQUES, []] },
   list: { right: ['a', {}], wrong: [PREFIXES, LIST] },
   listJson: { right: ['a', {}], wrong: [PREFIXES, LIST] },
-  entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER })] },
-  keys: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER })] },
+  entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER, signal: SIGNALS })] },
+  keys: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER, signal: SIGNALS })] },
   deleteAll: { right: ['a'], wrong: [LISTED] },
   follow: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },
   followJson: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },
@@ -156,7 +165,7 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
     lock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
     lead: {
       right: [client, 'a', { ttlSeconds: 1 }, work],
-      wrong: [clients, KEYS, [...WAIT, ...[5, 'x'.repeat(1025)].map((value) => ({ ttlSeconds: 1, value }))], FUNCTIONS],
+      wrong: [clients, KEYS, WAIT, FUNCTIONS],
     },
     currentLeader: { right: [client, 'a'], wrong: [clients, LISTED] },
     hold: {

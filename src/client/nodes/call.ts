@@ -15,6 +15,8 @@ export type RequestEffect =
 export interface SendOptions {
   /** Cancels the request until it is sent. */
   readonly signal?: AbortSignal | undefined;
+  /** Called each time the request is sent. `count` starts at 1. */
+  readonly onAttempt?: (count: number, isWrite: boolean, node?: string) => void;
   /** What is left of the client's `timeoutMs`. */
   readonly timeoutMs?: number;
   /** Lets the request skip the session's queue, unless there are earlier calls for its keys. */
@@ -90,6 +92,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   #state: DeliveryState = 'unsent';
   #channel: Channel<Call> | null = null;
   #caller: Caller | null = null;
+  #attemptCount = 0;
 
   constructor(bytes: Buffer, effect: RequestEffect, shape: ResponseShape, options: SendOptions = {}) {
     this.#bytes = bytes;
@@ -151,6 +154,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
 
   startAttempt(channel: Channel<Call>): void {
     this.#transition('sent', channel);
+    this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }
 

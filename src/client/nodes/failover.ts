@@ -20,6 +20,7 @@
  * - `shutdown.ts`: ends the session.
  */
 import { onAbort } from '../../base/abort.ts';
+import { defer } from '../../base/clock.ts';
 import type { ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { Call, type RequestEffect, type ResponseShape, type SendOptions } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
@@ -31,6 +32,7 @@ import {
   accessRefusedError,
   classifyReply,
   describeReply,
+  type Failure,
   isNodeFailure,
   isRejectedCommit,
   notDoneError,
@@ -39,7 +41,7 @@ import {
   refusedError,
 } from './outcomes.ts';
 import { PendingCalls } from './pending-calls.ts';
-import { createNodePool, type NodePool } from './pool.ts';
+import { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { SessionWindow } from './session-window.ts';
 import { Shutdown } from './shutdown.ts';
@@ -78,6 +80,8 @@ export interface GracefulSender extends Sender {
   readonly hasSession: boolean;
   /** Includes requests that have timed out but still occupy a connection. */
   readonly pendingCount: number;
+  /** Why a call has timed out that was still waiting for earlier calls for its keys. */
+  explainTimeout(): Failure;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -90,7 +94,7 @@ export interface GracefulSender extends Sender {
 const SINGLE_LINE_RESPONSE: ResponseShape = {};
 const NO_OPTIONS: SendOptions = {};
 
-export function createSender(settings: SenderSettings, pool = createNodePool(settings)): GracefulSender {
+export function createSender(settings: SenderSettings, pool = new NodePool(settings)): GracefulSender {
   return new FailoverSender(settings, pool);
 }
 
@@ -104,6 +108,9 @@ class FailoverSender implements GracefulSender {
   readonly #dispatcher: Dispatcher;
   /** Null until `close`. From then on there are no pending calls, and the channels serve only to end the session. */
   #shutdown: Shutdown | null = null;
+  /** When each channel last had a successful response. */
+  readonly #servedAtMs = { reads: Number.NEGATIVE_INFINITY, writes: Number.NEGATIVE_INFINITY };
+  #hasFailedSinceServed = false;
 
   constructor(settings: SenderSettings, pool: NodePool) {
     this.#settings = settings;
@@ -139,6 +146,8 @@ class FailoverSender implements GracefulSender {
     options = NO_OPTIONS,
   ): Promise<Reply> {
     if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed'));
+    const { signal } = options;
+    if (signal?.aborted && effect === 'once') return Promise.reject(signal.reason);
     const call = new Call(bytes, effect, shape, options);
     this.#calls.add(call, keys);
     try {
@@ -147,12 +156,12 @@ class FailoverSender implements GracefulSender {
       // Opening a socket throws if the TLS options are invalid.
       this.#calls.reject(call, error);
     }
-    const { signal } = options;
     if (signal === undefined || call.mayHaveExecuted) return call.result;
     const stopListening = onAbort(signal, () => {
       if (call.mayHaveExecuted || call.isNumbered) return;
       this.#calls.reject(call, signal.reason);
-      this.#dispatcher.dispatch();
+      // The same signal may be about to cancel the calls that this one has blocked.
+      defer(() => this.#dispatcher.dispatch());
     });
     return call.result.finally(stopListening);
   }
@@ -281,6 +290,8 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
+    this.#servedAtMs[channel.name] = this.#settings.clock.monotonicMs();
+    this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
       this.#channels.selector.recordSuccess();
@@ -314,11 +325,28 @@ class FailoverSender implements GracefulSender {
 
   // Timeouts and connection events
 
+  explainTimeout(call?: Call): Failure {
+    const { message, reason } = this.#findDelay(call?.isBlocked ? undefined : call?.route);
+    return { message: `no answer within ${this.#settings.timeoutMs} ms; ${message}`, reason };
+  }
+
+  /** Calls also pile up during an outage, so a backlog is the cause only while the node is working through it. */
+  #findDelay(route: Call['route'] | undefined): Failure {
+    const { clock, timeoutMs } = this.#settings;
+    const { current, selector } = this.#channels;
+    if (current?.state === 'awaiting-space') return { ...selector.lastFailure, reason: 'DISK_FULL' };
+    const servedAtMs = route ? this.#servedAtMs[route] : Math.max(...Object.values(this.#servedAtMs));
+    const isServed = clock.monotonicMs() - servedAtMs < timeoutMs / 2;
+    if (current === null || this.#hasFailedSinceServed || (!isServed && this.#pool.isSilent(current.node)))
+      return this.#pool.explainOutage(selector.lastFailure);
+    if (route === undefined) return { message: 'earlier calls for the same key are still pending', reason: 'BACKLOG' };
+    if (!isServed && this.#window.hasCapacity) return { message: `${current.node.label} has not answered yet` };
+    return { message: `${current.node.label} is busy with this client's earlier calls`, reason: 'BACKLOG' };
+  }
+
   #handleCallTimeout(call: Call): void {
-    const { lastFailure } = this.#channels.selector;
-    const cause = call.isBlocked ? 'earlier calls for the same key are still pending' : lastFailure.message;
-    const message = `no answer within ${this.#settings.timeoutMs} ms; ${cause}`;
-    this.#calls.fail(call, message, notDoneError(message, lastFailure.reason));
+    const { message, reason } = this.explainTimeout(call);
+    this.#calls.fail(call, message, notDoneError(message, reason));
     this.#dispatcher.dispatch();
   }
 
@@ -379,6 +407,7 @@ class FailoverSender implements GracefulSender {
   /** Stops sending to the node of `channel`. Its outstanding responses are accepted until their calls time out. */
   #failOver(channel: Channel<Call>, message: string, reason?: ErrorReason): void {
     if (channel.state === 'retired') return;
+    this.#hasFailedSinceServed ||= this.pendingCount > 0;
     const busy = this.#channels.active.filter((each) => this.#calls.inFlightOn(each).length > 0);
     if (!this.#window.hasSession && busy.some(({ name }) => name === 'writes')) this.#calls.startWriteEpoch();
     this.#calls.discardSessionReads();

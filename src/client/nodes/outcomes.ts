@@ -20,9 +20,18 @@ export function reasonOfReply(line: string): ErrorReason | undefined {
   return isUserAtLimit || line === texts.TOO_MANY_CONNECTIONS ? 'CONNECTIONS_FULL' : undefined;
 }
 
-/** Creates an error with the remedy for the limit that was reached, or with `remedy` if none was. */
+const REMEDIES: Record<ErrorReason, string> = {
+  ...LIMIT_REMEDIES,
+  UNREACHABLE: 'Check the addresses and the network. `raftkv status` shows whether the nodes are running.',
+  NO_QUORUM: 'Run `raftkv status`, and start the nodes that are down.',
+  CONTENTION: 'Try again. If it repeats, shorten the transaction, or have all writers of the key take a lock.',
+  BACKLOG: 'Make fewer calls at a time, or raise timeoutMs.',
+  ABORTED: 'Try again with a new signal.',
+};
+
+/** Creates an error with the remedy for its reason, or with `remedy` if it has none. */
 export function failureError(code: ErrorCode, { message, reason }: Failure, remedy = ''): RaftkvError {
-  return new RaftkvError(code, message, reason === undefined ? remedy : LIMIT_REMEDIES[reason], undefined, reason);
+  return new RaftkvError(code, message, reason === undefined ? remedy : REMEDIES[reason], undefined, reason);
 }
 
 export function notDoneError(why: string, reason?: ErrorReason): RaftkvError {

@@ -46,10 +46,9 @@ interface NodeState {
   cancelBackoff: () => void;
   /** Whether the observer was last told that the client is connected to this node. */
   isConnected: boolean;
-}
-
-export function createNodePool(settings: ClientSettings): NodePool {
-  return new NodePool(settings);
+  /** How the latest connection has failed. Null if the node has answered a greeting since. */
+  problem: string | null;
+  silentConnectionCount: number;
 }
 
 /** A pool needs no `close`: it has no timers or sockets once its listeners are removed and its connections closed. */
@@ -69,8 +68,12 @@ export class NodePool {
   readonly #listeners = new Set<PoolListener>();
   /** The start of a failover that has not reached another node yet. */
   #failoverStart: { readonly node: Endpoint; readonly reason: string } | null = null;
+  readonly #hasConnectListener: () => boolean;
+  /** Whether a connection has failed since the last `connect` event. */
+  #owesConnect = false;
 
-  constructor(settings: ClientSettings) {
+  constructor(settings: ClientSettings, hasConnectListener = () => false) {
+    this.#hasConnectListener = hasConnectListener;
     this.settings = settings;
     this.endpoints = new Endpoints(settings);
     this.#standby = new Standby(this.endpoints, settings, (node, events) => this.#openVerified(node, events));
@@ -111,6 +114,21 @@ export class NodePool {
     return status === 'up' || status === 'retryable';
   }
 
+  isSilent(node: Endpoint): boolean {
+    return this.#stateOf(node).silentConnectionCount > 0;
+  }
+
+  /** Describes all nodes, for a call that none has served. A node answers greetings even without a majority. */
+  explainOutage(last: Failure | null): Failure {
+    const { all } = this.endpoints;
+    const isReachable = all.some((node) => this.#stateOf(node).problem === null);
+    const nodes = all.map((node) => this.#stateOf(node).problem ?? `${node.label} connects but does not answer`);
+    if (last?.reason !== undefined)
+      return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
+    const summary = isReachable ? 'the cluster may have lost its majority' : 'no node is reachable';
+    return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE' };
+  }
+
   /** Opens a connection, and tracks the node's health through it. `onReady` waits for the cluster id check. */
   connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
     const state = this.#stateOf(node);
@@ -126,7 +144,10 @@ export class NodePool {
         this.#handleConnected(node);
         if (connection.isOpen) events.onReady(cluster);
       },
-      onSlowChange: (isSlow) => this.#healthCheck.recordSilence(node, connection, isSlow),
+      onSlowChange: (isSlow) => {
+        state.silentConnectionCount += isSlow ? 1 : -1;
+        this.#healthCheck.recordSilence(node, connection, isSlow);
+      },
       onResponseTime: (responseMs) => this.#healthCheck.recordResponse(node, responseMs),
       onClosed: (info) => {
         this.#readyConnections.delete(connection);
@@ -149,7 +170,7 @@ export class NodePool {
     if (!state.isConnected) return;
     state.isConnected = false;
     this.#failoverStart = { node, reason: message };
-    if (isFailure) this.#notifyObserver((observer) => observer.onError(unreachableError(message, reason)));
+    if (isFailure) this.#reportConnectionError(unreachableError(message, reason));
   }
 
   /** Opens a connection that becomes ready only if the node belongs to the client's cluster. */
@@ -163,11 +184,18 @@ export class NodePool {
       needsClusterName: (id) => id !== '' && id !== this.#clusterCheck.clusterId,
       onReady: (cluster) => {
         this.#tlsCheck.recordSuccess();
-        this.#verify(node, connection, cluster, () => events.onReady(cluster));
+        this.#stateOf(node).problem = null;
+        this.#verify(node, connection, cluster, () => {
+          events.onReady(cluster);
+          if (this.#owesConnect && connection.isOpen) this.#reportConnect(node);
+        });
       },
       // A node that had not joined a cluster at the time of the greeting reports its id here.
       onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),
       onClosed: (info) => {
+        if (info.cause !== 'closed-by-client') this.#stateOf(node).problem = info.message;
+        // An idle client emits no error, so only its standby notices an outage.
+        this.#owesConnect ||= info.cause === 'failed' && connection.clusterNotice === null;
         if (info.cause === 'not-raftkv') this.#reportForeign(info.message);
         // Whatever now runs at the address of a removed member has its own passwords. Its refusal must not fail calls.
         const isStranger = info.cause === 'login-refused' && node.standing === 'removed';
@@ -201,6 +229,20 @@ export class NodePool {
     });
   }
 
+  /** An application may make no calls until `connect`, so the standby has to reconnect for it. */
+  #reportConnectionError(error: RaftkvError): void {
+    this.#notifyObserver((observer) => observer.onError(error));
+    this.#owesConnect = true;
+    if (!this.#hasConnectListener() || this.#listeners.size === 0) return;
+    this.#standby.stop();
+    this.#standby.start();
+  }
+
+  #reportConnect(node: Endpoint): void {
+    this.#owesConnect = false;
+    this.#notifyObserver((observer) => observer.onConnect(node.label));
+  }
+
   #reportForeign(message: string): void {
     const remedy = "The client does not use this address. Update the application's list of nodes.";
     this.#notifyObserver((observer) => observer.onError(new RaftkvError('CONFIG_INVALID', message, remedy)));
@@ -219,7 +261,7 @@ export class NodePool {
   #handleConnected(node: Endpoint): void {
     const state = this.#stateOf(node);
     const lost = this.#failoverStart;
-    if (!state.isConnected) this.#notifyObserver((observer) => observer.onConnect(node.label));
+    if (!state.isConnected) this.#reportConnect(node);
     if (lost !== null && lost.node !== node)
       this.#notifyObserver((observer) => observer.onFailover(lost.node.label, node.label, lost.reason));
     this.#failoverStart = null;
@@ -231,7 +273,7 @@ export class NodePool {
   #handleConnectFailed(node: Endpoint, error: RaftkvError): void {
     this.#startBackoff(node);
     this.reportNodeLost(node, error, false);
-    this.#notifyObserver((observer) => observer.onError(error));
+    this.#reportConnectionError(error);
     for (const listener of this.#listeners) listener.onConnectFailed?.(error);
   }
 
@@ -282,6 +324,8 @@ export class NodePool {
         retries: 0,
         cancelBackoff: () => {},
         isConnected: false,
+        problem: `${node.label} has not been reached`,
+        silentConnectionCount: 0,
       };
       this.#states.set(node, state);
     }

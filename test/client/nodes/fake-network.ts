@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { ClientSettings } from '../../../src/client/nodes/connection.ts';
 import { createSender } from '../../../src/client/nodes/failover.ts';
-import { createNodePool } from '../../../src/client/nodes/pool.ts';
+import { NodePool } from '../../../src/client/nodes/pool.ts';
 import { PROBE_REQUEST } from '../../../src/client/nodes/probe-round.ts';
 import { Streams } from '../../../src/client/streams.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -121,7 +121,7 @@ export function createNetwork(nodes: readonly ScriptedNode[], overrides: Partial
       new ScriptedSocket(nodes[port] ?? new ScriptedNode(), time.clock.monotonicMs) as unknown as Socket,
     ...overrides,
   };
-  const pool = createNodePool(settings);
+  const pool = new NodePool(settings);
   const sender = createSender(settings, pool);
 
   /** One iteration of the event loop, `ms` after the last: timers, then I/O, then immediates. */
