@@ -256,3 +256,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="RaftkvQuotaReached", severity="warning", job="raftkv"}', value: 1 }
           - { labels: '{alertname="RaftkvUserLimitReached", severity="warning", job="raftkv"}', value: 1 }
+
+  - name: a node that stays slow is named
+    interval: 30s
+    input_series:
+      - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'raftkv_is_slow{job="raftkv", instance="a"}', values: '1x60' }
+      - { series: 'raftkv_is_slow{job="raftkv", instance="b"}', values: '0x16 1x44' }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RaftkvNodeSlow", severity="warning", instance="a"}', value: 1 }

@@ -81,6 +81,13 @@ groups:
           severity: warning
         annotations:
           summary: 'The leader of {{ $labels.job }} has changed {{ $value | humanize }} times in 15 minutes.'
+      - alert: RaftkvNodeSlow
+        expr: raftkv_is_slow == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} is much slower than another node. Run `raftkv status` for details.'
       - alert: RaftkvFollowerBehind
         expr: raftkv_peer_lag_entries > 10000
         for: 5m

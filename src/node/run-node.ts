@@ -38,6 +38,7 @@ import { TcpTransport } from '../transport/transport.ts';
 import { clientConnectionsMax, processCpuMs, readOpenFilesMax, reservedConnections } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
+import { watchWorkload } from './workload.ts';
 
 /**
  * Starts one node by opening its components in order, and stops it by closing them in reverse order.
@@ -250,6 +251,7 @@ async function openStorageAndReplica(
     }),
     clock: systemClock,
     mayAct: isLocked,
+    wasBusy: watchWorkload(() => transport?.stats().peers ?? []),
     random: systemRandom,
     logger,
     createTransport(incarnation, clusterId) {

@@ -3,29 +3,33 @@ import { mostAdvancedVoter } from '../raft/replication.ts';
 import { isQuorumOf } from '../raft/state/core.ts';
 import type { CoreView, LeadershipView } from '../raft/state/core-view.ts';
 import { NO_NODE, type NodeId, type TransferRequest } from '../raft/state/types.ts';
+import { SlowNodes } from './slow-nodes.ts';
 
 /**
  * Decides which node should lead. Raft is safe under any leader, so this is policy and stays outside the core: it reads
  * the core's state, and its only output is a `transferLeadership` input. Like the core, it is pure and counts time in
- * ticks. There are two rules, in order of priority:
+ * ticks. There are three rules, in order of priority:
  *
- *   `DiskHealthRule`    leadership leaves a disk that is full, stalled or much slower than the others
+ *   `DiskHealthRule`       leadership leaves a disk that is full, stalled or much slower than the others
+ *   `SlowLeaderRule`       leadership leaves a node that reaches a majority much more slowly than another
  *   `DominantWriterRule`   leadership moves to the follower that receives nearly all writes
  */
 export class LeaderPlacement {
   readonly #core: CoreView;
   readonly #diskRule: DiskHealthRule;
+  readonly #slowRule: SlowLeaderRule;
   readonly #writerRule: DominantWriterRule;
   /** The leader state and tick that `afterStep` last saw. */
   #lastSeenLeadership: LeadershipView | null = null;
   #lastSeenTick: number;
 
   /** `transfer` must pass the request to `Raft.step` synchronously. */
-  constructor(core: CoreView, tickMs: number, transfer: RequestTransfer) {
+  constructor(core: CoreView, tickMs: number, transfer: RequestTransfer, slowNodes = new SlowNodes()) {
     this.#core = core;
     this.#lastSeenTick = core.now;
-    this.#diskRule = new DiskHealthRule(core, transfer);
-    this.#writerRule = new DominantWriterRule(core, tickMs, transfer);
+    this.#diskRule = new DiskHealthRule(core, tickMs, transfer, slowNodes);
+    this.#slowRule = new SlowLeaderRule(core, tickMs, transfer, slowNodes);
+    this.#writerRule = new DominantWriterRule(core, tickMs, transfer, slowNodes);
   }
 
   /** Counts a write batch that the leader received from node `proposer`, which may be the leader itself. */
@@ -33,7 +37,7 @@ export class LeaderPlacement {
     this.#writerRule.countBatch(proposer);
   }
 
-  /** Call after every step of the core. Both rules sample the leader's state once per tick. */
+  /** Call after every step of the core. The rules sample the leader's state once per tick. */
   afterStep(): void {
     const { leading, now } = this.#core;
     const hasTicked = now !== this.#lastSeenTick;
@@ -44,12 +48,27 @@ export class LeaderPlacement {
       this.#writerRule.reset();
     } else if (hasTicked && leading !== null) {
       this.#diskRule.tick(leading);
+      this.#slowRule.tick(leading);
       this.#writerRule.tick(leading);
     }
   }
 }
 
 type RequestTransfer = (request: TransferRequest) => void;
+
+abstract class Rule {
+  protected readonly core: CoreView;
+  protected readonly tickMs: number;
+  protected readonly requestTransfer: RequestTransfer;
+  protected readonly slowNodes: SlowNodes;
+
+  constructor(core: CoreView, tickMs: number, requestTransfer: RequestTransfer, slowNodes: SlowNodes) {
+    this.core = core;
+    this.tickMs = tickMs;
+    this.requestTransfer = requestTransfer;
+    this.slowNodes = slowNodes;
+  }
+}
 
 /** How the leader's disk compares with those of its followers. */
 export interface DiskHealth {
@@ -109,9 +128,7 @@ export function shouldTransfer(health: DiskHealth, electionTimeoutTicks: number)
  * - *Leadership never moves to a worse disk.* The successor has the longest log, so it has every committed entry,
  *   including those that this disk lacks. If this disk is full, the successor's has free space.
  */
-class DiskHealthRule {
-  readonly #core: CoreView;
-  readonly #requestTransfer: RequestTransfer;
+class DiskHealthRule extends Rule {
   /** `log.persistedIndex` at the previous tick. */
   #previousPersistedIndex = 0;
   /** The last tick at which the disk completed a write or was idle. */
@@ -123,14 +140,9 @@ class DiskHealthRule {
   #slowTicks = 0;
   #hasTransferred = false;
 
-  constructor(core: CoreView, requestTransfer: RequestTransfer) {
-    this.#core = core;
-    this.#requestTransfer = requestTransfer;
-  }
-
   /** Forgets the measurements of the previous term, but not `#hasTransferred`. */
   reset(): void {
-    const { log, now } = this.#core;
+    const { log, now } = this.core;
     this.#previousPersistedIndex = log.persistedIndex;
     this.#lastProgressTick = now;
     this.#lastCaughtUpTick = now;
@@ -139,7 +151,7 @@ class DiskHealthRule {
   }
 
   tick(leading: LeadershipView): void {
-    const core = this.#core;
+    const core = this.core;
     const { log, now, options } = core;
     this.#trackProgress();
     const to = mostAdvancedVoter(core, leading);
@@ -165,12 +177,12 @@ class DiskHealthRule {
     this.#lastCaughtUpTick = now;
     this.#slowTicks = 0;
     const reason = health.isFull ? 'fullDisk' : 'slowDisk';
-    this.#requestTransfer({ kind: 'transferLeadership', to, reason, force: blocksOthers });
+    this.requestTransfer({ kind: 'transferLeadership', to, reason, force: blocksOthers });
     if (reason === 'slowDisk' && leading.transfer !== null) this.#hasTransferred = true;
   }
 
   #trackProgress(): void {
-    const { log, now } = this.#core;
+    const { log, now } = this.core;
     const hasWritten = log.persistedIndex > this.#previousPersistedIndex;
     if (hasWritten) this.#lastWriteTicks = now - this.#lastProgressTick;
     if (hasWritten || log.persistedIndex === log.lastIndex) this.#lastProgressTick = now;
@@ -187,6 +199,39 @@ function isQuorumWaitingForDiskReads({ configurations, log }: CoreView, { progre
     const voter = progress.get(id);
     return voter?.readingBack === true || voter?.matchIndex === log.lastIndex;
   });
+}
+
+/** The first wait between a node's attempts, which then doubles. Some slowness follows the leadership to any node. */
+const SLOW_LEADER_BACKOFF_MS_MIN = 30_000;
+/** The longest wait. It starts over once twice this time has passed without an attempt. */
+const SLOW_LEADER_BACKOFF_MS_MAX = 30 * 60_000;
+
+/**
+ * Transfers leadership away from a slow node. The other rules do not undo this: `DominantWriterRule` avoids slow nodes,
+ * and a node that `DiskHealthRule` has left declines leadership.
+ */
+class SlowLeaderRule extends Rule {
+  #attemptTick = Number.NEGATIVE_INFINITY;
+  #backoffMs = 0;
+
+  tick(leading: LeadershipView): void {
+    const core = this.core;
+    const waitedMs = (core.now - this.#attemptTick) * this.tickMs;
+    if (waitedMs < this.#backoffMs || leading.transfer !== null) return;
+    for (const to of this.slowNodes.successorsOf(core.id)) {
+      const isLogSent = leading.progress.get(to)?.nextIndex === core.log.lastIndex + 1;
+      if (!isLogSent || !isFollowerKeepingUp(core, leading, to, core.log.commitIndex)) continue;
+      // The entries arrive before the request to campaign. Their acknowledgment could miss the transfer's deadline.
+      this.requestTransfer({ kind: 'transferLeadership', to, reason: 'slowNode', force: true });
+      if (leading.transfer === null) continue;
+      const isRepeat = waitedMs < 2 * SLOW_LEADER_BACKOFF_MS_MAX;
+      this.#backoffMs = isRepeat
+        ? Math.min(2 * this.#backoffMs, SLOW_LEADER_BACKOFF_MS_MAX)
+        : SLOW_LEADER_BACKOFF_MS_MIN;
+      this.#attemptTick = core.now;
+      return;
+    }
+  }
 }
 
 /** The minimum length of a measurement window, during which write batches are counted per proposer. */
@@ -226,26 +271,16 @@ interface MeasurementWindow {
  * consecutive windows of at least 50 batches, each dominated by the same follower. A slow network only makes the
  * windows longer. Occasional writes never add up to a transfer, because a window that is mostly idle is discarded.
  */
-class DominantWriterRule {
-  readonly #core: CoreView;
-  readonly #tickMs: number;
-  readonly #requestTransfer: RequestTransfer;
-  #window: MeasurementWindow;
+class DominantWriterRule extends Rule {
+  #window = openWindow(this.core);
   /** The winner of the previous window, and how many consecutive windows it has won. */
   #dominantWriter: NodeId = NO_NODE;
   #dominatedWindows = 0;
   #cooldownEndTick = 0;
 
-  constructor(core: CoreView, tickMs: number, requestTransfer: RequestTransfer) {
-    this.#core = core;
-    this.#tickMs = tickMs;
-    this.#requestTransfer = requestTransfer;
-    this.#window = openWindow(core);
-  }
-
   /** Forgets the counts of the previous term, but not the cooldown. */
   reset(): void {
-    this.#window = openWindow(this.#core);
+    this.#window = openWindow(this.core);
     this.#dominantWriter = NO_NODE;
   }
 
@@ -256,7 +291,7 @@ class DominantWriterRule {
   }
 
   tick(leading: LeadershipView): void {
-    const core = this.#core;
+    const core = this.core;
     const window = this.#window;
     if (core.log.commitIndex < core.log.lastIndex) window.busyTicks++;
     if (!acceptsProposals(core) || !this.#isWindowComplete(window)) return;
@@ -267,18 +302,19 @@ class DominantWriterRule {
     if (
       to === NO_NODE ||
       to === core.id ||
+      this.slowNodes.isSuspect(to) ||
       this.#dominatedWindows < DOMINATED_WINDOWS_MIN ||
       core.now < this.#cooldownEndTick
     )
       return;
-    this.#cooldownEndTick = core.now + TRANSFER_COOLDOWN_MS / this.#tickMs;
-    if (isFollowerKeepingUp(core, leading, to, window))
-      this.#requestTransfer({ kind: 'transferLeadership', to, reason: 'writes' });
+    this.#cooldownEndTick = core.now + TRANSFER_COOLDOWN_MS / this.tickMs;
+    if (isFollowerKeepingUp(core, leading, to, window.commitIndex))
+      this.requestTransfer({ kind: 'transferLeadership', to, reason: 'writes' });
   }
 
   #isWindowComplete({ startTick, batchCount, busyTicks }: MeasurementWindow): boolean {
-    const ticks = this.#core.now - startTick;
-    if (ticks * this.#tickMs < MEASUREMENT_WINDOW_MS_MIN) return false;
+    const ticks = this.core.now - startTick;
+    if (ticks * this.tickMs < MEASUREMENT_WINDOW_MS_MIN) return false;
     return batchCount >= WINDOW_BATCHES_MIN || busyTicks < ticks * BUSY_TIME_SHARE_TO_EXTEND_WINDOW;
   }
 }
@@ -296,16 +332,11 @@ function findDominantWriter({ batchCount, batchesByProposer }: MeasurementWindow
 }
 
 /**
- * Whether the follower's disk keeps up: its backlog is small, and it has synced what was committed before the window.
+ * Whether the follower's disk keeps up: its backlog is small, and it has synced the log up to `index`.
  * Otherwise leadership would follow the writes back to a node that has just given it up because of its slow disk.
  */
-function isFollowerKeepingUp(
-  { options }: CoreView,
-  leading: LeadershipView,
-  follower: NodeId,
-  window: MeasurementWindow,
-): boolean {
+function isFollowerKeepingUp({ options }: CoreView, leading: LeadershipView, follower: NodeId, index: number): boolean {
   const progress = leading.progress.get(follower);
   if (progress?.state !== 'replicate') return false;
-  return 2 * progress.inflightBytes < options.flow.inflightBytesMax && progress.matchIndex >= window.commitIndex;
+  return 2 * progress.inflightBytes < options.flow.inflightBytesMax && progress.matchIndex >= index;
 }

@@ -28,6 +28,8 @@ export interface ReplicaContext {
    * for a long time from acting on stale state, since another process may have voted under the same node id.
    */
   readonly mayAct: () => boolean;
+  /** Whether the node has had enough work since the previous call to delay its messages. */
+  readonly wasBusy?: () => boolean;
   readonly scheduler: BackgroundScheduler;
   /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;

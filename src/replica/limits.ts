@@ -55,6 +55,8 @@ export interface ReplicaLimits extends ConfiguredLimits, Pick<CoreOptions, 'appe
    * window for rolling back.
    */
   readonly levelDelayMs: number;
+  /** Average time between measurements of the round trips to other voters, while all of them are short. */
+  readonly probeIntervalMs: number;
 }
 
 const KIB = 1024;
@@ -64,7 +66,8 @@ export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
   batchBytesMax: MIB,
   // Larger appends are split so that they do not delay the heartbeats queued after them.
   appendBytesMax: MIB,
-  flow: { inflightMessagesMax: 256, inflightBytesMax: 16 * MIB },
+  // Appends are acknowledged only once synced. With a small window, a follower's clients would wait for its slow disk.
+  flow: { inflightMessagesMax: 16_384, inflightBytesMax: 16 * MIB },
   longWorkMs: 0.5,
   applyStepBytes: 4 * KIB,
   logCacheBytesMax: 32 * MIB,
@@ -73,6 +76,7 @@ export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
   transferChunkBytes: 256 * KIB,
   transferChunksMax: 4,
   levelDelayMs: 60 * 60 * 1000,
+  probeIntervalMs: 1000,
 };
 
 /**

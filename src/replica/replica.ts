@@ -217,4 +217,6 @@ export interface ReplicaStatus {
   readonly healthProblem: string;
   /** Problems that an operator should fix even though the cluster is serving. Only the leader reports clock skew. */
   readonly warnings: readonly string[];
+  /** How much more slowly than another voter this node reaches a majority. Empty unless it is a slow node. */
+  readonly slowness: string;
 }

@@ -48,6 +48,8 @@ const SHAPES: Readonly<Record<PeerMessage['kind'], Shape>> = {
   lifecycle: { fields: 3, payload: 'configuration' },
   membersNews: { fields: 1, payload: 'configuration' },
   stateDigest: { fields: 3 },
+  latencyProbe: { fields: 1 },
+  latencyReply: { fields: 5 },
   sampleRequest: { fields: 0 },
   sampleReply: { fields: 0, payload: 'configuration' },
 };

@@ -77,7 +77,7 @@ const message: readonly Change[] = [
     file: 'replica/peers/wire.ts',
     find: 'sampleRequest: {',
     replace:
-      "greeting: { code: 21, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
+      "greeting: { code: 23, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
   },
   {
     file: 'replica/peers/peer-guard.ts',

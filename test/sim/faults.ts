@@ -202,6 +202,9 @@ export class Faults {
       case 'resetBulk':
         if (this.#network.reset('bulk', victim.id, this.#random.pick(this.#nodes).id)) onInjected();
         return;
+      case 'slowNode':
+        this.#slowNode(victim, onInjected);
+        return;
       case 'slowNetwork':
         this.#slowNetwork(onInjected);
         return;
@@ -274,6 +277,13 @@ export class Faults {
         this.#armTargetedFault(onInjected);
         return;
     }
+  }
+
+  /** Delays all of a node's peer connections, until another node becomes the slow one. */
+  #slowNode({ id }: SimNode, onInjected: () => void): void {
+    const delayMs = this.#plan.timing.electionTimeoutMs * this.#random.between(0.05, 0.5);
+    this.#network.extraDelayMs = (from, to) => (from === id || to === id ? delayMs : 0);
+    onInjected();
   }
 
   #takeDown(node: SimNode, end: () => void, onInjected: () => void): void {

@@ -50,6 +50,8 @@ const REFUSED_REDIAL_MS = 800;
 export class Network {
   lossy = true;
   delayFactor = 1;
+  /** A steady one-way delay on top of the random one. */
+  extraDelayMs: (from: number, to: number) => number = () => 0;
   readonly #world: World;
   readonly #random: Random;
   readonly #options: NetworkOptions;
@@ -231,6 +233,7 @@ export class Network {
     this.healAll();
     this.lossy = false;
     this.delayFactor = 1;
+    this.extraDelayMs = () => 0;
     for (const port of this.#ports.values()) {
       for (const name of CHANNELS) {
         for (const connection of port[name].connections.values())
@@ -305,8 +308,9 @@ export class Network {
   #transmit(connection: PeerConnection, side: Side, chunk: Chunk): void {
     const { channel } = connection;
     const { breaks, duplicated, reordered } = channel === 'bulk' ? this.#options.bulk : this.#options;
+    const extraMs = this.extraDelayMs(connection.remoteSideOf(side.port).port.id, side.port.id);
     // A frame never overtakes the handshake or earlier frames.
-    const atMs = Math.max(this.#world.nowMs + this.#delay(channel), side.lastArrivalMs);
+    const atMs = Math.max(this.#world.nowMs + this.#delay(channel) + extraMs, side.lastArrivalMs);
     if (this.lossy && breaks > 0 && this.#random.chance(breaks)) {
       if (channel === 'bulk') this.bulkBreaks++;
       this.#world.after(this.#delay(), () => this.#break(connection, connection.sides[this.#random.below(2)] as Side));

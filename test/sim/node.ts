@@ -57,6 +57,8 @@ export class SimNode {
   /** Whether the node has exited after reporting its removal from the cluster. */
   isRemoved = false;
   starts = 0;
+  /** Simulated work takes no time, so a test decides whether the node considers itself busy. */
+  isBusy = false;
   /** Whether the invariants are checked after each of its steps. */
   isObserved = true;
   /** Whether the data directory belongs to a different cluster, or may hold data from corrupted memory. */
@@ -367,6 +369,7 @@ export class SimNode {
       limits: { ...limits, levelDelayMs },
       disk: this.disk.openFor(incarnation),
       clock: incarnation.clock,
+      wasBusy: () => this.isBusy,
       mayAct: () => true,
       random: () => random.next(),
       logger: silentLogger,

@@ -47,7 +47,7 @@ const FAULT_KINDS = [
  * level.
  */
 const UPGRADE_KINDS = ['upgrade', 'rollBack', 'raiseLevel'] as const;
-export type FaultKind = (typeof FAULT_KINDS | typeof UPGRADE_KINDS)[number];
+export type FaultKind = (typeof FAULT_KINDS | typeof UPGRADE_KINDS)[number] | 'slowNode';
 
 /**
  * Each of these is enabled in only some runs, independently of other faults, because recovery is slow and they block
@@ -173,6 +173,8 @@ const FLOW_LIMITS: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlo
 /** Limits the size of a history, so that checking it takes only a small part of a run. */
 const OPERATIONS_MAX = 600;
 const MISCONFIGURATION_SHARE = 0.1;
+/** Latency probes change a run's random sequence, so they are rare among the seeds that catch known planted bugs. */
+const RECORDED_SEED_MAX = 1300;
 const LOGINS_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
 const REQUESTS_PER_BURST = 2.3;
@@ -221,7 +223,8 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const walSegmentBytes = Math.min(random.pick([16, 16, 32, 64, 256]) * KIB, needs.segmentBytesMax ?? Infinity);
   const clients = random.pick([1 + random.below(6), 1 + random.below(6), 12]);
   const faultPhaseMs = electionTimeoutMs * random.pick([15, 25, 25, 60]);
-  const randomFaults = faultsOf(random);
+  const hasSlowNodes = seed % (seed > RECORDED_SEED_MAX ? 2 : 25) === 0;
+  const randomFaults: readonly FaultKind[] = hasSlowNodes ? [...faultsOf(random), 'slowNode'] : faultsOf(random);
   const sustainedFault = sustainedFaultOf(random, nodes);
   const changesMembers = randomFaults.some((kind) => (MEMBER_CHANGES as readonly FaultKind[]).includes(kind));
   const spares = sustainedFault === 'staleConfig' ? 2 : changesMembers ? random.pick([1, 2, 4]) : 0;
@@ -273,6 +276,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       transferChunkBytes: random.pick([200, 1024, 1024, 4 * KIB, 256 * KIB]),
       transferChunksMax: random.pick([1, 2, 4]),
       checkpointIntervalMs: electionTimeoutMs * new Random(seed, 9).pick([5, 30, 2000]),
+      probeIntervalMs: hasSlowNodes && sustainedFault === null ? 2 * electionTimeoutMs : Infinity,
       logCacheBytesMax: Math.min(random.pick([1, 2 * KIB, 16 * KIB, 1 << 25]), needs.cacheBytesMax ?? Infinity),
       // Small limits, so that windows fill up and appends are split.
       ...random.pick(FLOW_LIMITS[sustainedFault ?? ''] ?? [WIDE, { ...WIDE, appendBytesMax: 1 }, NARROW]),

@@ -7,7 +7,7 @@ const TRIES_MAX = 40;
 
 /** Runs one seed. Throws if an invariant was violated, or if the linearizability check reached no verdict. */
 export async function runChecked(seed: number, simulate = runSeed): Promise<RunResult> {
-  const result = await run(seed, simulate);
+  const result = await outsideMicrotask(() => simulate(seed));
   if (result.violation !== null) throw new Error(`seed ${seed}: ${result.violation.message}`);
   if (result.undecided) throw new Error(`seed ${seed}: the linearizability check was inconclusive`);
   return result;
@@ -35,11 +35,11 @@ export async function runUntilInjected(
 }
 
 /** The simulation drains microtasks itself, so it must not run inside a microtask. */
-function run(seed: number, simulate: typeof runSeed): Promise<RunResult> {
+export function outsideMicrotask<T>(simulate: () => T): Promise<T> {
   return new Promise((resolve, reject) => {
     setImmediate(() => {
       try {
-        resolve(simulate(seed));
+        resolve(simulate());
       } catch (error) {
         reject(error);
       }

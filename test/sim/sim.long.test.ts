@@ -22,6 +22,10 @@ describe('the simulator', () => {
     await runUntilInjected('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
   });
 
+  it('verifies that a cluster survives slow nodes amid other faults', async () => {
+    await runUntilInjected('slowNode', ({ faults, nodeIds }) => nodeIds.length > 1 && faults.includes('slowNode'));
+  });
+
   it.each(SUSTAINED_FAULT_KINDS)(
     'verifies that the cluster keeps serving during the sustained fault %s',
     async (kind) => {

@@ -201,6 +201,7 @@ export class FakeReplica implements Replica {
       pendingReads: this.#readers.length,
       peersConnected: [],
       peersMissing: [],
+      slowness: '',
       clusterId: this.clusterId,
       lifecycle: 'normal',
       voters: [PROPOSER],

@@ -264,6 +264,10 @@ function describeAsTable(overview: ClusterOverview): string {
       : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...findAccessDifferences(reports).map((difference) => `Warning: ${difference}.`),
+    // A distant node may be deliberate, so it is not a health problem.
+    ...reports.flatMap(({ response }) =>
+      response?.replica?.slowness ? [`Warning: ${response.replica.slowness}.`] : [],
+    ),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
   // A pipe has no width, so scripts always get one row per node.

@@ -113,6 +113,7 @@ function reasonText({ by, node, reason }: IncidentReport): string {
   const reasons: Record<TransferReason, string> = {
     slowDisk: `the disk of node ${by} was slow`,
     fullDisk: `the disk of node ${by} was full`,
+    slowNode: `node ${by} was slow to reach a majority`,
     writes: `node ${node} was receiving nearly all writes`,
     shutdown: `node ${by} was shutting down`,
     removed: `node ${by} was being removed`,

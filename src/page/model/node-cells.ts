@@ -116,7 +116,7 @@ const ROLE_LABELS: Record<NodeSample['role'], string> = {
 
 export function roleText({ reachable, silentMs, sample }: NodeView): string {
   if (!reachable) return `silent for ${durationText(silentMs / 1000)}`;
-  return sample === null ? 'starting' : ROLE_LABELS[sample.role];
+  return sample === null ? 'starting' : `${ROLE_LABELS[sample.role]}${sample.slowness ? ', slow' : ''}`;
 }
 
 function clampedRatio(part: number, whole: number): number | null {

@@ -341,12 +341,12 @@ export interface TransferRequest {
   /** The target node, or NO_NODE for the most up-to-date voter. */
   readonly to: NodeId;
   readonly reason: TransferReason;
-  /** Does not wait for the target to catch up, because the leader's disk cannot supply the missing entries. */
+  /** Does not wait for the target to acknowledge the whole log, which a slow disk or network may prevent. */
   readonly force?: boolean;
 }
 
 /** Why leadership is being transferred, for logging. The core only passes it through to `transferStarted`. */
-export type TransferReason = 'slowDisk' | 'fullDisk' | 'writes' | 'shutdown' | 'removed' | 'requested';
+export type TransferReason = 'slowDisk' | 'fullDisk' | 'slowNode' | 'writes' | 'shutdown' | 'removed' | 'requested';
 
 export interface StartedTransfer {
   readonly to: NodeId;

@@ -11,6 +11,7 @@ import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership, MetaWriter, RemovalDetector } from '../membership/membership.ts';
 import { ConnectedPeers, PeerSelection } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
+import { LatencyProber } from '../peers/latency-prober.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
 import { ReadGate } from '../reads/read-gate.ts';
@@ -76,6 +77,7 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
     levels: new LevelUpgrader(context, loop),
     stateCheck,
     backups: new Backups(context, loop, snapshotter),
+    prober: new LatencyProber(context, loop, transfers),
     transfers,
     health: new HealthReporter(context, loop, bootstrap, connectedPeers),
     monitor: new PeerMonitor(context, loop),

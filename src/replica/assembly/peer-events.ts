@@ -26,7 +26,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, peers, stateCheck, monitor } = this.#components;
+    const { proposals, membership, peers, stateCheck, monitor, prober } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
@@ -43,6 +43,10 @@ export class PeerEvents implements TransportEvents {
       case 'sampleRequest':
       case 'sampleReply':
         monitor.receive(peer, message);
+        return;
+      case 'latencyProbe':
+      case 'latencyReply':
+        prober.receive(peer, message);
         return;
       default:
         this.#receiveForCore(message);

@@ -11,7 +11,7 @@ import type { Components } from './components.ts';
 export function describeStatus(
   { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: ReplicaContext,
   { core, stopReason }: Loop,
-  { writes, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
+  { writes, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck, transfers }: Components,
 ): ReplicaStatus {
   const { log, configurations } = core;
   const { voters, learners } = configurations.current;
@@ -52,6 +52,7 @@ export function describeStatus(
     refusesWrites: core.clusterFull,
     healthProblem: stopReason?.kind === 'outOfService' ? stopReason.reason : health.problem || stateCheck.problem,
     warnings: addressMismatch === '' ? skewWarnings : [addressMismatch, ...skewWarnings],
+    slowness: transfers.slowNodes.describe(nodeId),
   };
 }
 

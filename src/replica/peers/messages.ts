@@ -1,4 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
+import type { LatencyReport } from '../../placement/slow-nodes.ts';
 import type { Configuration, HeartbeatReply, LifecycleStatus, Message, NodeId } from '../../raft/state/types.ts';
 
 /**
@@ -72,6 +73,17 @@ export interface SampleReply {
   readonly bytes: Buffer;
 }
 
+/** Measures a round trip; see `LatencyProber`. The reply echoes `sentAtMs`, the sender's monotonic time. */
+export interface LatencyProbe {
+  readonly kind: 'latencyProbe';
+  readonly sentAtMs: number;
+}
+
+export interface LatencyReply extends LatencyReport {
+  readonly kind: 'latencyReply';
+  readonly sentAtMs: number;
+}
+
 /** The messages that the Raft core handles. */
 export type CoreMessage = Exclude<Message, HeartbeatReply> | TimedHeartbeatReply;
 
@@ -81,6 +93,8 @@ export type PeerMessage =
   | LifecycleMessage
   | MembersUpdate
   | StateDigestMessage
+  | LatencyProbe
+  | LatencyReply
   | SampleRequest
   | SampleReply;
 

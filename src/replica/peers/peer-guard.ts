@@ -68,6 +68,8 @@ export class PeerGuard {
       case 'stateDigest':
       case 'sampleRequest':
       case 'sampleReply':
+      case 'latencyProbe':
+      case 'latencyReply':
         break;
       default:
         this.#checkMessage(message);

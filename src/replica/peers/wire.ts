@@ -286,6 +286,24 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       return { kind: 'sampleReply', bytes };
     },
   },
+  latencyProbe: {
+    code: 21,
+    encode: ({ sentAtMs }) => [encodeHeader(0, 0, [sentAtMs])],
+    decode: (frame) => ({ kind: 'latencyProbe', sentAtMs: frame.numericField(0) }),
+  },
+  latencyReply: {
+    code: 22,
+    encode: ({ sentAtMs, isBusy, declinesLeadership, roundTripsMs: times }) => {
+      const numbers = [sentAtMs, Number(declinesLeadership), times.size, ...times.keys(), ...times.values()];
+      return [encodeHeader(encodeFlags({ yes: isBusy }), 0, numbers)];
+    },
+    decode: (frame) => {
+      const [sentAtMs, declinesLeadership] = [frame.numericField(0), frame.numericField(1) !== 0];
+      const peers = readNodeIds(frame, 2);
+      const roundTripsMs = new Map(peers.map((id, i) => [id, frame.numericField(3 + peers.length + i)]));
+      return { kind: 'latencyReply', sentAtMs, isBusy: frame.booleanFlag, declinesLeadership, roundTripsMs };
+    },
+  },
 };
 
 function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: number) {

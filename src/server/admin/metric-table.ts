@@ -67,6 +67,10 @@ const GAUGES: MetricTable<number> = {
     help: '1 if this node knows of a current leader.',
     read: ({ status }) => Number(status !== null && status.leader !== 0),
   },
+  raftkv_is_slow: {
+    help: '1 if this node reaches a majority much more slowly than another.',
+    read: ({ status }) => Number(Boolean(status?.slowness)),
+  },
   raftkv_is_leader: { help: '1 if this node is the leader.', read: ({ status }) => Number(status?.role === 'leader') },
   raftkv_health_problem: {
     help: '1 if this node detects a problem that keeps the cluster from serving requests or accepting writes. See /status.',

@@ -17,6 +17,7 @@ export function buildSample(reading: NodeMetricsReading, observed: TracedFields)
   return {
     ...{ version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs },
     ...describeReplica(status),
+    slowness: status.slowness,
     full: status.full && [...status.full],
     diskFreeBytes: disk?.freeBytes ?? null,
     diskSizeBytes: disk?.sizeBytes ?? null,

@@ -81,6 +81,8 @@ export const nodeSampleSchema = z.object({
   full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
+  /** See `ReplicaStatus`. Added in version 0.6.0. */
+  slowness: z.optional(textSchema),
   /**
    * The Raft role as in `/status`, except for non-voting nodes, which report `learner`, `recovering` or
    * `uninitialized`.

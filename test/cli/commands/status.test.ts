@@ -307,6 +307,13 @@ describe('raftkv status --strict', () => {
     expect((await status(bodies)).code).toBe(0);
   });
 
+  it('only warns about a slow node, which may be distant on purpose', async () => {
+    const slowness = 'node 3 is slow: it reaches a majority in 100 ms, and node 1 in 1 ms';
+    const { code, output } = await status([...healthy.slice(0, 2), replicaAnswer(3, { slowness })], { strict: true });
+    expect(output).toContain(`Warning: ${slowness}.\n`);
+    expect(code).toBe(0);
+  });
+
   it('tolerates a node that quickly catches up to the commit index', async () => {
     const behind = replicaAnswer(3, { appliedIndex: 36 });
     const bodies = [...healthy.slice(0, 2), [behind, behind, replicaAnswer(3, {})]];

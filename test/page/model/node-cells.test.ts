@@ -45,3 +45,8 @@ it('only cells with a limit have a meter', () => {
 it('an unreachable node is shown as silent, regardless of its last role', () => {
   expect(view.nodes.map(roleText)).toEqual(['leader', 'follower', 'silent for 1 min 5 s']);
 });
+
+it('a slow node is marked next to its role', () => {
+  const { nodes } = viewWith({}, [{ sample: sampleWith({ slowness: 'node 1 is slow' }) }]);
+  expect(nodes.map(roleText)).toEqual(['follower, slow']);
+});

@@ -40,6 +40,7 @@ const replicaStatus: ReplicaStatus = {
   pendingReads: 0,
   peersConnected: [1, 3],
   peersMissing: [],
+  slowness: '',
   clusterId: '0123456789abcdef'.repeat(2),
   lifecycle: 'normal',
   voters: [1, 2, 3],

@@ -122,7 +122,7 @@ describe('/metrics', () => {
     );
   });
 
-  it('reports round trips only for members, and a health problem for a voter without a leader', async () => {
+  it('reports round trips only for members, slowness, and a health problem for a voter without a leader', async () => {
     const metrics = newMetrics();
     for (const id of [2, 3]) metrics.roundTrips.set(id, new DurationHistogram());
     const textOf = (changes: Partial<ReplicaStatus>) => {
@@ -130,6 +130,9 @@ describe('/metrics', () => {
       const replica = { replica: { status, members: () => new FakeReplica().members() }, metrics };
       return formatMetrics(createMetricsReader({ ...NO_PARTS, replica }, sourcesWith())());
     };
+    expect(samples(await textOf({ role: 'follower', slowness: 'node 1 is slow' }), 'raftkv_is_slow')).toEqual([
+      'raftkv_is_slow 1',
+    ]);
     const voter = await textOf({ role: 'follower', leader: 0, voters: [1, 2] });
     expect(samples(voter, 'raftkv_health_problem')).toEqual(['raftkv_health_problem 1']);
     expect(samples(voter, 'raftkv_peer_round_trip_seconds_count')).toEqual([
