@@ -21,7 +21,7 @@ import { Program } from './processes.ts';
  *
  * ```
  *  app-1, app-2, app-3 ──┐    ┌─ node-1 ─┐
- *  memcached, http ──────┼──▶ ├─ node-2 ─┼─ relay for partitions
+ *  memcached, http ──────┼──▶ ├─ node-2 ─┼─ relay for partitions and delays
  *  archiver, commands ───┘    └─ node-3 ─┘  (node-3 and node-4 replace each other)
  * ```
  */

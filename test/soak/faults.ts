@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { connect, type MemcachedClient } from '../support/memcached-client.ts';
+import { throttle } from '../support/slowness.ts';
 import { textLogin } from '../support/users.ts';
 import { CATALOG_KEYS, checkCatalog } from './catalog.ts';
 import { handOutCertificates, readPassword, readTls } from './credentials.ts';
@@ -15,6 +16,10 @@ import type { Soak } from './soak.ts';
 
 /** Longer than the request timeout, the client's timeout and the locks' TTL, and well within the soak's patience. */
 const FAULT_MS_MAX = 20_000;
+/** Added to a slow node's fault, because leadership and clients move only if a slowdown lasts. */
+const SLOW_EXTRA_MS = 10_000;
+/** From another zone to another continent. */
+const ROUND_TRIPS_MS = [20, 100, 300];
 /** How long clients get to finish a login with the old password. */
 const PASSWORD_OVERLAP_MS = 2000;
 /** Allows for the leader's coarser timestamps, and is too short to reach the previous mistake. */
@@ -42,6 +47,8 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   'kill a majority': (stage) => stopNodes(stage, 'SIGKILL', 2),
   'freeze a node': freezeNode,
   'partition the network': partition,
+  'delay peer links': delayPeerLinks,
+  'throttle a node': throttleNode,
   'kill an application': killApplication,
   'freeze an application': freezeApplication,
   'replace a member': replaceMember,
@@ -150,6 +157,26 @@ async function partition(stage: Stage): Promise<string> {
   if (reply === 'STORED') stage.soak.journal.anomaly('write without a majority', `${name} accepted it in a partition`);
   cluster.reunite();
   client.destroy();
+  return name;
+}
+
+async function delayPeerLinks(stage: Stage): Promise<string> {
+  const { cluster } = stage.soak.deployment;
+  const { id, name } = await chooseNode(stage, stage.members);
+  const roundTripMs = stage.soak.random.pick(ROUND_TRIPS_MS);
+  cluster.delay(id, roundTripMs);
+  await stage.soak.pause(SLOW_EXTRA_MS);
+  await stage.hold();
+  cluster.delay(id, 0);
+  return `${name}, with a round trip of ${roundTripMs} ms`;
+}
+
+async function throttleNode(stage: Stage): Promise<string> {
+  const { id, name } = await chooseNode(stage, stage.members);
+  const release = throttle(stage.soak.deployment.cluster, id);
+  await stage.soak.pause(SLOW_EXTRA_MS);
+  await stage.hold();
+  release();
   return name;
 }
 

@@ -12,7 +12,7 @@ import { runCommandInProcess } from './command-in-process.ts';
 import { connect, type MemcachedClient } from './memcached-client.ts';
 import { startNodeInProcess } from './node-in-process.ts';
 import { type CommandResult, type NodeProcess, startNodeProcess } from './node-process.ts';
-import { findDialer, LISTEN_HOST, openPartitionableNetwork } from './partitionable-network.ts';
+import { type DelayedLinks, findDialer, LISTEN_HOST, openPartitionableNetwork } from './partitionable-network.ts';
 import { secureCluster } from './secure-cluster.ts';
 
 /**
@@ -33,6 +33,8 @@ export interface ClusterOptions {
   readonly settings?: Settings | ((id: number) => Settings);
   /** Routes peer connections through this process, so that they can be partitioned. With `secure`, needs /proc. */
   readonly partitionable?: boolean;
+  /** With `partitionable`, routes client connections through this process too, so that they can be delayed. */
+  readonly relaysClients?: boolean;
   /** Enables TLS on every port, and a password. */
   readonly secure?: boolean;
   /** Makes each node serve HTTP, and allow cross-origin requests from these origins. */
@@ -61,6 +63,7 @@ interface NodeAddress {
   readonly peerPort: number;
   readonly adminPort: number;
   readonly peerListenHost?: string;
+  readonly clientListenHost?: string;
   readonly httpPort?: number;
 }
 
@@ -102,6 +105,8 @@ export interface Cluster {
   isolate(id: number): void;
   /** Ends every isolation. */
   reunite(): void;
+  /** Sets the round trip of the node's relayed links; 0 ends the delay. Only where the cluster is partitionable. */
+  delay(id: number, roundTripMs: number, links?: DelayedLinks): void;
   pause(id: number): void;
   resume(id: number): void;
   /** Returns the status from the node's admin port, or null on timeout. */
@@ -204,7 +209,8 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     const ports = block.ports.slice(i * portsPerNode, (i + 1) * portsPerNode);
     const [clientPort = 0, peerPort = 0, adminPort = 0, httpPort] = ports;
     const address = { id: i + 1, host: HOST, clientPort, peerPort, adminPort, ...(httpPort && { httpPort }) };
-    return partitionable ? { ...address, peerListenHost: LISTEN_HOST } : address;
+    if (!partitionable) return address;
+    return { ...address, peerListenHost: LISTEN_HOST, ...(options.relaysClients && { clientListenHost: LISTEN_HOST }) };
   });
   const nodes = allNodes.slice(0, count);
   const security = secure ? await secureCluster(folder, CLUSTER_NAME, nodes) : null;
@@ -319,6 +325,11 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
       network?.isolate(id);
     },
     reunite,
+    delay(id, roundTripMs, links) {
+      if (network === null) throw new Error('only a partitionable cluster can be delayed');
+      log.add(id, `test harness: round trip of ${roundTripMs} ms`);
+      network.delay(id, roundTripMs, links);
+    },
     async heal() {
       reunite();
       for (const id of paused.keys()) resume(id);

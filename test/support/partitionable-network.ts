@@ -2,11 +2,12 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { FrameDecoder } from '../../src/transport/frame.ts';
 import { decodeHello, HANDSHAKE_PAYLOAD_BYTES_MAX } from '../../src/transport/handshake.ts';
+import { createDelayQueue } from './slowness.ts';
 
 /**
  * A proxy between the nodes of a cluster, which a test can partition. It listens on the advertised address of each node
  * and forwards bytes to the real address, except between partitioned nodes. As when a switch fails, no connection
- * closes, and the held data is delivered when the partition heals.
+ * closes, and the held data is delivered when the partition heals. It can also delay the data, and relay clients.
  *
  * ```
  *  any node ──▶ HOST:peerPort │ partitioned? │ ──▶ LISTEN_HOST:peerPort of the node
@@ -17,31 +18,49 @@ export interface PartitionableNetwork {
   isolate(id: number): void;
   /** Ends every isolation. */
   heal(): void;
+  /** Sets the round trip of the node's links; 0 ends the delay. A link is as slow as the slower of its two nodes. */
+  delay(id: number, roundTripMs: number, links?: DelayedLinks): void;
   close(): void;
 }
 
-/** One connection from a node to another, and its two sockets. */
+export type DelayedLinks = 'all' | 'peers';
+
+interface RelayedNode {
+  readonly id: number;
+  readonly peerPort: number;
+  readonly clientPort: number;
+  /** If set, the node's clients are relayed too. They are never partitioned. */
+  readonly clientListenHost?: string;
+}
+
+/** One connection to a node, and its two sockets. */
 interface Wire {
-  /** The dialing node, as identified by its first frame; 0 until then. */
+  /** The dialing node, as identified by its first frame; 0 until then. `CLIENT` on a client port. */
   from: number;
   readonly to: number;
   readonly sockets: readonly [near: Socket, far: Socket];
 }
 
+const CLIENT = -1;
 const HOST = '127.0.0.1';
 /** Where the nodes themselves listen for their peers. macOS has no 127.0.0.2, and a Linux container may have no ::1. */
 export const LISTEN_HOST = process.platform === 'darwin' ? '::1' : '127.0.0.2';
 
 /** @param dialerOf identifies the dialing node if TLS hides its first frame. */
 export async function openPartitionableNetwork(
-  nodes: readonly { readonly id: number; readonly peerPort: number }[],
+  nodes: readonly RelayedNode[],
   dialerOf: ((socket: Socket) => number | undefined) | null = null,
 ): Promise<PartitionableNetwork> {
   const wires = new Set<Wire>();
   const isolated = new Set<number>();
-  const isPartitioned = ({ from, to }: Wire) => isolated.has(from) || isolated.has(to);
+  const isPartitioned = ({ from, to }: Wire) => from !== CLIENT && (isolated.has(from) || isolated.has(to));
+  const delays = new Map<number, { readonly roundTripMs: number; readonly links: DelayedLinks }>();
+  const oneWayMs = ({ from, to }: Wire) => {
+    if (from === CLIENT && delays.get(to)?.links === 'peers') return 0;
+    return Math.max(delays.get(from)?.roundTripMs ?? 0, delays.get(to)?.roundTripMs ?? 0) / 2;
+  };
 
-  /** Only done for a partition: on a starved machine, the lookup makes peers time out and dial again. */
+  /** Only done for a fault: on a starved machine, the lookup makes peers time out and dial again. */
   const identify = (wire: Wire) => {
     if (dialerOf === null || wire.from !== 0) return;
     wire.from = dialerOf(wire.sockets[0]) ?? 0;
@@ -54,12 +73,13 @@ export async function openPartitionableNetwork(
   };
 
   const carry = (wire: Wire, from: Socket, to: Socket, look: (bytes: Buffer) => void) => {
+    const after = createDelayQueue();
     from.on('data', (bytes) => {
       look(bytes);
       if (isPartitioned(wire)) {
         hold(wire);
         from.unshift(bytes);
-      } else if (!to.write(bytes)) from.pause();
+      } else after(oneWayMs(wire), () => to.write(bytes) || from.pause());
     });
     to.on('drain', () => {
       if (!isPartitioned(wire)) from.resume();
@@ -67,24 +87,26 @@ export async function openPartitionableNetwork(
     from.on('error', () => to.destroy());
     from.on('close', () => {
       wires.delete(wire);
-      to.destroy();
+      after(oneWayMs(wire), () => to.destroy());
     });
   };
-  const accept = (to: number, port: number, near: Socket) => {
+  const accept = (from: number, to: number, port: number, near: Socket) => {
     const far = connect({ host: LISTEN_HOST, port, noDelay: true });
-    const wire: Wire = { from: 0, to, sockets: [near, far] };
+    const wire: Wire = { from, to, sockets: [near, far] };
     wires.add(wire);
-    if (isolated.size > 0) identify(wire);
+    if (isolated.size + delays.size > 0) identify(wire);
     const decoder = new FrameDecoder(HANDSHAKE_PAYLOAD_BYTES_MAX, (_, payload) => {
       wire.from = decodeHello(payload).fromId;
       decoder.close();
     });
-    carry(wire, near, far, dialerOf === null ? (bytes) => decoder.push(bytes) : () => {});
+    carry(wire, near, far, dialerOf === null && from !== CLIENT ? (bytes) => decoder.push(bytes) : () => {});
     carry(wire, far, near, () => {});
   };
-  const servers = await Promise.all(
-    nodes.map(({ id, peerPort }) => listen(peerPort, (socket) => accept(id, peerPort, socket))),
-  );
+  const relay = (from: number, to: number, port: number) => listen(port, (socket) => accept(from, to, port, socket));
+  const servers = await Promise.all([
+    ...nodes.map(({ id, peerPort }) => relay(0, id, peerPort)),
+    ...nodes.filter((node) => node.clientListenHost).map(({ id, clientPort }) => relay(CLIENT, id, clientPort)),
+  ]);
   return {
     isolate(id) {
       isolated.add(id);
@@ -94,6 +116,11 @@ export async function openPartitionableNetwork(
     heal() {
       isolated.clear();
       for (const { sockets } of wires) for (const socket of sockets) socket.resume();
+    },
+    delay(id, roundTripMs, links = 'all') {
+      if (roundTripMs === 0) delays.delete(id);
+      else delays.set(id, { roundTripMs, links });
+      if (delays.size > 0) for (const wire of wires) identify(wire);
     },
     close() {
       for (const server of servers) server.close();
