@@ -6,10 +6,10 @@ export type Size = (full: number, quick: number) => number;
 
 export const MIB = 1024 * 1024;
 
-export async function withCluster(options: ClusterOptions, use: (cluster: Cluster) => Promise<void>): Promise<void> {
+export async function withCluster<T>(options: ClusterOptions, use: (cluster: Cluster) => Promise<T>): Promise<T> {
   const cluster = await startCluster(options);
   try {
-    await use(cluster);
+    return await use(cluster);
   } catch (error) {
     console.error(cluster.log());
     throw error;

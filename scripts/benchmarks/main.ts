@@ -71,14 +71,19 @@ const TOOLS = [
     summary: 'throughput beside etcd, ZooKeeper, Redis and memcached',
     run: () => import('./compare/main.ts'),
   },
+  {
+    name: 'slow-node',
+    summary: 'latency while one node is slow, and cases in which nothing should move',
+    run: () => import('./slow-node/main.ts'),
+  },
   { name: 'profile', summary: 'CPU time per operation, by phase and function', run: () => import('./profile/main.ts') },
 ];
 
 const USAGE = [
   'Usage: npm run bench -- [--quick] [name...]',
-  '       npm run bench -- applications|page-views|compare|profile [options]',
+  '       npm run bench -- applications|page-views|compare|slow-node|profile [options]',
   '',
-  'Runs the named benchmarks, or all but the last four. --quick uses tiny sizes, as a smoke test.',
+  'Runs the named benchmarks, or all but the last five. --quick uses tiny sizes, as a smoke test.',
   '',
   ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');

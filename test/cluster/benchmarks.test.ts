@@ -33,3 +33,14 @@ it.each([
   expect(rowsWithFigures(stdout)).toContain(row);
   expect(rowsWithFigures(stdout)).toEqual(rowsWithFigures(section));
 });
+
+it('slow-node prints a row for the chosen fault and one for the chosen control', () => {
+  const options =
+    '--only peers,everywhere --roles follower --rtt 20 --warmup 0 --seconds 0.2 --settle 0 --duration 0.2';
+  const { status, stdout, stderr } = run('slow-node', ...options.split(' '));
+  expect(status, stderr).toBe(0);
+  expect(stdout.match(/^\|.*\bms\b.*/gm)).toEqual([
+    expect.stringMatching(/^\| has a 20 ms round trip on its peer links \| \S+ → \S+ ms, \d+ slow \|$/),
+    expect.stringMatching(/^\| All links have a 20 ms round trip \| \S+ ms( \| \d+){4} \|$/),
+  ]);
+});

@@ -24,7 +24,7 @@ export function formatRates(rates: readonly number[]): string {
   return rate === null ? '–' : RATE_FORMAT.format(rate);
 }
 
-function describeMachine(): string {
+export function describeMachine(): string {
   const memoryGiB = Math.round(totalmem() / 2 ** 30);
   return `${availableParallelism()} cores (${cpus()[0]?.model.trim()}), ${memoryGiB} GiB of memory, ${type()}`;
 }
