@@ -79,14 +79,14 @@ interface NodeTrace {
   readonly reportedElection: ReportedElection;
 }
 
-/** An election step, with the node that recorded it (`reporterId`) and its time on the winner's clock. */
+/** An election step, with the node that recorded it (`reporterId`) and its time (`ms`) on the winner's clock. */
 interface TimedStep {
   readonly reporterId: number;
   readonly what: StepKind;
   /** The peer involved in the step. */
   readonly node: number;
   readonly term: number;
-  readonly timeOnWinnerClockMs: number;
+  readonly ms: number;
 }
 
 /** Limit on the unsuccessful campaigns shown. Without a quorum, nodes campaign indefinitely. */
@@ -110,18 +110,12 @@ export function findLastElection({ nodes }: ClusterView): Election | null {
   const events = [
     ...toTimedSteps(winner, 0),
     ...others.flatMap((other) => toTimedSteps(other, clockOffsetMs(winner, other))),
-  ].sort((a, b) => a.timeOnWinnerClockMs - b.timeOnWinnerClockMs);
+  ].sort((a, b) => a.ms - b.ms);
   return buildElection(events, winner);
 }
 
 function toTimedSteps({ id, reportedElection }: NodeTrace, clockOffsetMs: number): TimedStep[] {
-  return reportedElection.steps.map(({ what, node, term, afterMs }) => ({
-    reporterId: id,
-    what,
-    node,
-    term,
-    timeOnWinnerClockMs: afterMs - clockOffsetMs,
-  }));
+  return reportedElection.steps.map((step) => ({ ...step, reporterId: id, ms: step.afterMs - clockOffsetMs }));
 }
 
 /**
@@ -145,34 +139,29 @@ function clockOffsetMs(winner: NodeTrace, other: NodeTrace): number {
 
 function buildElection(all: readonly TimedStep[], { id, reportedElection }: NodeTrace): Election | null {
   const { term } = reportedElection;
-  const led = all.find(({ reporterId, what, term: at }) => reporterId === id && what === 'led' && at === term);
-  const committed = all.find(
-    ({ reporterId, what, term: at }) => reporterId === id && what === 'committed' && at === term,
-  );
+  const own = all.filter((event) => event.reporterId === id && event.term === term);
+  const led = own.find(({ what }) => what === 'led');
+  const committed = own.find(({ what }) => what === 'committed');
   if (led === undefined || committed === undefined) return null;
-  const before = all.filter(({ timeOnWinnerClockMs: ms }) => ms <= led.timeOnWinnerClockMs);
+  const before = all.filter(({ ms }) => ms <= led.ms);
   const startMs = Math.min(
-    led.timeOnWinnerClockMs,
-    ...before
-      .filter(({ what }) => isLeaderLossStep(what) || isCampaignStartStep(what))
-      .map(({ timeOnWinnerClockMs: ms }) => ms),
+    led.ms,
+    ...before.filter(({ what }) => isLeaderLossStep(what) || isCampaignStartStep(what)).map(({ ms }) => ms),
   );
-  const events = all.map((event) => ({ ...event, ms: event.timeOnWinnerClockMs - startMs }));
-  const electedMs = led.timeOnWinnerClockMs - startMs;
+  const events = all.map((event): TimedStep => ({ ...event, ms: event.ms - startMs }));
+  const electedMs = led.ms - startMs;
   const campaigns = findCampaigns(events).filter((campaign) => campaign.startMs <= electedMs);
   const winner = campaigns.findLast((campaign) => campaign.node === id && campaign.term === term);
   if (winner === undefined) return null;
   const others = campaigns.filter((campaign) => campaign !== winner);
   const first = events.filter((event) => event.reporterId === id && event.term === term && event.ms >= electedMs);
   return {
-    ...{
-      key: `${id} ${term} ${reportedElection.atMs}`,
-      atMs: reportedElection.atMs + startMs,
-      leader: id,
-      term,
-      electedMs,
-      winner,
-    },
+    key: `${id} ${term} ${reportedElection.atMs}`,
+    atMs: reportedElection.atMs + startMs,
+    leader: id,
+    term,
+    electedMs,
+    winner,
     voters: reportedElection.voters,
     causes: events.flatMap(({ reporterId, what, node, ms }) =>
       isLeaderLossStep(what) && ms <= electedMs ? [{ node: reporterId, what, leader: node, atMs: ms }] : [],
@@ -183,7 +172,7 @@ function buildElection(all: readonly TimedStep[], { id, reportedElection }: Node
     appends: first
       .filter(({ what }) => what === 'acknowledged')
       .map(({ node, ms }) => appendRoundTrip(node, electedMs, ms)),
-    committedMs: committed.timeOnWinnerClockMs - startMs,
+    committedMs: committed.ms - startMs,
   };
 }
 
@@ -219,9 +208,8 @@ function findCampaigns(events: readonly TimedStep[]): Campaign[] {
         what === 'asked' || (what === 'stood' && !own.slice(0, i).some((step) => isPreVoteFor(step, own[i]))),
     );
     return starts.map((start, i) => {
-      const untilMs = starts[i + 1]?.timeOnWinnerClockMs ?? Number.POSITIVE_INFINITY;
-      const belongs = ({ timeOnWinnerClockMs: ms, term }: TimedStep) =>
-        ms >= start.timeOnWinnerClockMs && ms < untilMs && term === start.term;
+      const untilMs = starts[i + 1]?.ms ?? Number.POSITIVE_INFINITY;
+      const belongs = ({ ms, term }: TimedStep) => ms >= start.ms && ms < untilMs && term === start.term;
       return buildCampaign(start, events.filter(belongs));
     });
   });
@@ -233,11 +221,11 @@ const isPreVoteFor = (step: TimedStep, stood: TimedStep | undefined): boolean =>
 
 /** @param events the steps of all nodes that fall within the campaign's time span and term */
 function buildCampaign(
-  { reporterId: node, timeOnWinnerClockMs: startMs, what, term }: TimedStep,
+  { reporterId: node, ms: startMs, what, term }: TimedStep,
   events: readonly TimedStep[],
 ): Campaign {
   const timeOf = (step: StepKind) =>
-    events.find((event) => event.reporterId === node && event.what === step)?.timeOnWinnerClockMs ?? null;
+    events.find((event) => event.reporterId === node && event.what === step)?.ms ?? null;
   const requestedMs = timeOf('requested');
   const preVotes = findRoundTrips(node, what === 'asked' ? startMs : null, events, PRE_VOTE_STEPS);
   const voteRequests = findRoundTrips(node, requestedMs, events, VOTE_STEPS);
@@ -285,20 +273,19 @@ function findRoundTrips(
   );
   const nodes = new Set([...responses.map(({ node }) => node), ...received.map(({ reporterId }) => reporterId)]);
   return [...nodes].map((node): RoundTrip => {
-    const response = responses.find((event) => event.node === node);
+    // The rejection of an earlier request can arrive before the grant of this one.
+    const ofNode = responses.filter((event) => event.node === node);
+    const response = ofNode.find(({ what }) => what === names.grantReceived) ?? ofNode[0];
     const receiverSteps = received.filter(({ reporterId }) => reporterId === node);
-    const responseMs = response?.timeOnWinnerClockMs ?? null;
+    const responseMs = response?.ms ?? null;
     const middleMs = (sentMs + (responseMs ?? sentMs)) / 2;
     const clamp = (ms: number) => Math.min(Math.max(ms, sentMs), responseMs ?? Number.POSITIVE_INFINITY);
     const isGranted =
       response === undefined
         ? receiverSteps.every(({ what }) => what !== names.requestDenied)
         : response.what === names.grantReceived;
-    const arrivedMs = clamp(receiverSteps[0]?.timeOnWinnerClockMs ?? middleMs);
-    const left =
-      receiverSteps.find(({ what }) => what === names.grantSent)?.timeOnWinnerClockMs ??
-      receiverSteps[0]?.timeOnWinnerClockMs ??
-      middleMs;
+    const arrivedMs = clamp(receiverSteps[0]?.ms ?? middleMs);
+    const left = receiverSteps.find(({ what }) => what === names.grantSent)?.ms ?? receiverSteps[0]?.ms ?? middleMs;
     return { node, sentMs, arrivedMs, respondedMs: clamp(left), responseMs, isGranted };
   });
 }

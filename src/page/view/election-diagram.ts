@@ -49,15 +49,8 @@ function laneNames({ leader, causes }: Election, nodes: readonly number[]): Lane
   });
 }
 
-function eventTimes({
-  causes,
-  winner,
-  otherCampaigns,
-  electedMs,
-  persistedMs,
-  appends,
-  committedMs,
-}: Election): number[] {
+function eventTimes(election: Election): number[] {
+  const { causes, winner, otherCampaigns, electedMs, persistedMs, appends, committedMs } = election;
   const roundTripTimes = ({ sentMs, arrivedMs, respondedMs, responseMs }: RoundTrip) => [
     sentMs,
     arrivedMs,

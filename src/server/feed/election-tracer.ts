@@ -193,12 +193,11 @@ export class ElectionTracer {
 
   #addStepsForReceived(trace: ElectionTrace, message: Message): void {
     const { kind, from } = message;
-    // Use the term of the request: the response may have changed this node's term, and a rejection carries the sender's
-    // term.
-    if (kind === 'preVoteReply')
-      this.#addStep(trace, isGranted(message) ? 'agreed' : 'declined', from, termOfLastStep(trace, 'asked'));
-    else if (kind === 'voteReply')
-      this.#addStep(trace, isGranted(message) ? 'granted' : 'refused', from, termOfLastStep(trace, 'stood'));
+    // A grant carries the term of its request, which may be an earlier one. A rejection carries the sender's term.
+    if (kind === 'preVoteReply' && isGranted(message)) this.#addStep(trace, 'agreed', from, message.term);
+    else if (kind === 'preVoteReply') this.#addStep(trace, 'declined', from, termOfLastStep(trace, 'asked'));
+    else if (kind === 'voteReply' && isGranted(message)) this.#addStep(trace, 'granted', from, message.term);
+    else if (kind === 'voteReply') this.#addStep(trace, 'refused', from, termOfLastStep(trace, 'stood'));
     else if (kind === 'appendReply' && message.success && trace.firstIndex > 0 && message.index >= trace.firstIndex)
       this.#addStepOnce(trace, 'acknowledged', from);
   }

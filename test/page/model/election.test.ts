@@ -4,6 +4,7 @@ import { electionPhases } from '../../../src/page/model/election-phases.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
 import { Cluster, ELECTION_MS } from '../../replica/cluster.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
+import { seededRandom } from '../../support/random.ts';
 import { failover, splitVote, tracedElection } from '../elections.ts';
 import { viewWith } from '../views.ts';
 
@@ -153,4 +154,41 @@ it('builds an election from the traces of real nodes', async () => {
     '5: 1',
   ]);
   expect(election?.winner.voteRequests.filter(({ isGranted }) => isGranted).length).toBeGreaterThanOrEqual(2);
+});
+
+/** Starts five nodes whose messages are delayed at random, so that several campaign, and more than once. */
+async function holdContestedElection(seed: number): Promise<Cluster> {
+  const random = seededRandom(seed);
+  const cluster = Cluster.empty({ nodes: 5 });
+  const { ids, network } = cluster;
+  for (const id of ids) await cluster.startEmpty(id);
+  while (cluster.leader() === 0) {
+    for (const from of ids) for (const to of ids) if (random() < 0.8) network.held.add(`${from}>${to}`);
+    await cluster.run(Math.ceil(random() * 200));
+    network.held.clear();
+  }
+  // A delayed message may still depose the first leader.
+  do await cluster.run(100);
+  while (cluster.leader() === 0);
+  return cluster;
+}
+
+// With seed 8, a late rejection precedes a vote. With seed 12, the winner needs more than one pre-vote.
+it.each([1, 8, 12])('shows the majority that elected the leader: seed %i', async (seed) => {
+  const cluster = await holdContestedElection(seed);
+  const nodes = cluster.ids.map((id) => ({
+    sample: sampleWith({ electionSteps: cluster.tracers(id).elections.elections }),
+  }));
+  const leader = cluster.leader();
+  const voters = cluster.ids.filter((id) => cluster.replica(id).core.vote === leader);
+  expect(voters.length).toBeGreaterThanOrEqual(3);
+
+  const election = findLastElection(viewWith({}, nodes));
+  const phases = election === null ? [] : electionPhases(election);
+  const [, votes, winner] = /With (\d) of 5 votes, node (\d)/.exec(phases.at(-2)?.text ?? '') ?? [];
+  expect(Number(winner)).toBe(leader);
+  expect(Number(votes)).toBeGreaterThanOrEqual(3);
+  expect(Number(votes)).toBeLessThanOrEqual(voters.length);
+  const times = phases.flatMap(({ fromMs, toMs }) => [fromMs, toMs]);
+  expect(times).toEqual(times.toSorted((a, b) => a - b));
 });
