@@ -5,6 +5,7 @@ import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
+import { invocation } from './terminal/suggested-commands.ts';
 
 /** Sets up the root command, runs a command line, and maps errors to exit codes. */
 
@@ -17,6 +18,11 @@ export function newProgram(): Command {
     .configureHelp({ optionDescription: describeOption })
     .showHelpAfterError('(raftkv --help lists the commands)')
     .exitOverride()
+    .hook('preAction', (_, command) => {
+      const { config, json } = command.opts();
+      invocation.config = command.getOptionValueSource('config') === 'default' ? undefined : config;
+      invocation.isJson = json;
+    })
     .configureOutput({ writeErr: (text) => printError(text.trimEnd()) });
 }
 

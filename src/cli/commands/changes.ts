@@ -18,7 +18,7 @@ import {
   bytesField,
   exitWhenOutputCloses,
   formatCountWithNoun,
-  print,
+  printData,
   printError,
   printWildcardHint,
 } from '../terminal/output.ts';
@@ -53,8 +53,8 @@ export async function changesCommand(
       for (const row of rowsOf(change, selection, options.values)) {
         // Progress is useful only while nothing else appears.
         progress.end();
-        if (rows++ === 0 && !options.json) print(formatColumns(idColumns, 'CHANGE', 'TIME', 'USER', 'OPERATION'));
-        print(
+        if (rows++ === 0 && !options.json) printData(formatColumns(idColumns, 'CHANGE', 'TIME', 'USER', 'OPERATION'));
+        printData(
           options.json ? formatJson(change, row, options.values) : formatRow(change, row, options.values, idColumns),
         );
       }

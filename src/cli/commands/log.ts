@@ -24,6 +24,7 @@ import {
   keyText,
   pluralize,
   print,
+  printData,
 } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
@@ -63,13 +64,13 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
     if (entry.index < from || entry.index > to) return;
     buffered += `${json ? JSON.stringify(describeEntry(entry)) : formatEntry(entry)}\n`;
     if (buffered.length < OUTPUT_BYTES_MAX) return;
-    print(buffered);
+    printData(buffered);
     buffered = '';
   };
   const { findings } = await withNodeStopped(directory, () =>
     examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
   );
-  print(buffered);
+  printData(buffered);
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
   if (fault !== null && fault !== undefined) {
     throw new RaftkvError(

@@ -1,7 +1,7 @@
 import { Argument } from 'commander';
 import { completionScript, SHELLS, type Shell } from '../help/completion.ts';
 import type { Command } from '../terminal/command.ts';
-import { print } from '../terminal/output.ts';
+import { printData } from '../terminal/output.ts';
 
 /** Defines the commands whose output is generated from the command definitions. */
 export function addHelpCommands(program: Command): void {
@@ -14,11 +14,11 @@ export function addHelpCommands(program: Command): void {
   $ source <(raftkv completion bash)               in ~/.bashrc
   $ source <(raftkv completion zsh)                in ~/.zshrc, after compinit
   $ raftkv completion fish | source                in ~/.config/fish/config.fish`)
-    .action((shell: Shell) => print(completionScript(program, shell)));
+    .action((shell: Shell) => printData(completionScript(program, shell)));
 
   // The build saves this command's output for `man raftkv`.
   program
     .command('man', { hidden: true })
     .description('Prints the manual page.')
-    .action(async () => print((await import('../help/man-page.ts')).manPage(program, new Date())));
+    .action(async () => printData((await import('../help/man-page.ts')).manPage(program, new Date())));
 }

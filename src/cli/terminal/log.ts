@@ -5,6 +5,7 @@ import { printable, printableLines } from '../../base/printable.ts';
 import { loadConfig } from '../../config/load.ts';
 import { isPipe } from './capabilities.ts';
 import type { CommonOptions } from './options.ts';
+import { withRunnableCommands } from './suggested-commands.ts';
 
 /** Log output for `raftkv node` and `raftkv spawn`: JSON lines, pretty-printed on a terminal. */
 
@@ -45,7 +46,7 @@ export async function createPretty(useColors: boolean): Promise<(line: string) =
   const pretty = prettyFactory({ ...PRETTY_OPTIONS, colorize: useColors });
   // Keep ESC, which here only starts color codes, but escape the other control characters that JSON lets through.
   return (line) =>
-    String(pretty(line) ?? '')
+    withRunnableCommands(pretty(line) ?? '')
       .split(ESCAPE)
       .map(printableLines)
       .join(ESCAPE);

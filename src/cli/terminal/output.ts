@@ -3,6 +3,7 @@ import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { countText } from '../../base/format.ts';
 import { printable, printableLines } from '../../base/printable.ts';
+import { withRunnableCommands } from './suggested-commands.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -38,11 +39,13 @@ export function exitCodeOf(error: unknown): number {
   return error instanceof UsageError ? EXIT_USAGE : EXIT_FAILURE;
 }
 
-/**
- * Prints a command's output. The text may come from a server or a file, so control characters other than line breaks
- * and tabs are escaped.
- */
+/** Prints a command's report. Use `printData` for stored items, where text that looks like a command must not change. */
 export function print(text: string): void {
+  printData(withRunnableCommands(text));
+}
+
+/** The text may come from a server or a file, so control characters other than line breaks and tabs are escaped. */
+export function printData(text: string): void {
   printBytes(printableLines(text));
 }
 
@@ -87,7 +90,7 @@ export function printError(text: string): void {
   });
   // There is nowhere to report a failure, and `2>&1 | head` must not crash a command halfway through its writes.
   if (process.stderr.listenerCount('error') === 0) process.stderr.on('error', () => {});
-  process.stderr.write(`${printableLines(lines.join('\n'))}\n`);
+  process.stderr.write(`${printableLines(withRunnableCommands(lines.join('\n')))}\n`);
 }
 
 /** Explains why a key or prefix that looks like a pattern matched nothing. Call this only if nothing matched. */

@@ -1,5 +1,6 @@
 import { printable } from '../../base/printable.ts';
 import { canRedraw, type OutputStream, widthOf } from './capabilities.ts';
+import { withRunnableCommands } from './suggested-commands.ts';
 
 /**
  * Progress output. On a terminal, a single line is updated in place. Otherwise, each phase prints a new line, which is
@@ -44,9 +45,12 @@ export function createProgressLine(stream: Pick<NodeJS.WriteStream, 'write'> & O
   return {
     show(name, text) {
       const nowMs = performance.now();
-      const repeatMs = isInPlace ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
+      // A line that suggests a command is printed in full, so that the command can be copied.
+      const isTransient = isInPlace && !text.includes('`raftkv ');
+      const repeatMs = isTransient ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
       if (name === shownName && nowMs - shownAtMs < repeatMs) return;
-      stream.write(isInPlace ? `${CLEAR_LINE}${fitInRow(printable(text), widthOf(stream))}` : `${printable(text)}\n`);
+      const line = printable(withRunnableCommands(text));
+      stream.write(`${isInPlace ? CLEAR_LINE : ''}${isTransient ? fitInRow(line, widthOf(stream)) : `${line}\n`}`);
       shownName = name;
       shownAtMs = nowMs;
     },

@@ -15,8 +15,8 @@ import { fetchAllStatuses } from '../../admin/node-status.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
-  print,
   printBytes,
+  printData,
   printError,
   rethrowWithRemedy,
   UsageError,
@@ -59,7 +59,7 @@ const STANDARD_INPUT = 0;
 export async function cliCommand(words: readonly string[], options: CliOptions): Promise<number> {
   // `help` works without a configuration file.
   if (words[0] === 'help') {
-    print(`${describeCommands(words[1])}\n`);
+    printData(`${describeCommands(words[1])}\n`);
     return EXIT_OK;
   }
   if (words.length === 0 && (options.prefix || options.yes))
@@ -137,7 +137,7 @@ async function runAndPrint(
   valueSuffix: string,
 ): Promise<number> {
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
-    print(`${asJson ? JSON.stringify(json) : text}\n`);
+    printData(`${asJson ? JSON.stringify(json) : text}\n`);
   const result = await runStoreCommand(request, { ...context, show })
     .catch(rethrowWithoutLibraryRemedy)
     .catch((error: unknown) => {

@@ -48,7 +48,7 @@ function joinPhase(view: ProgressView, id: number, replaces: number): Phase {
 function catchUpPhase({ lastIndex }: ProgressView, { id, state, matchIndex, problem }: MemberView): Phase {
   switch (state) {
     case 'unreachable': {
-      const reason = problem === '' ? `start it with \`raftkv node --id ${id} --join\`` : problem;
+      const reason = problem === '' ? `if it is not running, start it with \`raftkv node --id ${id} --join\`` : problem;
       return { name: 'unreachable', text: `waiting for node ${id}: ${reason}` };
     }
     case 'snapshot':

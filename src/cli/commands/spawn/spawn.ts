@@ -15,6 +15,7 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
+import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
 import { describeCluster, pageAddress, type SpawnedCluster } from './spawned-cluster.ts';
 import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
 import { type ChildId, childName } from './supervisor.ts';
@@ -67,10 +68,11 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
     clock: systemClock,
     logger,
+    unknownIds: terminalLog?.unknownIds,
     onLine,
     onServing(view) {
       terminalLog?.enter('serving');
-      if (onTerminal) write(describeCluster(config, view, options.config));
+      if (onTerminal) write(withRunnableCommands(describeCluster(config, view, options.config)));
       else logger.info(servingFields(config, view), 'the cluster is serving');
     },
     onAllDown() {

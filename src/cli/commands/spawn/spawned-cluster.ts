@@ -1,10 +1,11 @@
 import { relative } from 'node:path';
 import { hostAndPort } from '../../../base/addresses.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { packageFile } from '../../../base/package.ts';
+import { nodesText } from '../../../base/format.ts';
 import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import { shellQuote } from '../../../base/shell.ts';
+import { nodeDirectory } from '../../../config/load.ts';
 import type { Config, NodeConfig } from '../../../config/schema.ts';
 import { formatTable } from '../../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
@@ -17,19 +18,27 @@ import type { Supervisor } from './supervisor.ts';
 const STRAGGLER_WAIT_MS_MAX = 1_500;
 
 export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid'>;
+type NodesById = ReadonlyMap<number, SpawnedNode>;
 
 /** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
 export class SpawnedCluster {
-  readonly #nodes: ReadonlyMap<number, SpawnedNode>;
+  readonly #nodes: NodesById;
   readonly #clock: Clock;
   readonly #onServing: () => void;
+  readonly #unknownIds: ReadonlySet<number>;
   #hasAnnouncedServing = false;
   #cancelWait: (() => void) | undefined;
 
-  constructor(nodes: ReadonlyMap<number, SpawnedNode>, clock: Clock, onServing: () => void) {
+  constructor(nodes: NodesById, clock: Clock, onServing: () => void, unknownIds = new Set<number>()) {
     this.#nodes = nodes;
     this.#clock = clock;
     this.#onServing = onServing;
+    this.#unknownIds = unknownIds;
+  }
+
+  /** The nodes that wait to be added to the cluster. */
+  get nonMembers(): number[] {
+    return [...this.#unknownIds].filter((id) => !['serving', 'removed'].includes(this.stateOf(id)));
   }
 
   /** The leader reported for the highest term; 0 if none is known. */
@@ -59,7 +68,7 @@ export class SpawnedCluster {
     if (hasTimedOut) this.#cancelWait = undefined;
     const members = [...this.#nodes.values()].filter(({ state }) => state !== 'removed');
     const serving = members.filter(({ state }) => state === 'serving').length;
-    if (this.#hasAnnouncedServing || serving <= members.length / 2) return;
+    if (this.#hasAnnouncedServing || serving <= (members.length - this.nonMembers.length) / 2) return;
     if (serving < members.length && !hasTimedOut) {
       this.#cancelWait ??= this.#clock.after(STRAGGLER_WAIT_MS_MAX, () => this.checkServing(true));
       return;
@@ -83,17 +92,16 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
     node.id === leader ? 'leads' : view.stateOf(node.id) === 'serving' ? 'follows' : view.stateOf(node.id),
   ]);
   const table = formatTable([['node', 'pid', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
-  // The netcat example does not work with TLS or passwords.
+  // The netcat example does not work with TLS or passwords, and Windows has no netcat.
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
-  const option = `--config ${shellQuote(file)}`;
-  const tryIt = isOpen && node !== undefined ? sampleLine(node, option) : `raftkv cli set a hello ${option}`;
-  const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
+  const tryIt = isOpen && node && thisPlatform.shell === 'posix' ? sampleLine(node) : 'raftkv cli set a hello';
+  const watchIt = pageAddress(config, view) ?? 'raftkv top';
   return `
 Cluster ${config.cluster} is serving.
 
 ${indent(table)}
-
+${describeNonMembers(config, view.nonMembers)}
 Config:   ${printable(file)}
 Data:     ${printable(config.dataDir)}
 Watch it: ${watchIt}
@@ -113,10 +121,19 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
   return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.adminPort)}/`;
 }
 
-function sampleLine({ host, clientPort }: NodeConfig, configOption: string): string {
-  // Windows has no netcat, and after `npm start` in a clone, `raftkv` is not in PATH.
-  if (thisPlatform.shell !== 'posix')
-    return `node ${shellQuote(relative('.', packageFile('bin/raftkv.js')))} cli set a hello ${configOption}`;
+function describeNonMembers(config: Config, ids: readonly number[]): string {
+  if (ids.length === 0) return '';
+  const directories = config.nodes.map(({ id }) => shellQuote(relative('.', nodeDirectory(config, id))));
+  return `
+The cluster was created without ${nodesText(ids)}.
+To grow it and keep the data, run this in a second terminal, in this directory:
+${indent(ids.map((id) => `raftkv member add ${id}`).join('\n'))}
+Or press Ctrl-C, delete all data with this command, and start again:
+  rm -r ${printable(directories.join(thisPlatform.shell === 'posix' ? ' ' : ', '))}
+`;
+}
+
+function sampleLine({ host, clientPort }: NodeConfig): string {
   return `printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc ${host} ${clientPort}`;
 }
 

@@ -22,6 +22,7 @@ interface SpawnerOptions {
   readonly argumentsFor: (nodeId: ChildId) => readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly unknownIds?: Set<number> | undefined;
   onLine(line: string, source: LineSource): void;
   /** Called once, when the cluster starts serving. */
   onServing(view: SpawnedCluster): void;
@@ -54,7 +55,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
     }),
   );
   const supervisors = [...nodes.values()];
-  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, () => options.onServing(view));
+  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, () => options.onServing(view), options.unknownIds);
   const archiver =
     config.archive &&
     new Supervisor({ nodeId: 'archiver', clock, logger, fork: () => forkNode(options, 'archiver'), onChange() {} });

@@ -3,7 +3,7 @@ import { isLogLine, type LineSource } from './spawner.ts';
 
 /**
  * Chooses which `info` lines `raftkv spawn` shows in a terminal, so that they do not bury the banner. Warnings, errors
- * and output that is not a log line always appear at once.
+ * and output that is not a log line appear at once, except for warnings about non-members, which the banner explains.
  *
  *   starting   held back, and discarded if the cluster starts serving in time
  *   slow       shown in full, including the held lines, because they explain what the nodes are waiting for
@@ -31,6 +31,8 @@ export class TerminalLog {
   readonly #held: [string, LineSource][] = [];
   readonly #cancelTimeout: () => void;
   #phase: Phase = 'starting';
+  /** The nodes that are in the configuration file, but that a member did not know when it started. */
+  readonly unknownIds = new Set<number>();
 
   constructor(options: TerminalLogOptions) {
     this.#options = options;
@@ -47,11 +49,18 @@ export class TerminalLog {
   write(line: string, source: LineSource): void {
     const { show, isVerbose } = this.#options;
     const record = isVerbose() ? null : parseRecord(line);
+    if (record !== null && this.#absorbNonMemberWarning(record)) return;
     if (record === null || this.#phase === 'slow') show(line, source);
     else if (record['level'] !== 'info') show(source.nodeId === 0 ? summarize(record) : line, source);
     else if (this.#phase === 'starting') this.#hold(line, source);
     else if (source.nodeId === 0 || (this.#phase === 'serving' && !isAboutConnection(record)))
       show(summarize(record), source);
+  }
+
+  #absorbNonMemberWarning({ msg, nodes }: LogRecord): boolean {
+    const isList = Array.isArray(nodes) && String(msg).includes('not members');
+    if (isList) for (const id of nodes) this.unknownIds.add(id);
+    return isList || this.unknownIds.has(Number(/node (\d+) is not a member/.exec(String(msg))?.[1]));
   }
 
   #hold(line: string, source: LineSource): void {

@@ -19,6 +19,7 @@ import {
   EXIT_OK,
   formatCountWithNoun,
   print,
+  printData,
   printError,
   printWildcardHint,
   UsageError,
@@ -93,7 +94,7 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
   const { options, selection, plan, itemBytesMax } = undo;
   const outsideCount = writesOutsidePrefix(plan, selection).count;
   const rerun = rerunCommand(options, plan, options.strict || outsideCount === 0);
-  if (!options.json) print(describePlan(plan, selection));
+  if (!options.json) printData(describePlan(plan, selection));
   if (plan.span === null) printWildcardHint(options.prefix);
   const isRefused = outsideCount > 0 && !(await mayWriteOutsidePrefix(options, outsideCount));
   const shouldApply = options.apply && !isRefused;

@@ -5,7 +5,7 @@ import { loadClientConfig } from '../../admin/client-config.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { describeMissing, discoverMembers, findUnlocated } from '../../admin/members.ts';
 import { hasFailed, type NodeReport } from '../../admin/node-status.ts';
-import { jsonText, print, printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { jsonText, printData, printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
 import { sampleActivity } from './sample.ts';
@@ -48,7 +48,7 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
     const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), users, activity };
     progress.end();
     if (activity !== null || users.length > 0) warnOfMissingMembers(reports);
-    print(json ? jsonText(usageJson(report)) : describeUsage(report));
+    printData(json ? jsonText(usageJson(report)) : describeUsage(report));
     if (report.tree.items === 0) printWildcardHint(prefix);
   } finally {
     progress.end();

@@ -79,7 +79,7 @@ describe('the cluster summary', () => {
     become('serving', 2);
     follow(3, 3, 1);
     const sample = isWindows
-      ? 'node "bin\\raftkv.js" cli set a hello --config cluster.json'
+      ? 'raftkv cli set a hello'
       : "printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002";
     expect(describeCluster(config, view, 'cluster.json')).toBe(`
 Cluster fake is serving.
@@ -117,8 +117,7 @@ Press Ctrl-C to stop. The data is kept.
     become('serving', 1, 2, 3);
     const tls = { clients: 'mutual', admin: 'mutual' } as unknown as NonNullable<typeof config.tls>;
     const text = describeCluster({ ...config, tls }, view, 'my files/secure.json');
-    const quoted = isWindows ? '"my files/secure.json"' : "'my files/secure.json'";
-    expect(text).toContain(`Watch it: raftkv top --config ${quoted}\n`);
-    expect(text).toContain(`  raftkv cli set a hello --config ${quoted}\n`);
+    expect(text).toContain('Watch it: raftkv top\n');
+    expect(text).toContain('  raftkv cli set a hello\n');
   });
 });

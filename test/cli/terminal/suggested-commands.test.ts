@@ -1,0 +1,46 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { createProgram } from '../../../src/cli/program.ts';
+import type { Command } from '../../../src/cli/terminal/command.ts';
+import { invocation, withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
+
+beforeEach(() => {
+  vi.stubEnv('npm_lifecycle_script', 'raftkv');
+  vi.stubEnv('PATH', '');
+  Object.assign(invocation, { config: 'five.json', isJson: false });
+});
+
+afterEach(() => {
+  vi.unstubAllEnvs();
+  Object.assign(invocation, { config: undefined, isJson: false });
+});
+
+const adapt = (text: string) => withRunnableCommands(text).replace(/node .*?raftkv\.js['"]?/, 'PROGRAM');
+
+function listCommands(parent: Command, prefix = ''): [string, Command][] {
+  return parent.commands.flatMap((command) => {
+    const name = prefix + command.name();
+    return command.commands.length === 0 ? [[name, command]] : listCommands(command, `${name} `);
+  });
+}
+
+it('adapts every command, and adds --config to those that accept it', () => {
+  for (const [name, { options }] of listCommands(createProgram())) {
+    const config = options.some(({ long }) => long === '--config') ? ' --config five.json' : '';
+    expect(adapt(`Run \`raftkv ${name} --help\`.`)).toBe(`Run \`PROGRAM ${name}${config} --help\`.`);
+  }
+});
+
+it('keeps the arguments of a command that names its configuration', () => {
+  const args = "undo --prefix 'a raftkv status' --config /a.json --apply";
+  expect(adapt(`  raftkv ${args}`)).toBe(`  PROGRAM ${args}`);
+});
+
+it.each(['the server is not a raftkv node', 'a raftkv client', 'Start raftkv 0.5.0', '/var/lib/raftkv changes'])(
+  'leaves "%s" unchanged',
+  (text) => expect(adapt(text)).toBe(text),
+);
+
+it('leaves JSON unchanged', () => {
+  invocation.isJson = true;
+  expect(adapt('{"rerun":"raftkv undo"}')).toBe('{"rerun":"raftkv undo"}');
+});
