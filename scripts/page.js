@@ -119,11 +119,11 @@ function linesToDelete(lessons) {
   return {
     name: 'lines-to-delete',
     setup({ onLoad }) {
-      onLoad({ filter: /[\\/]src[\\/]raft[\\/].+\.ts$/ }, ({ path }) => {
+      onLoad({ filter: /[\\/]src[\\/](raft|scenario)[\\/].+\.ts$/ }, ({ path }) => {
         let contents = readFileSync(path, 'utf8');
         lessons.forEach(({ delete: { file, within, line } }, i) => {
           if (path !== resolve(core, file)) return;
-          const from = contents.indexOf(`function ${within}(`);
+          const from = contents.search(new RegExp(`function ${within}\\(|^  ${within}\\(.*{$`, 'm'));
           const at = contents.indexOf(line, from);
           if (from < 0 || at < 0) throw new Error(`lesson ${i + 1}: ${within} in src/raft/${file} has no line ${line}`);
           const isGone = `deletedLine.lesson === ${i + 1}`;

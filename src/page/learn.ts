@@ -125,7 +125,7 @@ function showDeletion(): void {
   deletionSelect.hidden = position.lesson > 0;
   deletionSelect.value = String(position.deletedLesson);
   setText(requireElement('line'), position.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
-  const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`;
+  const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`.replace('raft/../', '');
   setText(requireElement('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
   toggle.hidden = position.lesson === 0 || (isLessonEnd() && !isDeleted);
   setText(toggle, isDeleted ? 'Restore it' : 'Delete it');

@@ -118,7 +118,7 @@ export class CoreCluster {
     node.disk.wipe(++this.lastDirectoryId, lifecycle);
     // Real connections never deliver messages across incarnations of a node.
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} loses its disk and creates directory ${this.lastDirectoryId}, ${lifecycle}`);
+    this.options.trace?.(`${id} loses its disk and creates directory ${node.disk.directoryId}, ${node.disk.lifecycle}`);
   }
 
   /** Replaces the disk of a stopped node with one that it lost earlier. */

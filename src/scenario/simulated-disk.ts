@@ -86,7 +86,8 @@ export class SimulatedDisk {
   /** Replaces this disk's contents with a new, empty data directory. */
   wipe(directoryId: number, lifecycle: 'uninitialized' | 'recovering'): void {
     const lostDisks = [...this.lostDisks, this.copy()];
-    Object.assign(this, new SimulatedDisk(), { lostDisks, directoryId, lifecycle });
+    Object.assign(this, new SimulatedDisk(), { lostDisks });
+    Object.assign(this, { directoryId, lifecycle });
   }
 
   private copy(): SimulatedDisk {

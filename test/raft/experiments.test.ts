@@ -12,7 +12,7 @@ import { root } from '../sim/mutants/patched.ts';
  *   Delete this line of `FILE: FUNCTION`, and play `TRANSCRIPT` again:
  */
 const EXPERIMENT =
-  /Delete this line of `(?<file>[\w/-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```ts\n(?<line>.+)\n```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
+  /Delete this line of `(?<file>[\w./-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```ts\n(?<line>.+)\n```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
 
 const pages = ['docs/internals/raft-lessons.md', 'docs/internals/raft-reference.md'];
 const text = pages.map((page) => readFileSync(join(root, page), 'utf8')).join('\n');

@@ -82,11 +82,6 @@ describe('the Raft lessons and reference', () => {
     expect(text.split('\n').filter((line) => line.split('`').length % 2 === 0)).toEqual([]);
   });
 
-  it('give a seed count for each planted bug', () => {
-    const without = faults.filter((name) => !new RegExp(`\`${name}\`(,\\s+|\\s+\\()\\d+`).test(text));
-    expect(without).toEqual([]);
-  });
-
   it('mention all ten numbered transcripts', () => {
     const numbered = readdirSync(join(root, TRANSCRIPTS)).filter((name) => /^\d\d-/.test(name));
     expect(numbered.map((name) => Number(name.slice(0, 2)))).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);

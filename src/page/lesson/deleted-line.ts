@@ -1,5 +1,5 @@
 /**
- * Each lesson lets the reader delete one line of `src/raft`. In the page's copy of the Raft core, the build
+ * Each lesson lets the reader delete one line of code. In the page's copy of the Raft core, the build
  * (scripts/page.js) guards each of these lines with a check of this object, so that a line can be disabled at run time.
  */
 export const deletedLine = {

@@ -13,7 +13,7 @@ export interface Scene {
   readonly after: string;
 }
 
-/** The line of `src/raft` that a lesson deletes, located in the function named by `within`. */
+/** The line that a lesson deletes, in the function named by `within`. `file` is relative to `src/raft`. */
 interface Deletion {
   readonly file: string;
   readonly within: string;

@@ -103,6 +103,19 @@ describe('the lessons', () => {
     expect(committedByLeaders({ ...position, deletedLesson: 0 })).toEqual([['noop'], ['noop', 'noop']]);
   });
 
+  it.each([
+    [2, 'y'],
+    [10, 'x'],
+  ])('show a leader without a committed write when the line of lesson %i is deleted', (number, write) => {
+    const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
+    const logOfLeader = (at: LessonPosition) =>
+      nodesAt(at)
+        .find(({ role }) => role === 'leader')
+        ?.entryBoxes.map(({ payload }) => payload);
+    expect(logOfLeader(position)).not.toContain(write);
+    expect(logOfLeader({ ...position, deletedLesson: 0, commandsPlayed: Infinity })).toContain(write);
+  });
+
   it('do not mention data directories before lesson 10', () => {
     const texts = lessons.slice(0, 9).map((lesson) => JSON.stringify(lesson) + transcriptText(lesson.transcript));
     expect(texts.flatMap((text) => text.match(/.*director(y|ies).*/g) ?? [])).toEqual([]);
