@@ -4,7 +4,11 @@ import { dirname, join, resolve } from 'node:path';
 
 const root = resolve(import.meta.dirname, '../..');
 
-export const PACKAGES = [
+export const INSTALL_ARGUMENTS = [
+  // Pins the indirect dependencies too.
+  '--before=2026-12-29',
+  // All required peers are listed. Resolving the optional ones would download much more metadata.
+  '--legacy-peer-deps',
   '@fastify/rate-limit@11.3.0',
   '@hono/node-server@1.19.20',
   '@nestjs/common@12.7.2',
@@ -97,10 +101,12 @@ console.log('ports', JSON.stringify({
 const TRACED_REQUESTS = `
 import { trace } from '@opentelemetry/api';
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
+import { tryLock } from 'raftkv';
 import { store } from './store.js';
 import './tracing.js';
 
 await store.set('secret-key', 'text');
+await tryLock(store, 'secret-key-lock', { ttlSeconds: 3600 });
 const exporter = new InMemorySpanExporter();
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
 const request = (name: string, call: () => Promise<unknown>) =>
@@ -108,13 +114,14 @@ const request = (name: string, call: () => Promise<unknown>) =>
 await Promise.allSettled([
   request('reader', () => store.get('secret-key')),
   request('writer', () => store.incr('secret-key')),
+  request('locker', () => tryLock(store, 'secret-key-lock', { ttlSeconds: 3600 })),
 ]);
 await store.close();
 const spans = exporter.getFinishedSpans();
-console.log(JSON.stringify(Object.fromEntries(spans.map(({ name, status, attributes, parentSpanContext }) => {
+console.log(JSON.stringify(spans.map(({ name, status, attributes, parentSpanContext }) => {
   const parent = spans.find((span) => span.spanContext().spanId === parentSpanContext?.spanId)?.name;
-  return [name, { parent, status, attributes }];
-}))));
+  return { name, parent, ...status, ...attributes };
+})));
 `;
 
 /** A Next.js route whose module runs for leader, and stores `version` when it is elected. */

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, 
 import { connect, type RaftkvClient } from '../../src/client/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { installPackages } from '../support/install-packages.ts';
-import { PACKAGES, schedulerRoute, writeFile, writeProject } from './framework-project.ts';
+import { INSTALL_ARGUMENTS, schedulerRoute, writeFile, writeProject } from './framework-project.ts';
 
 /** Compiles the code of docs/guides/frameworks.md, and runs it with the real frameworks and the built package. */
 
@@ -28,8 +28,7 @@ const stops: (() => Promise<unknown>)[] = [];
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
-  // All peers that are needed are listed. Resolving the optional ones would download much more metadata.
-  isInstalled = await installPackages(folder, ['--legacy-peer-deps', ...PACKAGES]);
+  isInstalled = await installPackages(folder, INSTALL_ARGUMENTS);
   if (!isInstalled) return;
   cluster = await startCluster();
   await untilHighestLevel(cluster);
@@ -178,10 +177,13 @@ describe('Better Auth', () => {
 it("OpenTelemetry gets a span for each call, under its request's span and without the key", async () => {
   const { output } = await start('compiled/traced-requests.js').exited;
   expect(output).not.toContain('secret-key');
-  expect(JSON.parse(output)).toMatchObject({
-    get: { parent: 'reader', status: { code: 0 } },
-    incr: { parent: 'writer', status: { code: 2, message: expect.stringContaining('REQUEST_REFUSED') } },
-  });
+  const node = expect.toBeOneOf([...cluster.addresses]);
+  for (const span of [
+    { name: 'get', parent: 'reader', code: 0, node, attempts: expect.any(Number), contended: false },
+    { name: 'incr', parent: 'writer', code: 2, message: expect.stringContaining('REQUEST_REFUSED') },
+    { name: 'tryLock', parent: 'locker', contended: true },
+  ])
+    expect(JSON.parse(output)).toContainEqual(expect.objectContaining(span));
 });
 
 describe('Next.js', () => {
@@ -211,7 +213,8 @@ describe('Next.js', () => {
     appendFileSync(
       join(folder, 'store.ts'),
       `import { subscribe } from 'node:diagnostics_channel';
-      if (!globalThis.clients) subscribe('tracing:raftkv:call:start', ({ key }) => key === 'flag:' && globalThis.follows++);
+      if (!globalThis.clients)
+        subscribe('tracing:raftkv:call:start', ({ key }) => key === 'flag:' && globalThis.follows++);
       globalThis.follows ??= 0;
       (globalThis.clients ??= new Set()).add(store);`,
     );
