@@ -608,7 +608,7 @@ describe('raftkv snapshot', () => {
     writeConfig('demo', [1], (server.address() as AddressInfo).port);
     const saving = snapshotSaveCommand(join(folder, 'saved.snapshot'), { config, stale: false });
     const partsOf = () => readdirSync(folder).filter((name) => name.startsWith('saved'));
-    await vi.waitFor(() => expect(partsOf()).toHaveLength(1));
+    await vi.waitFor(() => expect(partsOf().flatMap((part) => readdirSync(join(folder, part)))).toHaveLength(1));
     process.emit('SIGINT', 'SIGINT');
     expect([partsOf(), kill.mock.calls]).toEqual([[], [[process.pid, 'SIGINT']]]);
     server.closeAllConnections();
