@@ -74,7 +74,7 @@ const REFUSAL_REMEDIES = {
   self: 'Two entries of the configuration point to the same node: check ids, hosts and peerPorts.',
   wrongAddressee: 'A host and peerPort in the configuration belong to another node: check them on both nodes.',
   unknownPeer:
-    'Add a new node to the cluster with `raftkv member add`. If there is no cluster yet, configure the same list of nodes on every node.',
+    'Add a new node to the cluster with `raftkv member add ID`. If there is no cluster yet, configure the same list of nodes on every node.',
   wrongDirection:
     'The node with the higher id dials the other: check that both nodes agree on the ids, and that it can reach the other.',
   certificate: 'Give each node its own certificate that names that node.',

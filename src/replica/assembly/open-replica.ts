@@ -221,7 +221,7 @@ function warnAboutNonMembers(
   if (nonMembers.length === 0) return;
   logger.warn(
     { nodes: nonMembers },
-    'the configuration file lists nodes that are not members of the cluster; `raftkv member add` adds one',
+    `the configuration file lists nodes that are not members of the cluster; \`raftkv member add ${nonMembers[0]}\` adds the first`,
   );
 }
 
