@@ -304,17 +304,14 @@ export interface RaftkvClient extends Client {
   readonly keyPrefix: string;
   /** Aborted as soon as `close` is called. */
   readonly closeSignal: AbortSignal;
-  // The overloads without options let calls such as `keys.map(store.get)` compile.
-  get(key: string, options?: CallOptions): Promise<string | null>;
-  get(key: string): Promise<string | null>;
-  getJson<Type = unknown>(key: string, options?: CallOptions): Promise<Type | null>;
-  getJson<Type = unknown>(key: string): Promise<Type | null>;
-  getItem(key: string, options?: CallOptions): Promise<Item | null>;
-  getItem(key: string): Promise<Item | null>;
-  getMany(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, string>>;
-  getMany(keys: Iterable<string>): Promise<Map<string, string>>;
+  // The number is ignored. It lets `keys.map(store.get)` compile, and unlike an overload, also wrappers with `...args`.
+  get(key: string, options?: CallOptions | number): Promise<string | null>;
+  getJson<Type = unknown>(key: string, options?: CallOptions | number): Promise<Type | null>;
+  getItem(key: string, options?: CallOptions | number): Promise<Item | null>;
+  getMany(keys: Iterable<string>, options?: CallOptions | number): Promise<Map<string, string>>;
   delete(key: string, unique?: string, options?: CallOptions): Promise<boolean>;
   deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
+  // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
   deleteAll(prefix: string): Promise<number>;
   /**
    * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.

@@ -22,7 +22,7 @@ export type RunCall = <Result>(
   operation: string,
   key: string | undefined,
   work: Work<Result>,
-  options?: CallOptions,
+  options?: CallOptions | number,
 ) => Promise<Result>;
 
 const callTracingChannel = tracingChannel<unknown, CallTrace>('raftkv:call');
@@ -50,8 +50,7 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCa
     lifecycle.onCallStarted();
     try {
       if (lifecycle.closing.aborted) throw new ClientClosed();
-      // `keys.map(store.get)` passes an index as the options.
-      const signal = options?.signal instanceof AbortSignal ? options.signal : undefined;
+      const signal = typeof options !== 'number' && options?.signal instanceof AbortSignal ? options.signal : undefined;
       return await runInScope(operation, key, keyPrefix, work, signal);
     } catch (error) {
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))

@@ -3,7 +3,7 @@
  * applications can destructure it, or wrap it as in `{ ...client, get }`.
  */
 import type { Clock } from '../base/clock.ts';
-import type { CallOptions, Client, ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
+import type { Client, ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
 import { type CallScope, createCallRunner, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
@@ -82,12 +82,10 @@ export function assembleClient(
 function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
   const via = commands.withOptions.bind(commands);
   return {
-    get: (key: string, options?: CallOptions) => run('get', key, (scope) => via(scope).get(key), options),
-    getJson: (key: string, options?: CallOptions) =>
-      run('getJson', key, async (scope) => parseJson(key, await via(scope).get(key)), options),
-    getItem: (key: string, options?: CallOptions) => run('getItem', key, (scope) => via(scope).getItem(key), options),
-    getMany: (keys: Iterable<string>, options?: CallOptions) =>
-      run('getMany', undefined, (scope) => via(scope).getMany(keys), options),
+    get: (key, options) => run('get', key, (scope) => via(scope).get(key), options),
+    getJson: (key, options) => run('getJson', key, async (scope) => parseJson(key, await via(scope).get(key)), options),
+    getItem: (key, options) => run('getItem', key, (scope) => via(scope).getItem(key), options),
+    getMany: (keys, options) => run('getMany', undefined, (scope) => via(scope).getMany(keys), options),
     set: (key, value, options) => run('set', key, (scope) => via(scope).set(key, value, options), options),
     setJson: (key, value, options) =>
       run('setJson', key, (scope) => via(scope).set(key, toJson(key, value), options), options),

@@ -85,10 +85,10 @@ const signal = AbortSignal.abort();
 const work = async () => {};
 
 const CALLS: ArgumentsOf<library.RaftkvClient> = {
-  get: { right: ['a'], wrong: [LISTED] },
-  getJson: { right: ['a'], wrong: [LISTED] },
-  getItem: { right: ['a'], wrong: [LISTED] },
-  getMany: { right: [['a']], wrong: [['abc', 5, null, undefined, {}, ...LISTED.map((key) => ['b', key])]] },
+  get: { right: ['a', {}], wrong: [LISTED, []] },
+  getJson: { right: ['a', {}], wrong: [LISTED, []] },
+  getItem: { right: ['a', {}], wrong: [LISTED, []] },
+  getMany: { right: [['a'], {}], wrong: [['abc', 5, null, undefined, {}, ...LISTED.map((key) => ['b', key])], []] },
   set: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, SET] },
   setJson: {
     right: ['a', {}, {}],

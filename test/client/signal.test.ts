@@ -132,7 +132,8 @@ it('calls leave no listener on a signal that outlives them, whether they succeed
   expect(getEventListeners(signal, 'abort')).toEqual([]);
 });
 
-it('reads can be passed to `map`', async () => {
+it('reads can be wrapped, and passed to `map`', async () => {
   const { store } = await newStore();
-  expect(await Promise.all(['a', 'b'].map(store.get))).toEqual([null, null]);
+  const wrapper: RaftkvClient = { ...store, get: (...args) => store.get(...args) };
+  expect(await Promise.all(['a', 'b'].map(wrapper.get))).toEqual([null, null]);
 });
