@@ -145,11 +145,18 @@ const FILES = {
     import { store } from './store.js';
     await store.transact(async (transaction) => enqueue(transaction, 'mail', { order: 7 }));`,
   'app/layout.jsx': 'export default ({ children }) => <html><body>{children}</body></html>;',
-  // The tests check the types themselves. `agentUpgrade` would look for new versions on the internet.
+  // `agentUpgrade` would look for new versions on the internet. Everything else that is turned off only takes time.
   'next.config.js': `export default {
     serverExternalPackages: ['raftkv'],
     typescript: { ignoreBuildErrors: true },
-    experimental: { agentUpgrade: false, cpus: 1 },
+    experimental: {
+      agentUpgrade: false,
+      cpus: 1,
+      turbopackMinify: false,
+      turbopackSourceMaps: false,
+      turbopackFileSystemCacheForBuild: false,
+      turbopackFileSystemCacheForDev: false,
+    },
   };`,
   'strict.json': JSON.stringify({
     compilerOptions: {
