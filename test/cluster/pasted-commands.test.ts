@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -28,7 +28,7 @@ function openShell() {
 }
 
 describe.skipIf(!HAS_TERMINAL)('suggested commands', () => {
-  it('admit a node that was added to the configuration, or delete the data', { tags: 'long' }, async () => {
+  it('admit a node that was added to the configuration, or start a new cluster', { tags: 'long' }, async () => {
     const { ports, release } = await reservePorts(6);
     onTestFinished(release);
     const { cwd, start, run } = openShell();
@@ -51,12 +51,15 @@ describe.skipIf(!HAS_TERMINAL)('suggested commands', () => {
     expect(await run(/^ +(.* member add .*)/m.exec(grown.output())?.[1])).toContain('the voters 1, 2');
     // A stored value is not a suggestion.
     expect(await run(`${RAFTKV} cli -c 'my nodes.json' get note`)).toContain('run raftkv status\n');
-    expect(grown.output()).not.toMatch(/not (a member|members)/);
+    expect(grown.output()).not.toMatch(/node 1 \|.*not (a member|members)/);
     grown.interrupt();
     await grown.exited();
 
-    await run(/^ +(rm .*)/m.exec(grown.output())?.[1]);
-    expect(readdirSync(join(cwd, 'my data')).filter((name) => name.startsWith('node'))).toEqual([]);
+    const separate = start(/^ +(.* --data-dir .*)/m.exec(grown.output())?.[1] ?? '');
+    await separate.waitFor(/Data: .*my data-new/);
+    expect(await run(`${RAFTKV} member list -c 'my nodes.json'`)).toContain('the voters 1, 2');
+    separate.interrupt();
+    await separate.exited();
   });
 
   it.each([false, true])('work after an error (installed in the project: %s)', async (isInstalled) => {

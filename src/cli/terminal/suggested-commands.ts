@@ -11,7 +11,7 @@ const WITH_CONFIG =
   'bench|bundle|certs|changes|check|cli|copy|export|import|recover|slowlog|spawn|status|top|undo|usage';
 const WITHOUT_CONFIG = 'completion|init|log|man|snapshot inspect|--help|--version';
 const COMMAND = new RegExp(
-  `(?<=^|[\\s\`("])raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,
+  `(?<=^|[\\s\`("])(?<!npx )raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,
   'g',
 );
 

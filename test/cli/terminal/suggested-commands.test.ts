@@ -35,10 +35,13 @@ it('keeps the arguments of a command that names its configuration', () => {
   expect(adapt(`  raftkv ${args}`)).toBe(`  PROGRAM ${args}`);
 });
 
-it.each(['the server is not a raftkv node', 'a raftkv client', 'Start raftkv 0.5.0', '/var/lib/raftkv changes'])(
-  'leaves "%s" unchanged',
-  (text) => expect(adapt(text)).toBe(text),
-);
+it.each([
+  'the server is not a raftkv node',
+  'a raftkv client',
+  'npx raftkv top',
+  'Start raftkv 0.5.0',
+  '/var/lib/raftkv changes',
+])('leaves "%s" unchanged', (text) => expect(adapt(text)).toBe(text));
 
 it('leaves JSON unchanged', () => {
   invocation.isJson = true;

@@ -5,7 +5,6 @@ import { nodesText } from '../../../base/format.ts';
 import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import { shellQuote } from '../../../base/shell.ts';
-import { nodeDirectory } from '../../../config/load.ts';
 import type { Config, NodeConfig } from '../../../config/schema.ts';
 import { formatTable } from '../../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
@@ -123,13 +122,13 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
 
 function describeNonMembers(config: Config, ids: readonly number[]): string {
   if (ids.length === 0) return '';
-  const directories = config.nodes.map(({ id }) => shellQuote(relative('.', nodeDirectory(config, id))));
+  const newDirectory = relative('.', `${config.dataDir}-new`);
   return `
 The cluster was created without ${nodesText(ids)}.
 To grow it and keep the data, run this in a second terminal, in this directory:
 ${indent(ids.map((id) => `raftkv member add ${id}`).join('\n'))}
-Or press Ctrl-C, delete all data with this command, and start again:
-  rm -r ${printable(directories.join(thisPlatform.shell === 'posix' ? ' ' : ', '))}
+Or press Ctrl-C, and start a separate cluster without the data:
+  raftkv spawn --data-dir ${printable(shellQuote(newDirectory))}
 `;
 }
 
