@@ -3,13 +3,6 @@
 /** The largest node id. It easily fits the peer handshake and the write batch header, and stays readable in logs. */
 export const NODE_ID_MAX = 65_535;
 
-/** Formats node ids for a sentence: "node 1", or "nodes 1, 2 and 3". */
-export function formatNodeList(ids: readonly number[]): string {
-  const last = ids.at(-1);
-  if (ids.length === 1) return `node ${last}`;
-  return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;
-}
-
 /** Normalizes a host so that different spellings compare equal, as far as is possible without a DNS lookup. */
 export function canonicalHost(host: string): string {
   const lower = host.toLowerCase();

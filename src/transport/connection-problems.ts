@@ -1,6 +1,6 @@
 // Formats messages that explain which peers are not connected and why.
 
-import { formatNodeList } from '../base/node-names.ts';
+import { nodesText } from '../base/format.ts';
 import type { ConnectionProblem } from './types.ts';
 
 /** A peer that is not connected, with the reason. */
@@ -8,7 +8,7 @@ export type MissingPeer = ConnectionProblem & { readonly id: number };
 
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function describeMissingPeers(peers: readonly MissingPeer[]): string {
-  return `${formatNodeList(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
+  return `${nodesText(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
 }
 
 /**

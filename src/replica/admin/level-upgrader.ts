@@ -1,7 +1,7 @@
 // Raises the cluster level (the cluster's feature version) once all members run a release that supports the new level.
 
 import { RaftkvError } from '../../base/errors.ts';
-import { formatNodeList } from '../../base/node-names.ts';
+import { nodesText } from '../../base/format.ts';
 import { highestLevelForProtocol, highestSupportedLevel, supportedVersions } from '../../base/versions.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
@@ -174,13 +174,13 @@ function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradeP
 
   const disconnected = idsOf(members.filter(({ isConnected }) => !isConnected));
   if (disconnected.length > 0)
-    return { to, obstacle: `${formatNodeList(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
+    return { to, obstacle: `${nodesText(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
 
   const isOlder = ({ protocolMax }: MemberVersion) =>
     isAnyNewer ? protocolMax < newest : highestLevelForProtocol(protocolMax) < highestSupportedLevel();
   const older = idsOf(members.filter(isOlder));
   if (to > level || older.length === 0) return { to, obstacle: null };
-  return { to, obstacle: `${formatNodeList(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
+  return { to, obstacle: `${nodesText(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
 }
 
 function idsOf(members: readonly MemberVersion[]): NodeId[] {

@@ -1,7 +1,7 @@
 // Detects conditions that need an operator, such as a lost quorum, a full disk or a configuration mismatch, and
 // describes them for the log and the status report.
 
-import { formatNodeList } from '../../base/node-names.ts';
+import { nodesText } from '../../base/format.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
@@ -149,7 +149,7 @@ export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): s
     const lostVoters = group.filter((id) => lost.has(id));
     if (group.length === 0 || (group.length - lostVoters.length) * 2 > group.length) continue;
     return (
-      `${formatNodeList(lostVoters)} lost data, so no majority of intact directories is left among ${formatNodeList(group)}: ` +
+      `${nodesText(lostVoters)} lost data, so no majority of intact directories is left among ${nodesText(group)}: ` +
       'the cluster has stopped to avoid losing acknowledged writes'
     );
   }
@@ -176,8 +176,7 @@ function formatAddress({ host, clientPort, peerPort, adminPort }: NodeAddress): 
 
 /** Describes the membership change in progress, or returns an empty string if there is none. */
 export function describePendingMemberChange({ voters, votersOutgoing, learners, details }: Configuration): string {
-  if (votersOutgoing.length > 0)
-    return `the voters change from ${formatNodeList(votersOutgoing)} to ${formatNodeList(voters)}`;
+  if (votersOutgoing.length > 0) return `the voters change from ${nodesText(votersOutgoing)} to ${nodesText(voters)}`;
   const joining = details.filter(({ id, joins }) => joins && learners.includes(id));
   return joining
     .map(

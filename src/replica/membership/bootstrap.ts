@@ -1,4 +1,4 @@
-import { formatNodeList } from '../../base/node-names.ts';
+import { nodesText } from '../../base/format.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
@@ -150,13 +150,13 @@ export class Bootstrap {
   #findNodeListConflict(): string {
     const unknown = this.#unknownPeers.ids;
     if (unknown.length > 0)
-      return `${formatNodeList(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
+      return `${nodesText(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
     if (this.#core.eligibility.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
       if (lifecycle !== 'uninitialized' || areSameNodes(nodes, own)) continue;
       if (nodes.length === 0) return `node ${peer} was started with --join: it is waiting to join an existing cluster`;
-      return `the configuration files differ: node ${peer} knows of ${formatNodeList(nodes)}, this node of ${formatNodeList(own)}`;
+      return `the configuration files differ: node ${peer} knows of ${nodesText(nodes)}, this node of ${nodesText(own)}`;
     }
     return '';
   }
@@ -180,7 +180,7 @@ export class Bootstrap {
       return `a new cluster is bootstrapped once all its initial members are connected; ${describeMissingPeers(missing)}`;
     const members = [...lifecycles].filter(([, { lifecycle }]) => lifecycle !== 'uninitialized').map(([id]) => id);
     if (members.length === 0) return 'the initial members of this new cluster are about to bootstrap it';
-    return `${formatNodeList(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
+    return `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
   }
 
   #isInCluster(): boolean {

@@ -1,4 +1,4 @@
-import { formatNodeList } from '../../base/node-names.ts';
+import { nodesText } from '../../base/format.ts';
 import { AUTHOR_LEVEL } from '../../kv/operations/operations.ts';
 import type { NextLevel } from '../../replica/replica.ts';
 
@@ -50,5 +50,5 @@ function describeProgress(nodes: readonly UpgradeReport[]): string {
   const builds = new Map<string, number[]>();
   for (const { id, version, build = version } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);
   if (builds.size < 2) return '';
-  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${formatNodeList(ids)}`).join(', ')}`;
+  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${nodesText(ids)}`).join(', ')}`;
 }
