@@ -1,7 +1,13 @@
 /** Manages the node processes of a local cluster by node id, and waits for changes in their state. */
+
+import { systemClock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Config } from '../config/schema.ts';
+import { PendingRequests } from '../replica/pending-requests.ts';
 import { type ChildNode, readLog, startChildNode } from './child-node.ts';
+
+/** Long enough that a slow machine never causes a timeout. */
+const WAIT_TIMEOUT_MS = 60_000;
 
 export interface ChildNodes {
   /** Without `config`, the node waits until `configure` is called. */
@@ -25,7 +31,15 @@ export interface ChildNodes {
 
 export function createChildren(folder: string): ChildNodes {
   const nodes = new Map<number, ChildNode>();
-  const waiter = createWaiter();
+  const waits = new PendingRequests(systemClock);
+  /** Resolves with the first non-null result of `poll`, which runs whenever a node's state changes. */
+  const waitFor = <T>(what: string, poll: () => T | null): Promise<T> => {
+    const onAbort = () => {
+      const message = `timed out after ${WAIT_TIMEOUT_MS} ms waiting for ${what}`;
+      throw new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running and not paused.');
+    };
+    return waits.wait({ poll: () => poll() ?? undefined, timeoutMs: WAIT_TIMEOUT_MS, onAbort });
+  };
   const nodeOf = (id: number) => {
     const node = nodes.get(id);
     if (node === undefined) throw new RaftkvError('REQUEST_INVALID', `the cluster has no node ${id}`);
@@ -40,11 +54,11 @@ export function createChildren(folder: string): ChildNodes {
   const kill = async (id: number) => {
     const node = nodeOf(id);
     node.kill();
-    await waiter.waitFor(`node ${id} to exit`, () => node.exitReason);
+    await waitFor(`node ${id} to exit`, () => node.exitReason);
   };
   return {
     start(id, config) {
-      const node = startChildNode(id, folder, waiter.notify);
+      const node = startChildNode(id, folder, () => waits.pollAll());
       nodes.set(id, node);
       if (config !== undefined) node.configure(config);
     },
@@ -52,7 +66,7 @@ export function createChildren(folder: string): ChildNodes {
       for (const node of nodes.values()) node.configure(config);
     },
     async waitUntilServing(id) {
-      await waiter.waitFor(`node ${id} to become ready`, () => {
+      await waitFor(`node ${id} to become ready`, () => {
         const { exitReason, reportedState } = nodeOf(id);
         if (exitReason === null) return reportedState.isServing || null;
         throw new RaftkvError(
@@ -61,7 +75,7 @@ export function createChildren(folder: string): ChildNodes {
         );
       });
     },
-    leader: () => waiter.waitFor('a leader', () => findLeaderId(nodes)),
+    leader: () => waitFor('a leader', () => findLeaderId(nodes)),
     kill,
     pause: async (id) => liveNodeOf(id, 'pause').pause(),
     resume: async (id) => liveNodeOf(id, 'resume').resume(),
@@ -78,41 +92,4 @@ function findLeaderId(nodes: ReadonlyMap<number, ChildNode>): number | null {
   const [leader] =
     running.find(([id, { reportedState }]) => reportedState.leader === id && reportedState.term === newestTerm) ?? [];
   return leader ?? null;
-}
-
-/** Long enough that a slow machine never causes a timeout. */
-const WAIT_TIMEOUT_MS = 60_000;
-
-/** Waits for conditions, which are reevaluated on every `notify`. */
-function createWaiter() {
-  const checks = new Set<() => void>();
-  return {
-    notify() {
-      for (const check of [...checks]) check();
-    },
-    /** Resolves with the first non-null result of `poll`. Rejects if it throws, or after `WAIT_TIMEOUT_MS`. */
-    waitFor<T>(what: string, poll: () => T | null): Promise<T> {
-      return new Promise((resolve, reject) => {
-        const finish = (settle: () => void) => {
-          clearTimeout(timer);
-          checks.delete(check);
-          settle();
-        };
-        const check = () => {
-          try {
-            const result = poll();
-            if (result !== null) finish(() => resolve(result));
-          } catch (error) {
-            finish(() => reject(error));
-          }
-        };
-        const message = `timed out after ${WAIT_TIMEOUT_MS} ms waiting for ${what}`;
-        const onTimeout = () =>
-          reject(new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running and not paused.'));
-        const timer = setTimeout(finish, WAIT_TIMEOUT_MS, onTimeout);
-        checks.add(check);
-        check();
-      });
-    },
-  };
 }
