@@ -1,5 +1,4 @@
 /** Manages the node processes of a local cluster by node id, and waits for changes in their state. */
-
 import { systemClock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Config } from '../config/schema.ts';
@@ -9,27 +8,9 @@ import { type ChildNode, readLog, startChildNode } from './child-node.ts';
 /** Long enough that a slow machine never causes a timeout. */
 const WAIT_TIMEOUT_MS = 60_000;
 
-export interface ChildNodes {
-  /** Without `config`, the node waits until `configure` is called. */
-  start(id: number, config?: Config): void;
-  configure(config: Config): void;
-  /**
-   * Resolves when the node accepts requests.
-   * @throws RaftkvError NODE_ENDED if it exits first; NOT_DONE on timeout
-   */
-  waitUntilServing(id: number): Promise<void>;
-  /** Resolves with the leader's id once there is a leader. @throws RaftkvError NOT_DONE on timeout */
-  leader(): Promise<number>;
-  /** Resolves when the process has exited. */
-  kill(id: number): Promise<void>;
-  /** @throws RaftkvError NODE_ENDED if the node has exited */
-  pause(id: number): Promise<void>;
-  /** @throws RaftkvError NODE_ENDED if the node has exited */
-  resume(id: number): Promise<void>;
-  killAll(): Promise<void>;
-}
+export type ChildNodes = ReturnType<typeof createChildren>;
 
-export function createChildren(folder: string): ChildNodes {
+export function createChildren(folder: string) {
   const nodes = new Map<number, ChildNode>();
   const waits = new PendingRequests(systemClock);
   /** Resolves with the first non-null result of `poll`, which runs whenever a node's state changes. */
@@ -45,27 +26,34 @@ export function createChildren(folder: string): ChildNodes {
     if (node === undefined) throw new RaftkvError('REQUEST_INVALID', `the cluster has no node ${id}`);
     return node;
   };
+  /** @throws RaftkvError NODE_ENDED if the node has exited */
   const liveNodeOf = (id: number, action: string) => {
     const node = nodeOf(id);
     if (node.exitReason === null) return node;
     const message = `cannot ${action} node ${id}, because it has exited: ${node.exitReason}`;
     throw new RaftkvError('NODE_ENDED', message, `Call restart(${id}) first.`);
   };
+  /** Resolves when the process has exited. */
   const kill = async (id: number) => {
     const node = nodeOf(id);
     node.kill();
     await waitFor(`node ${id} to exit`, () => node.exitReason);
   };
   return {
-    start(id, config) {
+    /** Without `config`, the node waits until `configure` is called. */
+    start(id: number, config?: Config): void {
       const node = startChildNode(id, folder, () => waits.pollAll());
       nodes.set(id, node);
       if (config !== undefined) node.configure(config);
     },
-    configure(config) {
+    configure(config: Config): void {
       for (const node of nodes.values()) node.configure(config);
     },
-    async waitUntilServing(id) {
+    /**
+     * Resolves when the node accepts requests.
+     * @throws RaftkvError NODE_ENDED if it exits first; NOT_DONE on timeout
+     */
+    async waitUntilServing(id: number): Promise<void> {
       await waitFor(`node ${id} to become ready`, () => {
         const { exitReason, reportedState } = nodeOf(id);
         if (exitReason === null) return reportedState.isServing || null;
@@ -75,10 +63,11 @@ export function createChildren(folder: string): ChildNodes {
         );
       });
     },
+    /** Resolves with the leader's id once there is a leader. @throws RaftkvError NOT_DONE on timeout */
     leader: () => waitFor('a leader', () => findLeaderId(nodes)),
     kill,
-    pause: async (id) => liveNodeOf(id, 'pause').pause(),
-    resume: async (id) => liveNodeOf(id, 'resume').resume(),
+    pause: async (id: number) => liveNodeOf(id, 'pause').pause(),
+    resume: async (id: number) => liveNodeOf(id, 'resume').resume(),
     async killAll() {
       await Promise.all([...nodes.keys()].map(kill));
     },
