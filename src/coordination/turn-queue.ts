@@ -16,16 +16,12 @@ export class TurnQueue {
     return this.#waiters.size > 0;
   }
 
-  /** Takes the turn if it is free. The caller must then call `leave` exactly once. */
-  tryEnter(): boolean {
-    if (this.#isTaken) return false;
-    this.#isTaken = true;
-    return true;
-  }
-
-  /** Waits for the turn. If `signal` is aborted first, rejects with its reason, and the caller must not `leave`. */
+  /** Waits for the turn, which the caller must `leave` once. If `signal` is aborted first, rejects with its reason. */
   enter(signal: AbortSignal): Promise<void> {
-    if (this.tryEnter()) return Promise.resolve();
+    if (!this.#isTaken) {
+      this.#isTaken = true;
+      return Promise.resolve();
+    }
     return new Promise((resolve, reject) => {
       const start = () => {
         unsubscribe();
