@@ -83,7 +83,7 @@ export async function settleAll(tasks: readonly Promise<void>[]): Promise<void> 
 
 /** Like `Promise.withResolvers`, which Node.js 20 lacks. */
 export function createDeferred<Value = void>() {
-  let resolve = (_: Value) => {};
+  let resolve = (_: Value | Promise<Value>) => {};
   let reject = (_: unknown) => {};
   const promise = new Promise<Value>((succeed, fail) => {
     resolve = succeed;

@@ -7,7 +7,7 @@
  * - A call takes effect only after every earlier call on its keys has taken effect or failed.
  * - A call stays in the queue after a round only if none of its attempts can take effect.
  */
-import { pause } from '../base/abort.ts';
+import { createDeferred, pause } from '../base/abort.ts';
 import type { UpdateOptions } from './api.ts';
 import { ConflictBackoff, type RetrySettings } from './backoff.ts';
 import type { CallScope } from './calls.ts';
@@ -64,11 +64,8 @@ export class KeyQueue {
   };
 
   reserve(keys: readonly string[], signal?: AbortSignal): Place {
-    let resolve: Request['resolve'] = () => {};
-    let reject = (_error: unknown) => {};
-    const result = new Promise<Reply>((...callbacks) => ([resolve, reject] = callbacks));
     // The place may time out before it is used.
-    result.catch(() => {});
+    const { promise: result, resolve, reject } = createDeferred<Reply>();
     const call = this.#add([...new Set(keys)], { kind: 'placeholder' }, reject);
     if (signal !== undefined) call.abortOn(signal);
     return {

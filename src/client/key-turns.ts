@@ -12,6 +12,7 @@
  * Turns only save work: every commit still validates its reads. So when a turn lasts too long, perhaps because its
  * function waits for a transaction that is queued after it, all turns that depend on it can safely start at once.
  */
+import { createDeferred } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { ConflictBackoff, type RetrySettings } from './backoff.ts';
 
@@ -39,22 +40,19 @@ export class Turn {
   #isOver = false;
   #deadlineMs = 0;
   #cancelTimer = () => {};
-  #resolveEnding: (ending: Ending) => void = () => {};
+  readonly #ending = createDeferred<Ending>();
 
   /** @param claim called once the turns `ahead` have finished. It returns the earlier claims. */
   constructor({ key, backoff, limitMs, clock }: TurnSettings, ahead: readonly Turn[], claim: (turn: Turn) => Turn[]) {
     this.key = key;
     this.backoff = backoff;
     this.#clock = clock;
-    const ending = new Promise<Ending>((resolve) => {
-      this.#resolveEnding = resolve;
-    });
     const awaitClaims = () => this.#await(this.#isOver ? [] : claim(this));
     this.started = ahead.length === 0 ? awaitClaims() : this.#await(ahead).then(awaitClaims);
     this.finished = this.started.then(() => {
       this.hasStarted = true;
       this.endAfter(limitMs, 'overran');
-      return ending;
+      return this.#ending.promise;
     });
   }
 
@@ -90,7 +88,7 @@ export class Turn {
   end(ending: Ending = 'ended'): void {
     this.#isOver = true;
     this.#cancelTimer();
-    this.#resolveEnding(ending);
+    this.#ending.resolve(ending);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Shutdown of a client: open → closing (new calls are rejected, pending ones may drain) → closed. */
 
-import { liftListenerLimit } from '../base/abort.ts';
+import { createDeferred, liftListenerLimit } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 
@@ -13,17 +13,13 @@ export class Lifecycle {
   readonly closed: AbortSignal = liftListenerLimit(this.#closedController.signal);
   readonly #clock: Clock;
   readonly #disconnect: () => Promise<unknown>;
-  readonly #disconnectedPromise: Promise<void>;
-  #resolveDisconnected = () => {};
+  readonly #disconnected = createDeferred();
   #cancelDrainTimeout = () => {};
   #pendingCallCount = 0;
 
   constructor(clock: Clock, disconnect: () => Promise<unknown>) {
     this.#clock = clock;
     this.#disconnect = disconnect;
-    this.#disconnectedPromise = new Promise((resolve) => {
-      this.#resolveDisconnected = resolve;
-    });
   }
 
   onCallStarted(): void {
@@ -40,13 +36,14 @@ export class Lifecycle {
     this.#closingController.abort(new ClientClosed());
     if (drainMs === 0 || this.#pendingCallCount === 0) this.#terminate();
     else if (isFirstCall) this.#cancelDrainTimeout = this.#clock.after(drainMs, () => this.#terminate());
-    return this.#disconnectedPromise;
+    return this.#disconnected.promise;
   }
 
   #terminate(): void {
     if (this.closed.aborted) return;
     this.#cancelDrainTimeout();
     this.#closedController.abort(new ClientClosed());
-    this.#disconnect().then(this.#resolveDisconnected, this.#resolveDisconnected);
+    const resolve: () => void = this.#disconnected.resolve;
+    this.#disconnect().then(resolve, resolve);
   }
 }
