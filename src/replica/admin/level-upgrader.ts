@@ -109,15 +109,29 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   }
 
   #planUpgrade(): UpgradePlan {
-    const others = this.#otherMembers().map((id) => {
-      return {
-        id,
-        isConnected: this.context.transport.isUp(id),
-        protocolMax: this.#peerVersions.get(id)?.protocolMax ?? 0,
-      };
-    });
-    const self = { id: this.core.id, isConnected: true, protocolMax: supportedVersions.protocolMax };
-    return planUpgrade(this.#level, [self, ...others]);
+    const others = this.#otherMembers().sort((a, b) => a - b);
+    const members = [this.core.id, ...others].sort((a, b) => a - b);
+    const versions = members.map((id) => this.#protocolMaxOf(id));
+    const to = Math.max(this.#level, highestLevelForProtocol(Math.min(...versions)));
+    const newest = Math.max(...versions);
+    // This node cannot know which levels a newer release supports.
+    const isAnyNewer = newest > supportedVersions.protocolMax;
+    if (this.#level >= highestSupportedLevel() && !isAnyNewer) return { to, obstacle: null };
+
+    const disconnected = others.filter((id) => !this.context.transport.isUp(id));
+    if (disconnected.length > 0)
+      return { to, obstacle: `${nodesText(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
+
+    const isOlder = (protocolMax: number) =>
+      isAnyNewer ? protocolMax < newest : highestLevelForProtocol(protocolMax) < highestSupportedLevel();
+    const older = members.filter((id) => isOlder(this.#protocolMaxOf(id)));
+    if (to > this.#level || older.length === 0) return { to, obstacle: null };
+    return { to, obstacle: `${nodesText(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
+  }
+
+  /** The newest protocol version that the member supports, or 0 if it has never connected. */
+  #protocolMaxOf(id: NodeId): number {
+    return id === this.core.id ? supportedVersions.protocolMax : (this.#peerVersions.get(id)?.protocolMax ?? 0);
   }
 
   /**
@@ -145,14 +159,6 @@ function upgradeRejectedError(text: string): RaftkvError {
   );
 }
 
-/** A member's connection state and protocol version, as known to this node. */
-interface MemberVersion {
-  readonly id: NodeId;
-  readonly isConnected: boolean;
-  /** The newest protocol version that the member supports, or 0 if it has never connected. */
-  readonly protocolMax: number;
-}
-
 /** The cluster level that can be reached, and what is blocking an upgrade. */
 interface UpgradePlan {
   /** The highest level that all members support, but never lower than the current level. */
@@ -161,28 +167,4 @@ interface UpgradePlan {
    * Why the level cannot be raised even though some member supports a higher one, or null if nothing is blocking it.
    */
   readonly obstacle: string | null;
-}
-
-/** @param members all members, including this node */
-function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradePlan {
-  const versions = members.map(({ protocolMax }) => protocolMax);
-  const to = Math.max(level, highestLevelForProtocol(Math.min(...versions)));
-  const newest = Math.max(...versions);
-  // This node cannot know which levels a newer release supports.
-  const isAnyNewer = newest > supportedVersions.protocolMax;
-  if (level >= highestSupportedLevel() && !isAnyNewer) return { to, obstacle: null };
-
-  const disconnected = idsOf(members.filter(({ isConnected }) => !isConnected));
-  if (disconnected.length > 0)
-    return { to, obstacle: `${nodesText(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
-
-  const isOlder = ({ protocolMax }: MemberVersion) =>
-    isAnyNewer ? protocolMax < newest : highestLevelForProtocol(protocolMax) < highestSupportedLevel();
-  const older = idsOf(members.filter(isOlder));
-  if (to > level || older.length === 0) return { to, obstacle: null };
-  return { to, obstacle: `${nodesText(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
-}
-
-function idsOf(members: readonly MemberVersion[]): NodeId[] {
-  return members.map(({ id }) => id).sort((a, b) => a - b);
 }

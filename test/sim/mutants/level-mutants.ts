@@ -89,8 +89,8 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'both',
     file: 'replica/admin/level-upgrader.ts',
     within: '#planUpgrade',
-    find: 'isConnected: this.context.transport.isUp(id)',
-    replace: 'isConnected: true',
+    find: '!this.context.transport.isUp(id)',
+    replace: 'id < 0',
   },
   {
     name: 'raised-at-once',
