@@ -3,6 +3,7 @@ import type { ApplyOutcome, TimeSlice } from '../../kv/operations/operations.ts'
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
+import type { StateCheck } from '../admin/state-check.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable, ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
@@ -30,11 +31,6 @@ import { applyEntry } from './apply-entry.ts';
  */
 export const APPLY_SLICE_MULTIPLIER = 10;
 
-/** Notified after the checkpoint entry at `index` has been applied and before any later entry is. */
-interface CheckpointListener {
-  onCheckpointApplied(index: number): void;
-}
-
 interface PartiallyAppliedEntry {
   readonly entry: Entry;
   /** The pending write batch that receives the entry's results, or null if this process did not propose the entry. */
@@ -46,7 +42,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   bytesApplied = 0;
   readonly stepBytes = this.context.limits.applyStepBytes;
   readonly #proposer: Proposer;
-  readonly #checkpoints: CheckpointListener;
+  readonly #checkpoints: Pick<StateCheck, 'onCheckpointApplied'>;
   readonly #entries = new CommittedEntries(this.context, this.loop);
   #sliceStartedAtMs = 0;
   #isYielding = false;
@@ -57,7 +53,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
     context: ContextWithMutable<'stateMachine'>,
     loop: Loop,
     proposer: Proposer,
-    checkpoints: CheckpointListener,
+    checkpoints: Pick<StateCheck, 'onCheckpointApplied'>,
   ) {
     super(context, loop);
     this.#proposer = proposer;
