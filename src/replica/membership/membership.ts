@@ -117,7 +117,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    */
   admitRaftMessage(message: Message): boolean {
     if (this.context.meta.clusterId !== NO_CLUSTER) return true;
-    const clusterId = this.#connectedPeers.clusterIdOf(message.from);
+    const clusterId = this.#connectedPeers.clusterIds.get(message.from) ?? NO_CLUSTER;
     if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#hasChosenCluster) this.#joinCluster(clusterId);
     return false;
   }

@@ -4,14 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { configuredDirectoryIdOf } from '../../raft/eligibility.ts';
 import { findMemberDetail, members } from '../../raft/state/configuration.ts';
-import {
-  type ClusterId,
-  type Configuration,
-  NO_CLUSTER,
-  NO_NODE,
-  type NodeAddress,
-  type NodeId,
-} from '../../raft/state/types.ts';
+import { type ClusterId, type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
@@ -154,11 +147,6 @@ export class ConnectedPeers extends Component {
 
   receive(peer: NodeId, message: LifecycleMessage): void {
     this.lifecycles.set(peer, message);
-  }
-
-  /** Returns the cluster id of a connected peer, or `NO_CLUSTER` if it has none. */
-  clusterIdOf(peer: NodeId): ClusterId {
-    return this.clusterIds.get(peer) ?? NO_CLUSTER;
   }
 
   /** Returns the connected peers whose lifecycle messages show that they have lost data. */
