@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { nodesText } from '../../base/format.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -154,7 +155,7 @@ export class Bootstrap {
     if (this.#core.eligibility.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
-      if (lifecycle !== 'uninitialized' || areSameNodes(nodes, own)) continue;
+      if (lifecycle !== 'uninitialized' || isDeepStrictEqual(nodes, own)) continue;
       if (nodes.length === 0) return `node ${peer} was started with --join: it is waiting to join an existing cluster`;
       return `the configuration files differ: node ${peer} knows of ${nodesText(nodes)}, this node of ${nodesText(own)}`;
     }
@@ -186,10 +187,6 @@ export class Bootstrap {
   #isInCluster(): boolean {
     return this.#core.eligibility.lifecycle === 'normal' && !this.#peers.isIsolated;
   }
-}
-
-function areSameNodes(a: readonly NodeId[], b: readonly NodeId[]): boolean {
-  return a.length === b.length && a.every((id, i) => id === b[i]);
 }
 
 /**
