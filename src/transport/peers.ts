@@ -84,13 +84,9 @@ export class Peer {
    * Adopts an incoming socket as the main or snapshot connection. Returns false if the caller must close it instead.
    */
   adopt(socket: PeerSocket): boolean {
-    if (socket.channel === 'main') {
-      this.main.adopt(socket);
-      return true;
-    }
     // A snapshot connection requires the main connection, which may have been lost in the meantime.
-    if (!this.main.isUp) return false;
-    this.bulk.adopt(socket);
+    if (socket.channel === 'bulk' && !this.main.isUp) return false;
+    this[socket.channel].adopt(socket);
     return true;
   }
 
