@@ -143,6 +143,7 @@ export interface StatusBody extends NodeIdentity {
 }
 
 type Handler = (request: IncomingMessage, response: ServerResponse, caller: Caller) => void | Promise<void>;
+type ReplicaHandler = (replica: AdminReplica, ...handlerArgs: Parameters<Handler>) => void | Promise<void>;
 
 interface Endpoint {
   /** `none` is for the paths of `PROBE_PATHS`, which are not checked at all. */
@@ -227,7 +228,7 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
   const { cluster, nodeId } = identity;
   const context = { cluster, nodeId, listedNodes, scheme: tls ? 'https' : 'http' } as const;
   const withReplica =
-    (handle: (replica: AdminReplica, ...handlerArgs: Parameters<Handler>) => void | Promise<void>): Handler =>
+    (handle: ReplicaHandler): Handler =>
     (request, response, caller) => {
       const replica = getReplica();
       return replica === null
@@ -259,17 +260,13 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     return raiseClusterLevel(replica);
   });
   const sendBackup = createSnapshotHandler(cluster, options.clock, logger);
-  const backup = withReplica((replica, request, response, caller) => {
-    logAuditEvent(logger, 'backup', caller);
-    return sendBackup(replica, request, response);
-  });
   const { sendLog, sendStoredSnapshot } = createArchivingHandlers(cluster, options.clock, logger);
-  const archivingRoute = (action: 'log' | 'backup', handle: typeof sendLog): Route => ({
+  const downloadRoute = (action: 'log' | 'backup', handle: ReplicaHandler): Route => ({
     GET: {
       permission: 'admin',
       handle: withReplica((replica, request, response, caller) => {
         logAuditEvent(logger, action, caller);
-        return handle(replica.logExport, request, response);
+        return handle(replica, request, response, caller);
       }),
     },
   });
@@ -302,9 +299,9 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ],
     ['/check', { POST: { permission: 'admin', handle: leaderHandler('/check', (replica) => replica.check()) } }],
     ['/upgrade', { POST: { permission: 'admin', handle: upgrade } }],
-    ['/snapshot', { GET: { permission: 'admin', handle: backup } }],
-    ['/snapshot/stored', archivingRoute('backup', sendStoredSnapshot)],
-    ['/log', archivingRoute('log', sendLog)],
+    ['/snapshot', downloadRoute('backup', sendBackup)],
+    ['/snapshot/stored', downloadRoute('backup', sendStoredSnapshot)],
+    ['/log', downloadRoute('log', sendLog)],
   ]);
 }
 

@@ -38,8 +38,8 @@ const TOO_MANY_READERS = errorResponse(
 export function createArchivingHandlers(cluster: string, clock: Clock, logger: Logger) {
   let activeResponses = 0;
   const limited =
-    (handle: ExportHandler): ExportHandler =>
-    async (log, request, response) => {
+    (handle: ExportHandler) =>
+    async ({ logExport: log }: { logExport: LogExport }, request: IncomingMessage, response: ServerResponse) => {
       if (activeResponses >= CONCURRENT_RESPONSES_MAX) return sendResponse(response, TOO_MANY_READERS);
       activeResponses++;
       try {
