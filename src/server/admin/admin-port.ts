@@ -275,12 +275,11 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
       const diagnostics = options.getDiagnostics?.();
       return diagnostics ? { status: 200, body: await buildBody(diagnostics) } : REPLICA_UNAVAILABLE;
     });
-  const probeReadiness = { permission: 'none', handle: createReadinessHandler(readiness) } as const;
   return new Map<string, Route>([
     ['/', readOnlyRoute('monitor', () => pageResponse(() => options.page('page')))],
     ['/learn', readOnlyRoute('monitor', () => pageResponse(() => options.page('learn')))],
     ['/livez', readOnlyRoute('none', () => ({ status: 200, body: { live: true } }))],
-    ['/readyz', { GET: probeReadiness, HEAD: probeReadiness }],
+    ['/readyz', getAndHead('none', createReadinessHandler(readiness))],
     [
       '/status',
       readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await buildStatusBody(options, caller) })),
@@ -289,14 +288,7 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/metrics', readOnlyRoute('monitor', async () => ({ status: 200, body: await renderMetrics(options) }))],
     ['/slowlog', diagnosticsRoute((diagnostics) => slowLogBody(identity, diagnostics))],
     ['/clients', diagnosticsRoute((diagnostics) => clientsBody(identity, diagnostics, options.clock))],
-    [
-      '/members',
-      {
-        GET: { permission: 'monitor', handle: members },
-        HEAD: { permission: 'monitor', handle: members },
-        POST: { permission: 'admin', handle: changeMembers },
-      },
-    ],
+    ['/members', { ...getAndHead('monitor', members), POST: { permission: 'admin', handle: changeMembers } }],
     ['/check', { POST: { permission: 'admin', handle: leaderHandler('/check', (replica) => replica.check()) } }],
     ['/upgrade', { POST: { permission: 'admin', handle: upgrade } }],
     ['/snapshot', downloadRoute('backup', sendBackup)],
@@ -344,7 +336,10 @@ function readOnlyRoute(
   permission: Endpoint['permission'],
   buildResponse: (caller: Caller) => AdminResponse | Promise<AdminResponse>,
 ): Route {
-  const handle: Handler = async (_, response, caller) => sendResponse(response, await buildResponse(caller));
+  return getAndHead(permission, async (_, response, caller) => sendResponse(response, await buildResponse(caller)));
+}
+
+function getAndHead(permission: Endpoint['permission'], handle: Handler): Route {
   return { GET: { permission, handle }, HEAD: { permission, handle } };
 }
 
