@@ -45,6 +45,7 @@ const replicaMetric = fieldMetrics(({ replica }) => replica);
 const diskMetric = fieldMetrics(({ disk }) => disk);
 const clientMetric = fieldMetrics(({ clients }) => clients);
 const clientCounter = fieldMetrics(({ clients }) => clients?.counters);
+const subscriberMetric = fieldMetrics(({ clients }) => clients?.subscribers);
 const userMetric = (field: 'connections' | 'connectionsMax' | 'subscriptions' | 'excessConnections', help: string) => ({
   help,
   label: 'user',
@@ -127,22 +128,16 @@ const GAUGES: MetricTable<number> = {
     'connectionsMax',
     'Maximum number of client connections. Further connections are refused.',
   ),
-  raftkv_followers: {
-    help: 'Number of subscriptions to item changes (not Raft followers).',
-    read: ({ clients }) => clients?.subscribers.clients,
-  },
-  raftkv_followers_lag_bytes: {
-    help: 'Size of the changed keys not yet sent to the slowest subscriber. At 8 MiB, it must resync from scratch.',
-    read: ({ clients }) => clients?.subscribers.lagBytes,
-  },
-  raftkv_recent_changes_bytes: {
-    help: 'Memory used to track the latest changed keys for subscribers. At most 8 MiB.',
-    read: ({ clients }) => clients?.subscribers.changesBytes,
-  },
-  raftkv_key_order_bytes: {
-    help: 'Memory used by the sorted key index for listings.',
-    read: ({ clients }) => clients?.subscribers.orderBytes,
-  },
+  raftkv_followers: subscriberMetric('clients', 'Number of subscriptions to item changes (not Raft followers).'),
+  raftkv_followers_lag_bytes: subscriberMetric(
+    'lagBytes',
+    'Size of the changed keys not yet sent to the slowest subscriber. At 8 MiB, it must resync from scratch.',
+  ),
+  raftkv_recent_changes_bytes: subscriberMetric(
+    'changesBytes',
+    'Memory used to track the latest changed keys for subscribers. At most 8 MiB.',
+  ),
+  raftkv_key_order_bytes: subscriberMetric('orderBytes', 'Memory used by the sorted key index for listings.'),
   raftkv_peer_up: {
     help: '1 if the connection to the peer is up.',
     label: 'peer',
@@ -235,10 +230,10 @@ const COUNTERS: MetricTable<number> = {
         ['miss', clients.counters.get_misses],
       ],
   },
-  raftkv_client_connections_accepted_total: {
-    help: 'Number of client connections accepted.',
-    read: ({ clients }) => clients?.acceptedConnections,
-  },
+  raftkv_client_connections_accepted_total: clientMetric(
+    'acceptedConnections',
+    'Number of client connections accepted.',
+  ),
   raftkv_client_connections_rejected_total: clientCounter(
     'rejected_connections',
     'Number of client connections refused because of the connection limit of the node.',
@@ -354,11 +349,9 @@ export async function formatMetrics(reading: MetricSources): Promise<string> {
   return [
     await processMetricsRegistry.metrics(),
     formatMetric('raftkv_build_info', 'gauge', BUILD_INFO_HELP, formatSamples('raftkv_build_info', build, 1)),
-    ...Object.entries(GAUGES).map(([name, definition]) => readAndFormatMetric(name, 'gauge', definition, reading)),
-    ...Object.entries(COUNTERS).map(([name, definition]) => readAndFormatMetric(name, 'counter', definition, reading)),
-    ...Object.entries(HISTOGRAMS).map(([name, definition]) =>
-      readAndFormatMetric(name, 'histogram', definition, reading),
-    ),
+    ...formatTable(GAUGES, 'gauge', reading),
+    ...formatTable(COUNTERS, 'counter', reading),
+    ...formatTable(HISTOGRAMS, 'histogram', reading),
   ].join('\n');
 }
 
@@ -370,19 +363,15 @@ function formatMetric(name: string, type: string, help: string, samples: readonl
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...samples, ''].join('\n');
 }
 
-function readAndFormatMetric<V extends number | Histogram>(
-  name: string,
-  type: string,
-  definition: MetricDefinition<V>,
-  reading: MetricSources,
-): string {
-  const { help, label, read } = definition;
-  const values = read(reading) ?? [];
-  if (!isByLabel(values)) return formatMetric(name, type, help, formatSamples(name, '', values));
-  const samples = Array.from(values, ([labelValue, value]) =>
-    formatSamples(name, `${label}="${escapeLabel(labelValue)}"`, value),
-  );
-  return formatMetric(name, type, help, samples.flat());
+function formatTable<V extends number | Histogram>(table: MetricTable<V>, type: string, reading: MetricSources) {
+  return Object.entries(table).map(([name, { help, label, read }]) => {
+    const values = read(reading) ?? [];
+    if (!isByLabel(values)) return formatMetric(name, type, help, formatSamples(name, '', values));
+    const samples = Array.from(values, ([labelValue, value]) =>
+      formatSamples(name, `${label}="${escapeLabel(labelValue)}"`, value),
+    );
+    return formatMetric(name, type, help, samples.flat());
+  });
 }
 
 function escapeLabel(value: string | number): string {
