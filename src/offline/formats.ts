@@ -18,18 +18,16 @@ import { snapshotPaths } from './examination.ts';
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
 export async function checkFormatsSupported(disk: Disk, directory: string): Promise<void> {
-  const meta = await ignoreNonFormatErrors(() => readMeta(disk, directory));
+  const meta = await readMeta(disk, directory).catch(ignoreNonFormatErrors);
   const writer = meta?.writer ?? '';
   const wal = join(directory, WAL_DIRECTORY);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const path = join(wal, segmentName(number));
-    await ignoreNonFormatErrors(async () => {
-      const header = readSegmentHeader(await readFile(disk, path, SECTOR_BYTES));
-      if (header !== null) checkFormatVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
-    });
+    const header = await readFile(disk, path, SECTOR_BYTES).then(readSegmentHeader).catch(ignoreNonFormatErrors);
+    if (header !== null) checkFormatVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
   }
   for (const path of await snapshotPaths(disk, directory)) {
-    const chunk = await ignoreNonFormatErrors(() => readFirstChunk(disk, path));
+    const chunk = await readFirstChunk(disk, path).catch(ignoreNonFormatErrors);
     if (chunk !== null) checkStateFormat(chunk, path, writer);
   }
 }
@@ -44,14 +42,10 @@ function checkStateFormat(chunk: Buffer, path: string, writer: string): void {
   }
 }
 
-/** Runs `work`, rethrowing FORMAT_UNSUPPORTED and returning null on any other error. */
-async function ignoreNonFormatErrors<T>(work: () => Promise<T>): Promise<T | null> {
-  try {
-    return await work();
-  } catch (error) {
-    if (isUnknownFormat(error)) throw error;
-    return null;
-  }
+/** Rethrows FORMAT_UNSUPPORTED, and returns null for any other error. */
+function ignoreNonFormatErrors(error: unknown): null {
+  if (isUnknownFormat(error)) throw error;
+  return null;
 }
 
 function isUnknownFormat(error: unknown): error is RaftkvError {
