@@ -33,22 +33,18 @@ export class Streams {
     this.#sharedStreams = new SharedStreams(pool, closing);
   }
 
-  async follow(prefix: string, options?: FollowOptions): Promise<Subscription> {
-    return this.#withoutKeyPrefix(await this.#subscribe(prefix, options));
+  async follow(prefix: string, options?: FollowOptions, isOptional = false): Promise<Subscription> {
+    const subscription = await this.#subscribe(prefix, options, isOptional);
+    if (this.#keyPrefix === '') return subscription;
+    return createSubscriptionView(subscription, this.#keyPrefix, (_, item) => item);
   }
 
   /**
    * Follows one key for a caller that can poll instead. If the shared connection cannot carry the subscription, it is
    * rejected or ends, without an `error` event.
    */
-  async followShared(key: string, signal: AbortSignal): Promise<Subscription> {
-    return this.#withoutKeyPrefix(await this.#subscribe(key, { exact: true, signal }, true));
-  }
-
-  #withoutKeyPrefix(subscription: Subscription): Subscription {
-    return this.#keyPrefix === ''
-      ? subscription
-      : createSubscriptionView(subscription, this.#keyPrefix, (_, item) => item);
+  followShared(key: string, signal: AbortSignal): Promise<Subscription> {
+    return this.follow(key, { exact: true, signal }, true);
   }
 
   async followJson<Type>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>> {
