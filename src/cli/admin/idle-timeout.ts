@@ -1,16 +1,9 @@
 import { type Clock, systemClock } from '../../base/clock.ts';
 
 /** A timeout for requests that may run indefinitely as long as they show activity. */
-export interface IdleTimeout {
-  /** Aborted when the timeout expires or `end` is called. */
-  readonly signal: AbortSignal;
-  reset(): void;
-  /** Suspends the timeout until the next `reset`. */
-  pause(): void;
-  end(): void;
-}
+export type IdleTimeout = ReturnType<typeof createIdleTimeout>;
 
-export function createIdleTimeout(msMax: number, clock: Clock = systemClock): IdleTimeout {
+export function createIdleTimeout(msMax: number, clock: Clock = systemClock) {
   const controller = new AbortController();
   const end = () => {
     cancel();
@@ -18,11 +11,13 @@ export function createIdleTimeout(msMax: number, clock: Clock = systemClock): Id
   };
   let cancel = clock.after(msMax, end);
   return {
+    /** Aborted when the timeout expires or `end` is called. */
     signal: controller.signal,
     reset() {
       cancel();
       if (!controller.signal.aborted) cancel = clock.after(msMax, end);
     },
+    /** Suspends the timeout until the next `reset`. */
     pause: () => cancel(),
     end,
   };
