@@ -33,11 +33,8 @@ async function requestDownload(
   path: string,
 ): Promise<AsyncIterable<Buffer>> {
   const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
-  const liveChecks = setInterval(() => {
-    void isAlive(access, node).then((alive) => {
-      if (alive) idleTimeout.reset();
-    });
-  }, LIVENESS_CHECK_MS);
+  const checkLiveness = () => requireAlive(access, node).then(idleTimeout.reset, () => {});
+  const liveChecks = setInterval(checkLiveness, LIVENESS_CHECK_MS);
   try {
     const response = await requestChecked(access, node, { path, msMax: IDLE_TIMEOUT_MS, signal: idleTimeout.signal });
     return readChunks(response, idleTimeout);
@@ -49,13 +46,8 @@ async function requestDownload(
   }
 }
 
-async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<boolean> {
-  try {
-    (await requestAdmin({ ...access, login: null }, node, { path: '/livez', msMax: LIVENESS_CHECK_MS })).resume();
-    return true;
-  } catch {
-    return false;
-  }
+async function requireAlive(access: OperatorAccess, node: AdminAddress): Promise<void> {
+  (await requestAdmin({ ...access, login: null }, node, { path: '/livez', msMax: LIVENESS_CHECK_MS })).resume();
 }
 
 /**
