@@ -2,7 +2,7 @@
  * Implements `startNode`: a node inside the application's process. Events on which `raftkv node` would exit, such as a
  * fatal error or removal from the cluster, settle the `ended` promise instead.
  */
-import { createDeferred } from '../base/abort.ts';
+import { createDeferred, pause } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { isError, RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
@@ -98,12 +98,8 @@ function toError(thrown: unknown, directory: string): Error {
 
 /** Resolves when `work` settles or after `ms`, whichever comes first. Never rejects. */
 function waitAtMost(ms: number, work: Promise<void>, clock: Clock): Promise<void> {
-  return new Promise((resolve) => {
-    const cancel = clock.after(ms, resolve);
-    const done = () => {
-      cancel();
-      resolve();
-    };
-    work.then(done, done);
-  });
+  const settled = new AbortController();
+  const done = () => settled.abort();
+  work.then(done, done);
+  return pause(ms, settled.signal, clock);
 }
