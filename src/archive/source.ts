@@ -1,3 +1,4 @@
+import type { ReplicaStatus } from '../replica/replica.ts';
 import type { LogFrame } from '../server/admin/log-frames.ts';
 
 /** The archiver's view of a cluster. The CLI implements it over the nodes' admin ports. */
@@ -22,15 +23,10 @@ export interface Survey {
 export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [], leaderTimeMs: 0 };
 
 /** A node as of a survey. Its methods reject with `SourceError` for any failure of the node or the network. */
-export interface SourceNode {
+export interface SourceNode
+  extends Pick<ReplicaStatus, 'commitIndex' | 'appliedIndex' | 'firstLogIndex' | 'lastLogIndex' | 'snapshotIndex'> {
   readonly id: number;
   readonly isLeader: boolean;
-  readonly commitIndex: number;
-  readonly appliedIndex: number;
-  readonly firstLogIndex: number;
-  readonly lastLogIndex: number;
-  /** 0 if the node has no snapshot. */
-  readonly snapshotIndex: number;
   /** Streams the log until `signal` is aborted. */
   streamLog(fromIndex: number, signal: AbortSignal): AsyncIterable<LogFrame>;
   /** Downloads the snapshot that the node has on disk, or has it take a new one. */
