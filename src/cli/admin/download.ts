@@ -46,7 +46,7 @@ async function requestDownload(
   }
 }
 
-async function requireAlive(access: OperatorAccess, node: AdminAddress): Promise<void> {
+async function requireAlive(access: OperatorAccess, node: AdminAddress): Promise<undefined> {
   (await requestAdmin({ ...access, login: null }, node, { path: '/livez', msMax: LIVENESS_CHECK_MS })).resume();
 }
 

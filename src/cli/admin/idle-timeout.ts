@@ -13,9 +13,9 @@ export function createIdleTimeout(msMax: number, clock: Clock = systemClock) {
   return {
     /** Aborted when the timeout expires or `end` is called. */
     signal: controller.signal,
-    reset() {
+    reset(ms = msMax) {
       cancel();
-      if (!controller.signal.aborted) cancel = clock.after(msMax, end);
+      if (!controller.signal.aborted) cancel = clock.after(ms, end);
     },
     /** Suspends the timeout until the next `reset`. */
     pause: () => cancel(),

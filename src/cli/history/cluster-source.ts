@@ -80,28 +80,24 @@ interface Download {
 async function* download({ access, node, clusterId, path, signal, firstMsMax, idleMsMax }: Download) {
   const request = new AbortController();
   const abort = () => request.abort();
-  const abortingAfter = (msMax: number) => {
-    const created = createIdleTimeout(msMax);
-    created.signal.addEventListener('abort', abort);
-    return { ...created, msMax };
-  };
-  signal.addEventListener('abort', abort);
-  let timeout = abortingAfter(firstMsMax);
+  let msMax = firstMsMax;
+  const timeout = createIdleTimeout(msMax);
+  for (const each of [signal, timeout.signal]) each.addEventListener('abort', abort);
   try {
     signal.throwIfAborted();
     const response = await requestAdmin(access, node, { path, msMax: firstMsMax, signal: request.signal });
     // A new snapshot has no such header, but every snapshot is checked by its content.
     const found = response.headers[CLUSTER_ID_HEADER] ?? clusterId;
     if (found !== clusterId) throw new Error(`it has the cluster id ${found}`);
-    timeout.pause();
-    timeout = abortingAfter(idleMsMax);
+    msMax = idleMsMax;
+    timeout.reset(msMax);
     for await (const chunk of response) {
       timeout.pause();
       yield chunk as Buffer;
-      timeout.reset();
+      timeout.reset(msMax);
     }
   } catch (error) {
-    const { status, message } = failureOf(timeout.signal.aborted ? timeout.signal.reason : error, timeout.msMax);
+    const { status, message } = failureOf(timeout.signal.aborted ? timeout.signal.reason : error, msMax);
     if (status === 404) throw new SourceError('its version is older than 0.3.0, so it cannot send its log', true);
     throw new SourceError(status === 204 ? 'it has no snapshot' : message);
   } finally {
