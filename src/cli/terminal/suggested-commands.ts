@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { packageFile } from '../../base/package.ts';
 import { shellQuote } from '../../base/shell.ts';
 
 /** Messages suggest commands as `raftkv status`. This adapts them to the user's installation and configuration file. */
@@ -30,5 +29,6 @@ function findProgram(): string {
   // npm adds node_modules/.bin to the PATH of this process, but the user's shell does not have it.
   const path = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => !folder.includes('node_modules'));
   if (path.some((folder) => existsSync(join(folder, 'raftkv')))) return 'raftkv';
-  return existsSync('node_modules/.bin/raftkv') ? 'npx raftkv' : `node ${shellQuote(packageFile('bin/raftkv.js'))}`;
+  if (existsSync('node_modules/.bin/raftkv')) return 'npx raftkv';
+  return ['node', ...process.execArgv, process.argv[1] ?? ''].map(shellQuote).join(' ');
 }

@@ -14,7 +14,8 @@ afterEach(() => {
   Object.assign(invocation, { config: undefined, isJson: false });
 });
 
-const adapt = (text: string) => withRunnableCommands(text).replace(/node .*?raftkv\.js['"]?/, 'PROGRAM');
+const adapt = (text: string) =>
+  withRunnableCommands(text).replace(withRunnableCommands('raftkv man').replace(/ man$/, ''), 'PROGRAM');
 
 function listCommands(parent: Command, prefix = ''): [string, Command][] {
   return parent.commands.flatMap((command) => {
@@ -41,9 +42,9 @@ it.each([
   'npx raftkv top',
   'Start raftkv 0.5.0',
   '/var/lib/raftkv changes',
-])('leaves "%s" unchanged', (text) => expect(adapt(text)).toBe(text));
+])('leaves "%s" unchanged', (text) => expect(withRunnableCommands(text)).toBe(text));
 
 it('leaves JSON unchanged', () => {
   invocation.isJson = true;
-  expect(adapt('{"rerun":"raftkv undo"}')).toBe('{"rerun":"raftkv undo"}');
+  expect(withRunnableCommands('{"rerun":"raftkv undo"}')).toBe('{"rerun":"raftkv undo"}');
 });
