@@ -1,7 +1,8 @@
 /** Opens sockets to nodes, and explains why they fail. */
 import { X509Certificate } from 'node:crypto';
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls, TLSSocket } from 'node:tls';
+import { type ConnectionOptions, connect as connectTls, createSecureContext, type SecureContext, TLSSocket } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
 import type { NodeAddress } from './greeting.ts';
 
@@ -11,10 +12,26 @@ export function openSocket(
 ): Socket {
   const target = { ...address, ...(lookup && { lookup }) };
   if (tls === null) return connectTcp(target);
-  const socket = connectTls({ ...tls, ...serverNameOf(address, tls), ...target }, () => {
-    if (hasUnfitCertificate(socket)) unfitSockets.add(socket);
+  const secureContext = tls.secureContext ?? secureContextOf(tls);
+  const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
+    if (hangUps.has(address) && hasUnfitCertificate(socket)) unfitSockets.add(socket);
   });
-  return socket;
+  return socket.once('close', () => (socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address)));
+}
+
+/** Inspecting certificates costs as much as the handshake, so it waits until a node has hung up after one. */
+const hangUps = new WeakSet<NodeAddress>();
+
+let latest: { readonly content: unknown[]; readonly context: SecureContext } | undefined;
+
+/**
+ * Parsing certificates takes milliseconds, which every attempt to reach a stopped node would cost. The options are
+ * compared by content, because applications replace certificates in them.
+ */
+function secureContextOf(tls: ConnectionOptions): SecureContext {
+  const content = Object.entries(tls).flat(2);
+  if (!latest || !isDeepStrictEqual(content, latest.content)) latest = { content, context: createSecureContext(tls) };
+  return latest.context;
 }
 
 /** Recorded after the handshake, because a closed socket has no certificates. */
