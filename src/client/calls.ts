@@ -80,7 +80,7 @@ export function runInScope<Result>(
   return traceCall(trace, () => (signal === undefined ? work(scope) : runUntilAborted(work, scope, signal)));
 }
 
-/** The signal cancels unsent requests. Sent ones run on without their caller, so the calls around them are unaffected. */
+/** The signal cancels unsent requests. Sent ones run on without their caller, so other calls are unaffected. */
 async function runUntilAborted<Result>(work: Work<Result>, scope: CallScope, signal: AbortSignal): Promise<Result> {
   try {
     signal.throwIfAborted();

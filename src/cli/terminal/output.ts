@@ -39,7 +39,7 @@ export function exitCodeOf(error: unknown): number {
   return error instanceof UsageError ? EXIT_USAGE : EXIT_FAILURE;
 }
 
-/** Prints a command's report. Use `printData` for stored items, where text that looks like a command must not change. */
+/** Prints a command's report. Use `printData` for stored items, in which commands must not be rewritten. */
 export function print(text: string): void {
   printData(withRunnableCommands(text));
 }

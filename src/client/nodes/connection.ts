@@ -24,6 +24,7 @@ import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 import { findTlsMistake, isHangUp, openSocket } from './socket.ts';
 import { IdleTimer } from './timers.ts';
+import type { PacedHandshake, TlsPacing } from './tls-pacing.ts';
 
 export type { NodeAddress };
 
@@ -63,6 +64,8 @@ export interface ClientSettings {
   readonly clock: Clock;
   /** Returns a number in [0, 1), to choose the first node and to add jitter. */
   readonly random: () => number;
+  /** Set by the pool, for all of its connections. */
+  readonly tlsPacing?: TlsPacing;
   readonly observer?: ClientObserver;
   /** Replaces the system's resolver. */
   readonly lookup?: LookupFunction;
@@ -136,6 +139,8 @@ export class Connection<Request> {
   readonly #greetingTimer: IdleTimer;
   readonly #responseTimer: IdleTimer;
   readonly #slowResponseTimer: IdleTimer;
+  readonly #handshake: PacedHandshake | undefined;
+  #isTcpConnected = false;
   #state: 'greeting' | 'logging-in' | 'short-greeting' | 'identifying' | 'ready' | 'draining' = 'greeting';
   #cluster: ClusterIdentity = { name: '', id: '' };
   #clusterNotice: ClusterNotice | null = null;
@@ -168,23 +173,36 @@ export class Connection<Request> {
     events: ConnectionEvents<Request>,
     responseTimeoutMs = settings.nodeTimeoutMs,
   ) {
-    const { clock, tls, nodeTimeoutMs, probeDelayMs = PROBE_DELAY_MS } = settings;
+    const { clock, tls, tlsPacing, nodeTimeoutMs, probeDelayMs = PROBE_DELAY_MS } = settings;
     this.#destination = destination;
     this.#settings = settings;
     this.#events = events;
-    this.#greetingTimer = new IdleTimer(clock, nodeTimeoutMs, () => this.fail(`no answer within ${nodeTimeoutMs} ms`));
+    const greetingMs = nodeTimeoutMs * (tlsPacing?.timeoutFactor ?? 1);
+    this.#greetingTimer = new IdleTimer(clock, greetingMs, () => this.fail(`no answer within ${greetingMs} ms`));
     this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
       events.onTimeout?.(`${destination.label} does not answer`),
     );
     this.#slowResponseTimer = new IdleTimer(clock, probeDelayMs, () => this.#setSlow(true));
-    if (typeof tls === 'function') {
-      // An unconnected socket lets the connection time out or be closed while the options are loading.
+    const onProgress = () => {
+      this.#setSlow(false);
+      this.#resetTimers();
+    };
+    this.#handshake = tls === null ? undefined : tlsPacing?.enqueue(destination.label, onProgress);
+    const turn = this.#handshake?.turn;
+    if (typeof tls === 'function' || turn) {
+      const load = async () => (await Promise.all([typeof tls === 'function' ? tls() : tls, turn]))[0];
+      // An unconnected socket lets the connection time out or be closed while it waits for its options and its turn.
       this.#socket = new Socket().on('close', () => this.#handleClose());
-      void this.#withLoaded('tls', tls, (options) => {
+      void this.#withLoaded('tls', load, (options) => {
         this.#socket = this.#open(options);
       });
     } else {
-      this.#socket = this.#open(tls);
+      try {
+        this.#socket = this.#open(tls);
+      } catch (error) {
+        this.#handshake?.end('unreachable');
+        throw error;
+      }
     }
     this.#resetTimers();
   }
@@ -197,6 +215,10 @@ export class Connection<Request> {
   /** Whether the connection was idle until the request that it is waiting for, so a NAT may have forgotten it. */
   get mayBeDropped(): boolean {
     return this.#mayBeDropped;
+  }
+
+  get isInTlsHandshake(): boolean {
+    return this.#handshake !== undefined && this.#receivedAtMs === null;
   }
 
   /** Becomes false as soon as either side has closed the connection, which is before `onClosed`. */
@@ -272,7 +294,10 @@ export class Connection<Request> {
     const greeting = login === null ? GREETING : LOGIN_GREETING;
     const socket = dial?.(this.#destination.address) ?? openSocket(this.#destination, tls);
     socket.setNoDelay(true);
-    socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
+    socket.once('connect', () => {
+      this.#isTcpConnected = true;
+      socket.setKeepAlive(true, KEEPALIVE_DELAY_MS);
+    });
     socket.on('data', (chunk) => this.#handleData(chunk));
     socket.on('error', (error) => this.#handleFailure(error));
     socket.on('close', () => this.#handleClose());
@@ -295,6 +320,7 @@ export class Connection<Request> {
     this.#closeInfo ??= { cause, message: `${this.#destination.label}: ${message}`, reason };
     for (const timer of [this.#greetingTimer, this.#responseTimer, this.#slowResponseTimer]) timer.stop();
     this.#cancelDrainTimeout();
+    this.#handshake?.end(this.#isTcpConnected ? 'unanswered' : 'unreachable');
     this.#socket.destroy();
     this.#setSlow(false);
     return this.#closeInfo;
@@ -346,6 +372,7 @@ export class Connection<Request> {
   #handleData(chunk: Buffer): void {
     // Jest's fake timers would never run the flush that `send` has scheduled.
     this.#flush();
+    if (this.#receivedAtMs === null) this.#handshake?.end('answered');
     this.#receivedAtMs = this.#settings.clock.monotonicMs();
     this.#mayBeDropped = false;
     this.#setSlow(false);

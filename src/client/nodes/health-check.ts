@@ -38,7 +38,7 @@ const COMPARISON_MS_MAX = 10_000;
 /** After a comparison, the client waits this many times as long as it took to connect, which grows in an overload. */
 const PAUSE_PER_HANDSHAKE = 40;
 
-type SilentConnection = Pick<Connection<never>, 'mayBeDropped'>;
+type SilentConnection = Pick<Connection<never>, 'mayBeDropped' | 'isInTlsHandshake'>;
 
 interface NodeHealth {
   readonly silentConnections: Set<SilentConnection>;
@@ -60,9 +60,9 @@ export class HealthCheck {
   readonly #owner: HealthCheckOwner;
   readonly #probeDelayMs: number;
   readonly #nodes = new WeakMap<Endpoint, NodeHealth>();
-  #nextRoundAtMs = Number.NEGATIVE_INFINITY;
+  #nextRoundAtMs = 0;
   #comparison: ProbeRound | null = null;
-  #nextComparisonAtMs = Number.NEGATIVE_INFINITY;
+  #nextComparisonAtMs = 0;
   #lastAlternative: Endpoint | null = null;
 
   constructor(endpoints: Endpoints, settings: ClientSettings, owner: HealthCheckOwner) {
@@ -87,7 +87,7 @@ export class HealthCheck {
   recordResponse(node: Endpoint, responseMs: number): void {
     const { responseTimes } = this.#healthOf(node);
     if (!responseTimes.record(responseMs) || this.#comparison !== null) return;
-    if (this.#settings.clock.monotonicMs() < this.#nextComparisonAtMs) return;
+    if (this.#msUntil(this.#nextComparisonAtMs) > 0) return;
     responseTimes.recordComparison();
     // The other nodes take turns, because any of them may be down or slow too.
     const turns = this.#endpoints.roundRobinFrom(this.#lastAlternative ?? this.#endpoints.pickOther(node));
@@ -102,13 +102,18 @@ export class HealthCheck {
 
   /** The suspect gets a head start, so that a healthy but busy node causes no load on the others. */
   #probeSilentNode(suspect: Endpoint, round: ProbeRound): void {
-    const nowMs = this.#settings.clock.monotonicMs();
-    if (nowMs < this.#nextRoundAtMs) {
-      round.after(this.#nextRoundAtMs - nowMs, () => this.#probeSilentNode(suspect, round));
+    const waitMs = this.#msUntil(this.#nextRoundAtMs);
+    if (waitMs > 0) {
+      round.after(waitMs, () => this.#probeSilentNode(suspect, round));
       return;
     }
-    this.#nextRoundAtMs = nowMs + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
+    this.#nextRoundAtMs = this.#settings.clock.monotonicMs() + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
     const { silentConnections } = this.#healthOf(suspect);
+    // A handshake is as good a probe as another handshake, and the nodes may be busy with a crowd of them.
+    if ([...silentConnections].every((each) => each.isInTlsHandshake)) {
+      this.#probeAlternative(suspect, this.#endpoints.pickOther(suspect), round);
+      return;
+    }
     const endRound = (hasAnswered: boolean) => {
       round.stop();
       round.after(this.#probeDelayMs, () => {
@@ -175,6 +180,11 @@ export class HealthCheck {
     this.#healthOf(alternative).responseTimes.recordMoveFrom(this.#healthOf(suspect).responseTimes);
     const times = `${Math.ceil(suspectMs)} ms, and ${alternative.label} in ${Math.ceil(alternativeMs)} ms`;
     this.#owner.onSlow(suspect, alternative, `${suspect.label} is slow: it answers in ${times}`);
+  }
+
+  #msUntil(dueAtMs: number): number {
+    const { clock, tlsPacing } = this.#settings;
+    return Math.max(dueAtMs, tlsPacing?.probesResumeAtMs ?? 0) - clock.monotonicMs();
   }
 
   #createRound(): ProbeRound {

@@ -21,6 +21,7 @@ import { connectionError, type Failure, unreachableError } from './outcomes.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
 import { TlsCheck } from './tls-check.ts';
+import { TlsPacing } from './tls-pacing.ts';
 
 export interface PoolListener {
   /** `isAvailable` has become true for some node. */
@@ -72,7 +73,8 @@ export class NodePool {
   /** Whether a connection has failed since the last `connect` event. */
   #owesConnect = false;
 
-  constructor(settings: ClientSettings, hasConnectListener = () => false) {
+  constructor(given: ClientSettings, hasConnectListener = () => false) {
+    const settings = { ...given, tlsPacing: new TlsPacing(given.clock) };
     this.#hasConnectListener = hasConnectListener;
     this.settings = settings;
     this.endpoints = new Endpoints(settings);

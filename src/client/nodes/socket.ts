@@ -1,7 +1,13 @@
 /** Opens sockets to nodes, and explains why they fail. */
 import { X509Certificate } from 'node:crypto';
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls, createSecureContext, type SecureContext, TLSSocket } from 'node:tls';
+import {
+  type ConnectionOptions,
+  connect as connectTls,
+  createSecureContext,
+  type SecureContext,
+  TLSSocket,
+} from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
 import type { NodeAddress } from './greeting.ts';
@@ -16,7 +22,9 @@ export function openSocket(
   const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
     if (hangUps.has(address) && hasUnfitCertificate(socket)) unfitSockets.add(socket);
   });
-  return socket.once('close', () => (socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address)));
+  return socket.once('close', () =>
+    socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address),
+  );
 }
 
 /** Inspecting certificates costs as much as the handshake, so it waits until a node has hung up after one. */

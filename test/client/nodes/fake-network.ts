@@ -27,6 +27,9 @@ export class ScriptedNode {
   /** `no-leader` answers only greetings. `frozen` and `no-leader` answer the rest when they are `up` again. */
   state: 'up' | 'down' | 'frozen' | 'no-leader' | 'full' | 'denying' = 'up';
   roundTripMs = 0;
+  /** The node spends this long on each new connection in turn, even if the client has closed it. */
+  handshakeMs = 0;
+  handshakesEndAtMs = 0;
   hasSessions = true;
   /** Requests that are slow, together with the requests after them on the same connection. */
   slowRequests: RegExp | null = null;
@@ -60,6 +63,7 @@ class ScriptedSocket extends EventEmitter {
   readableEnded = false;
   writableCorked = 1;
   readonly #node: ScriptedNode;
+  readonly #acceptedAtMs: number;
   readonly #now: () => number;
   readonly #unanswered: { readonly request: string; readonly sentAtMs: number }[] = [];
 
@@ -67,11 +71,14 @@ class ScriptedSocket extends EventEmitter {
     super();
     this.#node = node;
     this.#now = now;
+    if (node.handshakeMs > 0) node.handshakesEndAtMs = Math.max(now(), node.handshakesEndAtMs) + node.handshakeMs;
+    this.#acceptedAtMs = node.handshakesEndAtMs;
     node.dials++;
     node.sockets.add(this);
   }
 
   setNoDelay(): void {}
+  setKeepAlive(): void {}
   unref(): void {}
 
   write(bytes: Buffer | string): void {
@@ -89,6 +96,8 @@ class ScriptedSocket extends EventEmitter {
   /** Delivers the replies that are due. */
   poll(): void {
     if (this.#node.state === 'down') this.emit('error', new Error('connect ECONNREFUSED'));
+    else this.emit('connect');
+    if (this.#now() < this.#acceptedAtMs) return;
     for (const { request, sentAtMs } of [...this.#unanswered]) {
       const reply = this.#node.replyTo(request);
       if (this.destroyed || reply === null || this.#now() < sentAtMs + this.#node.roundTripMs) return;
