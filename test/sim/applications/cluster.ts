@@ -46,7 +46,7 @@ function clusterPlanOf(seed: number, random: Random): Plan {
       walFillStepBytes: 16 * KIB,
       snapshotLogBytes: random.pick([4, 16, 1024]) * KIB,
       checkpointIntervalMs: 600_000,
-      probeIntervalMs: Infinity,
+      probeIntervalMs: 1_000,
     },
     smallWriteBytesMax: 16 * KIB,
     inParts: { largeCommandBytes: 1024 * KIB, partBytesMax: KIB },
