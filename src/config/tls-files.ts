@@ -204,7 +204,7 @@ function tlsFileError(file: string, problem: string, cause?: unknown): RaftkvErr
     'TLS_INVALID',
     `${file} ${problem}`,
     unreadableFileRemedy(cause, file) ??
-      'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/guides/security.md says what your own must contain.',
+      'List PEM files in tls: `raftkv certs` creates a set, and `raftkv certs --missing` the files of added nodes; docs/guides/security.md says what your own must contain.',
     cause,
   );
 }
