@@ -5,6 +5,7 @@ import { type ErrorCode, previewValue, RaftkvError, reasonOf } from '../base/err
 import type { CallOptions, CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import type { SendOptions } from './nodes/call.ts';
+import type { GracefulSender } from './nodes/failover.ts';
 import { ClientClosed, notDoneError, outcomeUnknownError, TransactionsUnsupported } from './nodes/outcomes.ts';
 
 export type Trace = { -readonly [Field in keyof CallTrace]: CallTrace[Field] };
@@ -45,7 +46,7 @@ export function markApplicationError(error: unknown): void {
   if (error instanceof RaftkvError) applicationErrors.add(error);
 }
 
-export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCall {
+export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string, sender: GracefulSender): RunCall {
   return async (operation, key, work, options) => {
     lifecycle.onCallStarted();
     try {
@@ -55,6 +56,8 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCa
     } catch (error) {
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))
         throw error;
+      const outage = error.reason === 'ABORTED' ? sender.findOutage() : null;
+      if (outage !== null) error.message += `; ${outage.message}`;
       throw describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
     } finally {
       lifecycle.onCallFinished();

@@ -38,6 +38,7 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
     hasSession: false,
     pendingCount: 0,
     explainTimeout: () => ({ message: 'timed out' }),
+    findOutage: () => null,
     async drain() {},
     async close() {},
   };

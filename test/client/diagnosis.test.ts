@@ -56,6 +56,35 @@ describe('the error and the trace identify', () => {
     expect(await traceOf('get')).toMatchObject({ error: { code: 'NOT_DONE', reason } });
   });
 
+  it.each([
+    [['down', 'down', 'down'], 'UNREACHABLE', /no node is reachable/],
+    [['frozen', 'frozen', 'frozen'], 'UNREACHABLE', /no node is reachable/],
+    [['no-leader', 'down', 'down'], 'NO_QUORUM', /majority.*node:2: connect ECONNREFUSED/],
+  ] as const)('nodes that are %j within a second, also to an aborted call', async (states, reason, pattern) => {
+    const { store, setStates, outcomesOf, run } = newScriptedClient({ timeoutMs: 1_000 });
+    await outcomesOf([store.get('a')]);
+    setStates(...states);
+    const controller = new AbortController();
+    const calls = [store.get('a'), store.get('b', controller)];
+    await run(900);
+    controller.abort();
+    const message = expect.stringMatching(pattern);
+    expect(await outcomesOf(calls)).toMatchObject([
+      { reason, message },
+      { reason: 'ABORTED', message },
+    ]);
+  });
+
+  it('no cause rather than a wrong one, if the timeout is too short to tell', async () => {
+    const { store, setStates, outcomesOf, run } = newScriptedClient({ timeoutMs: 300 });
+    await outcomesOf([store.get('a')]).then(() => run(100));
+    setStates('frozen');
+    const errors = await outcomesOf([store.update('a', String), store.touch('a')]);
+    expect(errors.map((error) => `${Object(error).code} ${Object(error).reason}`)).toEqual(
+      Array(2).fill('NOT_DONE undefined'),
+    );
+  });
+
   it('a backlog', async () => {
     const traceOf = recordTraces();
     const { store, nodes, outcomesOf } = newScriptedClient({ timeoutMs: 500 });

@@ -25,7 +25,7 @@ import type { ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { Call, type RequestEffect, type ResponseShape, type SendOptions } from './call.ts';
 import type { Channel, ControlRequest } from './channel.ts';
 import { Channels } from './channels.ts';
-import type { ClientSettings, CloseInfo } from './connection.ts';
+import { type ClientSettings, type CloseInfo, PROBE_DELAY_MS } from './connection.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
 import {
@@ -82,6 +82,8 @@ export interface GracefulSender extends Sender {
   readonly pendingCount: number;
   /** Why a call has timed out that was still waiting for earlier calls for its keys. */
   explainTimeout(): Failure;
+  /** Describes all nodes if the client is not being served. */
+  findOutage(): Failure | null;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -330,6 +332,12 @@ class FailoverSender implements GracefulSender {
     return { message: `no answer within ${this.#settings.timeoutMs} ms; ${message}`, reason };
   }
 
+  findOutage(): Failure | null {
+    const { current, selector } = this.#channels;
+    const isStuck = this.#hasFailedSinceServed || (current !== null && this.#pool.isSilent(current.node));
+    return isStuck ? this.#pool.explainOutage(selector.lastFailure) : null;
+  }
+
   /** Calls also pile up during an outage, so a backlog is the cause only while the node is working through it. */
   #findDelay(route: Call['route'] | undefined): Failure {
     const { clock, timeoutMs } = this.#settings;
@@ -337,10 +345,14 @@ class FailoverSender implements GracefulSender {
     if (current?.state === 'awaiting-space') return { ...selector.lastFailure, reason: 'DISK_FULL' };
     const servedAtMs = route ? this.#servedAtMs[route] : Math.max(...Object.values(this.#servedAtMs));
     const isServed = clock.monotonicMs() - servedAtMs < timeoutMs / 2;
-    if (current === null || this.#hasFailedSinceServed || (!isServed && this.#pool.isSilent(current.node)))
+    // A very short timeout ends before a health check can tell a busy or frozen node from a lost majority.
+    const isStuck = timeoutMs >= 2 * PROBE_DELAY_MS && !isServed && this.findOutage() !== null;
+    if (current === null || this.#hasFailedSinceServed || isStuck)
       return this.#pool.explainOutage(selector.lastFailure);
-    if (route === undefined) return { message: 'earlier calls for the same key are still pending', reason: 'BACKLOG' };
-    if (!isServed && this.#window.hasCapacity) return { message: `${current.node.label} has not answered yet` };
+    const isBacklog = isServed || !this.#window.hasCapacity;
+    if (route === undefined)
+      return { message: 'earlier calls for the same key are still pending', reason: isBacklog ? 'BACKLOG' : undefined };
+    if (!isBacklog) return { message: `${current.node.label} has not answered yet` };
     return { message: `${current.node.label} is busy with this client's earlier calls`, reason: 'BACKLOG' };
   }
 

@@ -18,7 +18,7 @@
  */
 import { type ClientSettings, type Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { ProbeRound } from './probe-round.ts';
+import { type ContactListener, ProbeRound } from './probe-round.ts';
 import { MUCH_SLOWER_FACTOR, ResponseTimes, SLOW_RESPONSE_MS } from './response-times.ts';
 
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
@@ -49,6 +49,7 @@ interface NodeHealth {
 
 interface HealthCheckOwner {
   clusterId(): string;
+  readonly onContact: ContactListener;
   /** `alternative` is `node` itself if only a connection was dropped. */
   onFailed(node: Endpoint, alternative: Endpoint): void;
   onSlow(node: Endpoint, alternative: Endpoint, reason: string): void;
@@ -188,7 +189,7 @@ export class HealthCheck {
   }
 
   #createRound(): ProbeRound {
-    return new ProbeRound({ ...this.#settings, requiredClusterId: this.#owner.clusterId() });
+    return new ProbeRound({ ...this.#settings, requiredClusterId: this.#owner.clusterId() }, this.#owner.onContact);
   }
 
   #healthOf(node: Endpoint): NodeHealth {

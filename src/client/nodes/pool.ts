@@ -82,6 +82,7 @@ export class NodePool {
     this.#tlsCheck = new TlsCheck(this.endpoints, settings, (error) => this.#reportMisconfiguration(error));
     this.#healthCheck = new HealthCheck(this.endpoints, settings, {
       clusterId: () => this.#clusterCheck.clusterId,
+      onContact: (node, problem) => (this.#stateOf(node).problem = problem),
       onFailed: (node, alternative) => this.#handleNodeFailed(node, alternative),
       onSlow: (node, alternative, reason) => this.#handleNodeSlow(node, alternative, reason),
     });
@@ -326,7 +327,7 @@ export class NodePool {
         retries: 0,
         cancelBackoff: () => {},
         isConnected: false,
-        problem: `${node.label} has not been reached`,
+        problem: `${node.label} has not been tried, or is still connecting`,
         silentConnectionCount: 0,
       };
       this.#states.set(node, state);

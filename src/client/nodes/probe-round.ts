@@ -13,11 +13,16 @@ interface ProbeEvents {
   onClosed?(info: CloseInfo): void;
 }
 
+/** `problem` is null if the node has answered the greeting. */
+export type ContactListener = (node: Endpoint, problem: string | null) => void;
+
 export class ProbeRound {
   readonly #settings: ClientSettings;
+  readonly #onContact: ContactListener;
   readonly #cleanups: (() => void)[] = [];
 
-  constructor(settings: ClientSettings) {
+  constructor(settings: ClientSettings, onContact: ContactListener) {
+    this.#onContact = onContact;
     this.#settings = settings;
   }
 
@@ -25,14 +30,24 @@ export class ProbeRound {
   connect(node: Endpoint, events: ProbeEvents): () => void {
     const { clock } = this.#settings;
     let isStopped = false;
+    let isReady = false;
     const connection: Connection<number> = new Connection<number>(node, this.#settings, {
-      onReady: events.onReady,
+      onReady: () => {
+        isReady = true;
+        this.#onContact(node, null);
+        events.onReady();
+      },
+      onSlowChange: (isSlow) => {
+        if (isSlow && !isReady) this.#onContact(node, `${node.label} does not answer new connections`);
+      },
       onReply(sentAtMs, { line }) {
         if (isNodeFailure(line)) connection.fail(line);
         else events.onAnswer(clock.monotonicMs() - sentAtMs);
       },
-      onClosed(info) {
-        if (!isStopped) events.onClosed?.(info);
+      onClosed: (info) => {
+        if (isStopped) return;
+        if (!isReady) this.#onContact(node, info.message);
+        events.onClosed?.(info);
       },
     });
     this.#cleanups.push(() => {
