@@ -168,6 +168,11 @@ export const outcomeScripts: Scripts = {
     s.equal('a later add', await store.add('a', 'new'), true);
     await s.sleep(400);
     s.equal('the value', await store.get('a'), 'new');
+    const reading = store.transact(async ({ get }) => {
+      await get('a').then(() => get('b'));
+      s.link.stalledUntilMs = s.app.nowMs + 500;
+    });
+    await s.ends('a transaction that writes nothing', reading, 'NOT_DONE');
   },
 
   async 'close rejects pending calls at once, and says which may take effect'(s) {
