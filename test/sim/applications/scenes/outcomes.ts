@@ -168,6 +168,7 @@ export const outcomeScripts: Scripts = {
     s.equal('a later add', await store.add('a', 'new'), true);
     await s.sleep(400);
     s.equal('the value', await store.get('a'), 'new');
+    await s.warmUp(store);
     const reading = store.transact(async ({ get }) => {
       await get('a').then(() => get('b'));
       s.link.stalledUntilMs = s.app.nowMs + 500;
