@@ -29,4 +29,6 @@ app.post('/login/:user', (request, response) => {
   response.end();
 });
 app.get('/', (request, response) => response.send(request.session.user));
-app.listen(Number(process.argv[2]), '127.0.0.1');
+const server = app.listen(Number(process.argv[2]), '127.0.0.1');
+// Connections are idle while another site is measured. Closing them could reset a request that is just being sent.
+server.keepAliveTimeout = 0;
