@@ -17,7 +17,7 @@ import { hostsSkipReason } from './hosts.ts';
  */
 
 /** 0.5.0. */
-const PREVIOUS_COMMIT = 'aded300c';
+const PREVIOUS_COMMIT = '755a5bd4';
 const DEBIAN_SUITE = 'bookworm';
 const DEBIAN_PACKAGES = 'systemd,systemd-sysv,dbus,openssh-server,sudo,rsync,libatomic1';
 /** The longest procedures take a few minutes on a busy machine. */
