@@ -8,6 +8,7 @@ import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { allWrites } from '../client/multi-step.ts';
+import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
 
@@ -39,11 +40,26 @@ const OPTION_RULES: OptionRules<KeyvStoreOptions> = {
   throwOnErrors: BOOLEAN_RULE,
 };
 
+const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
+  on: 2,
+  get: 1,
+  getMany: 1,
+  set: 3,
+  setMany: 1,
+  has: 1,
+  hasMany: 1,
+  delete: 1,
+  deleteMany: 1,
+  clear: 0,
+  iterator: 1,
+};
+
 /**
  * Returns a store for one `Keyv`. The default `prefix` is `keyv:`.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvStoreAdapter {
+  checkUnused('keyvStore', 2, arguments);
   checkOptions(options, OPTION_RULES);
   const { prefix = 'keyv:', namespace, keyPrefixSeparator: separator = '::' } = options;
   const { noNamespaceAffectsAll = false, throwOnErrors = true } = options;
@@ -118,7 +134,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     },
   };
   if (namespace) claimNamespace(store, namespace, async (entries) => writeEach(entries, set));
-  return store;
+  return checkMethods('keyvStore', SIGNATURES, store);
 }
 
 /**
@@ -138,7 +154,10 @@ function claimNamespace(
       'Give each namespace its own store. With Keyv 5, set the namespace only on the Keyv.',
     );
   };
-  Object.defineProperties(store, { setMany: { value: setMany }, namespace: { get: () => namespace, set } });
+  Object.defineProperties(store, {
+    setMany: { value: setMany, configurable: true },
+    namespace: { get: () => namespace, set },
+  });
 }
 
 /** An item's TTL is rounded up to seconds. Keyv stores the exact expiry in the value, but trusts a store's `has`. */

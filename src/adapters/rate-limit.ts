@@ -5,6 +5,7 @@
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
+import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
 
 /** The default of express-rate-limit. */
@@ -26,6 +27,17 @@ export type RateLimitStore = {
   prefix?: string;
 };
 
+export interface RateLimitStoreOptions extends KeyspaceOptions {}
+
+const SIGNATURES: Signatures<Omit<RateLimitStore, 'shutdown'>> = {
+  init: 1,
+  get: 1,
+  increment: 1,
+  decrement: 1,
+  resetKey: 1,
+  resetAll: 0,
+};
+
 /** What this process last saw of a visitor's window. */
 interface Window {
   hits: number;
@@ -36,7 +48,8 @@ interface Window {
  * Returns a store for one rate limiter of any framework. The default `prefix` is `limit:`.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): RateLimitStore {
+export function rateLimitStore(client: Client, options: RateLimitStoreOptions = {}): RateLimitStore {
+  checkUnused('rateLimitStore', 2, arguments);
   checkOptions(options, KEYSPACE_RULES);
   const { prefix = 'limit:' } = options;
   const items = openKeyspace(client, prefix);
@@ -79,7 +92,7 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): R
     return { ...cached };
   };
 
-  return {
+  return checkMethods<RateLimitStore>('rateLimitStore', SIGNATURES, {
     // express-rate-limit compares prefixes to detect a request that is counted twice.
     prefix: items.fullPrefix,
     localKeys: false,
@@ -105,5 +118,5 @@ export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): R
       windows.clear();
       await items.clear('');
     },
-  };
+  });
 }

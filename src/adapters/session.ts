@@ -3,6 +3,7 @@ import session, { type SessionData } from 'express-session';
 import { RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, type OptionRules, SECONDS_RULE } from '../client/arguments.ts';
 import type { Client } from '../client/main.ts';
+import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { KEYSPACE_RULES } from './keyspace.ts';
 import { openSessions, type SessionStoreOptions } from './session-storage.ts';
 
@@ -49,17 +50,31 @@ const OPTION_RULES: OptionRules<SessionStoreOptions> = {
   },
 };
 
+const SIGNATURES: Partial<Signatures<SessionStore>> = {
+  createSession: 2,
+  get: 2,
+  set: 3,
+  compareAndSet: 4,
+  touch: 3,
+  destroy: 2,
+  all: 1,
+  ids: 1,
+  length: 1,
+  clear: 1,
+};
+
 /**
  * Returns a store for express-session or `@fastify/session`. The default `prefix` is `session:`.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function sessionStore(client: Client, options: SessionStoreOptions = {}): SessionStore {
+  checkUnused('sessionStore', 2, arguments);
   checkOptions(options, OPTION_RULES);
   if (options.ttl !== undefined && options.ttlSeconds !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'ttl cannot be combined with ttlSeconds', 'Pass only one of them.');
   const sessions = openSessions(client, options);
 
-  return new (class extends session.Store {
+  class RaftkvStore extends session.Store {
     override createSession(...args: Parameters<session.Store['createSession']>) {
       return sessions.track(super.createSession(...args), args[1]);
     }
@@ -90,7 +105,9 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
     override clear(callback?: Callback) {
       return withCallback(sessions.clear(), callback);
     }
-  })();
+  }
+  checkMethods('sessionStore', SIGNATURES, RaftkvStore.prototype);
+  return new RaftkvStore();
 }
 
 /** Attaches a callback even if none is given, so that ignoring the result never causes an unhandled rejection. */

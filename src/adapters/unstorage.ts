@@ -4,6 +4,7 @@ import type { Driver } from 'unstorage';
 import { RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, TEXT_RULE } from '../client/arguments.ts';
 import { type Client, type ConnectOptions, connect } from '../client/main.ts';
+import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
 /** Pass either `client`, or `url` or `nodes` with any other options of `connect`. */
@@ -22,11 +23,28 @@ export interface UnstorageOptions extends KeyspaceOptions, Partial<ConnectOption
   readonly driver?: string | undefined;
 }
 
+/** unstorage passes its options to most methods. They are meant for any driver, so unknown ones are no mistake. */
+const SIGNATURES: Signatures<Omit<Driver, 'options' | 'getItems' | 'setItems'>> = {
+  getInstance: 0,
+  hasItem: 2,
+  getItem: 2,
+  getItemRaw: 2,
+  setItem: 3,
+  setItemRaw: 3,
+  removeItem: 2,
+  getMeta: 2,
+  getKeys: 2,
+  clear: 2,
+  watch: 1,
+  dispose: 'listener',
+};
+
 /**
  * Returns a driver for one storage or mount point. The default `prefix` is `unstorage:`.
  * @throws RaftkvError REQUEST_INVALID, CONFIG_INVALID
  */
 export default function raftkvDriver(options: UnstorageOptions): Driver<UnstorageOptions, Client> {
+  checkUnused('raftkvDriver', 1, arguments);
   const { client: sharedClient, prefix, base, ttl: ttlSeconds, preConnect, driver: _, ...connection } = options;
   checkOptions({ base, preConnect }, { base: TEXT_RULE, preConnect: BOOLEAN_RULE });
   if (base && prefix !== undefined)
@@ -41,7 +59,7 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   // Any read opens the connection. If it fails, the first real call reports the error.
   if (preConnect) items.get('').catch(() => {});
 
-  return {
+  return checkMethods<Driver<UnstorageOptions, Client>>('raftkvDriver', SIGNATURES, {
     name: 'raftkv',
     options,
     getInstance: () => client,
@@ -77,7 +95,7 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
       for (const watcher of watchers) watcher.abort();
       if (sharedClient === undefined) await client.close();
     },
-  };
+  });
 }
 
 function rawBytesOf(value: string | ArrayBufferLike | ArrayBufferView): string | Uint8Array {

@@ -6,6 +6,7 @@
 import type { ConnectionOptions } from 'node:tls';
 import type { ErrorCode, ErrorReason, RaftkvError } from '../base/errors.ts';
 
+/** The basic options of `connect`. Prefer {@link ConnectOptions}, which has all of them. */
 export interface ClientOptions {
   /** The client addresses of the nodes, such as `10.0.0.1:11211`. */
   readonly nodes: readonly string[];
@@ -25,7 +26,10 @@ export interface ClientOptions {
   readonly nodeTimeoutMs?: number | undefined;
 }
 
-/** The options that can accompany a connection URL. `user` and `password` override those in the URL. */
+/**
+ * The basic options that can accompany a connection URL. `user` and `password` override those in the URL. Prefer
+ * `Omit<ConnectOptions, 'nodes'>`, which also has `cluster` and `discovery`.
+ */
 export type UrlOptions = Omit<ClientOptions, 'nodes'>;
 
 /** Everything that `connect` accepts. `ClientOptions` stays narrower, because applications read its members. */
@@ -43,6 +47,12 @@ export interface ConnectOptions extends Omit<ClientOptions, 'password' | 'tls'> 
 export interface CallOptions {
   /** Rejects the call at once: with `OUTCOME_UNKNOWN` if it may take effect, and otherwise with `NOT_DONE`. */
   readonly signal?: AbortSignal | undefined;
+}
+
+/** The options of `delete` and `touch`. */
+export interface ConditionalOptions extends CallOptions {
+  /** The call changes the item only if it still has this version, as returned by `getItem`. */
+  readonly unique?: string | undefined;
 }
 
 export interface WriteOptions {
@@ -106,6 +116,7 @@ export interface FollowOptions {
 /**
  * A local mirror of some items, kept up to date by a subscription. Iterating over it yields all items first, and then
  * the changes since the previous iteration, with null for a removed item. Iteration ends with the subscription.
+ * `follow` returns a {@link Subscription}, which also has `status` and `lastError`.
  */
 export interface Copy<Value = Item> extends AsyncIterable<ReadonlyMap<string, Value | null>> {
   /**
@@ -151,22 +162,31 @@ export interface Change {
 
 /**
  * The argument of a transaction's function. Writes are buffered until the function returns, and reads see the buffered
- * writes.
+ * writes. Prefer {@link TransactionContext}, which also has `add`, `incr` and `sum`.
  */
 export interface Transaction {
+  /** Returns the value as UTF-8 text, or null if the key does not exist. */
   get(key: string): Promise<string | null>;
+  /** Returns the value parsed as JSON, or null if the key does not exist. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
-  /** `unique` is empty for an item that this transaction writes. */
+  /** Returns the item with its metadata, or null. `unique` is empty for an item that this transaction writes. */
   getItem(key: string): Promise<Item | null>;
+  /** Stores the value when the transaction commits. */
   set(key: string, value: string | Uint8Array, options?: SetOptions): void;
+  /** Stores the value as JSON when the transaction commits. */
   setJson(key: string, value: unknown, options?: SetOptions): void;
+  /** Deletes the item when the transaction commits. To delete only one version, check it with `getItem` first. */
   delete(key: string): void;
 }
 
-/** `add` and `incr` also read their item, so they return the same results as the client's methods. */
+/**
+ * `add` and `incr` also read their item, so they return the same results as the client's methods. Prefer
+ * {@link TransactionContext}, which also has `sum`.
+ */
 export interface RaftkvTransaction extends Transaction {
+  /** Stores the value only if the key does not exist. Returns whether it will be stored. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
-  /** Fails the whole transaction with `REQUEST_REFUSED` if the item is not a number. */
+  /** Adds `by` to a counter. Fails the whole transaction with `REQUEST_REFUSED` if the item is not a number. */
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
 }
 
@@ -219,17 +239,22 @@ export interface CallTrace {
 }
 
 /**
- * The core methods of a client, which are all that locks and adapters require of an application's wrapper.
+ * The core methods of a client, which are all that locks and adapters require of an application's wrapper. `connect`
+ * returns a {@link RaftkvClient}, which has more.
  *
  * A failed call rejects with a `RaftkvError`, whose `code` is one of these:
  *
- * - `NOT_DONE`: nothing was changed, for example because no node is reachable. It is safe to retry.
+ * - `NOT_DONE`: nothing was changed, for example because no node is reachable. It is safe to retry, unless the
+ *   client is closed.
  * - `OUTCOME_UNKNOWN`: the write may have taken effect, or may still do so.
  * - `QUOTA_EXCEEDED`: the write does not fit the storage quota of its key prefix. Nothing was changed.
  * - `REQUEST_REFUSED`: the cluster rejected the request, for example because the value is too large. Nothing was
  *   changed.
  * - `REQUEST_INVALID`: an argument is invalid, and nothing was sent.
  * - `ACCESS_REFUSED`: the nodes require a login, the password is wrong, or the user lacks a permission.
+ * - `TLS_REFUSED`: the client's TLS options do not match the nodes.
+ * - `CONFIG_INVALID`: the addresses are not those of one raftkv cluster, or not of the one named in `cluster`.
+ * - `MESSAGE_INVALID`: a node sent a response that the client does not understand.
  */
 export interface Client {
   /** Returns the value as UTF-8 text, or null if the key does not exist. */
@@ -243,6 +268,7 @@ export interface Client {
    * that keys with spaces or line breaks are read separately.
    */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
+  /** Stores the value, replacing any existing item. It never expires, unless `options` sets or keeps a TTL. */
   set(key: string, value: string | Uint8Array, options?: SetOptions & CallOptions): Promise<void>;
   /** Stores the value as JSON. */
   setJson(key: string, value: unknown, options?: SetOptions & CallOptions): Promise<void>;
@@ -309,15 +335,25 @@ export interface RaftkvClient extends Client {
   getJson<Type = unknown>(key: string, options?: CallOptions | number): Promise<Type | null>;
   getItem(key: string, options?: CallOptions | number): Promise<Item | null>;
   getMany(keys: Iterable<string>, options?: CallOptions | number): Promise<Map<string, string>>;
-  delete(key: string, unique?: string, options?: CallOptions): Promise<boolean>;
+  /**
+   * Deletes the item, and returns whether it did. `delete(key, unique)` and `delete(key, { unique, signal })` delete
+   * it only if it still has that version.
+   */
+  delete(key: string, unique?: string | ConditionalOptions, options?: CallOptions): Promise<boolean>;
   deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
   // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
   deleteAll(prefix: string): Promise<number>;
   /**
    * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
    * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
+   * The third argument can also be `{ unique, signal }`.
    */
-  touch(key: string, ttlSeconds?: number, unique?: string, options?: CallOptions): Promise<boolean>;
+  touch(
+    key: string,
+    ttlSeconds?: number,
+    unique?: string | ConditionalOptions,
+    options?: CallOptions,
+  ): Promise<boolean>;
   /** Like `update`, for a JSON value. */
   updateJson<Type = unknown, Result extends Type | null = Type>(
     key: string,

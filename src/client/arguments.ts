@@ -2,7 +2,7 @@
  * Runtime validation of arguments and options, since JavaScript callers have no type checks. Unless stated otherwise,
  * each function throws a RaftkvError with the code REQUEST_INVALID.
  */
-import { isUint8Array } from 'node:util/types';
+import { isPromise, isUint8Array } from 'node:util/types';
 import { didYouMean, type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { CallOptions, IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import type { NodeAddress } from './nodes/connection.ts';
@@ -19,6 +19,8 @@ interface OptionRule {
 
 /** Requires a rule for every option, so that none goes unchecked. */
 export type OptionRules<Options> = { readonly [Name in keyof Required<Options>]: OptionRule };
+
+export type Rules = Readonly<Record<string, OptionRule>>;
 
 const FLAGS_MAX = 2 ** 32 - 1;
 export const KEY_BYTES_MAX = 250;
@@ -82,11 +84,7 @@ export function checkSetOptions(options: SetOptions, rules = SET_OPTION_RULES): 
 }
 
 /** @throws RaftkvError `code` if an option is unknown, missing or invalid */
-export function checkOptions(
-  options: object | undefined,
-  rules: Readonly<Record<string, OptionRule>>,
-  code: ErrorCode = 'REQUEST_INVALID',
-): void {
+export function checkOptions(options: object | undefined, rules: Rules, code: ErrorCode = 'REQUEST_INVALID'): void {
   if (options !== undefined && (!OBJECT_RULE.accepts(options) || Array.isArray(options))) {
     const actual = Object.values(rules).some(({ isSecret }) => isSecret)
       ? describeType(options)
@@ -94,9 +92,9 @@ export function checkOptions(
     throw new RaftkvError(code, `options must be an object such as { ${Object.keys(rules)[0]}: … }, not ${actual}`);
   }
   for (const name in options) {
-    if (!Object.hasOwn(rules, name))
-      throw new RaftkvError(code, `the option ${previewValue(name)} is unknown${didYouMean(name, Object.keys(rules))}`);
+    if (!Object.hasOwn(rules, name)) throw new RaftkvError(code, describeUnknownOption(name, rules));
   }
+  if (options !== undefined && !isOptionsObject(options)) warnAboutBuiltInObject(options);
   for (const name in rules) {
     const rule = rules[name];
     const value: unknown = options === undefined ? undefined : Reflect.get(options, name);
@@ -108,7 +106,35 @@ export function checkOptions(
   }
 }
 
-function describeType(value: unknown): string {
+/** False for arrays, dates, promises, signals and other built-in objects, whose content is not in their properties. */
+export function isOptionsObject(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false;
+  return value.constructor === Object || Object.prototype.toString.call(value) === '[object Object]';
+}
+
+function warnAboutBuiltInObject(options: object): void {
+  // A module's namespace is a built-in object too, but has properties.
+  if (Object.keys(options).length === 0)
+    warnOnce(`a call ignores the ${options.constructor?.name}`, () => 'that it received in place of its options');
+}
+
+export function describeUnknownOption(name: string, rules: Rules): string {
+  const known = Object.keys(rules);
+  const hint = didYouMean(name, known) || (known.length > 0 ? `; the valid options are ${known.join(', ')}` : '');
+  return `the option ${previewValue(name)} is unknown${hint}`;
+}
+
+/** Exported so that tests, which share a process, can clear it. */
+export const warnedSubjects = new Set<string>();
+
+/** Warns about an ignored argument. `subject` is remembered forever, so it must not contain the application's data. */
+export function warnOnce(subject: string, explain: () => string): void {
+  if (warnedSubjects.has(subject)) return;
+  warnedSubjects.add(subject);
+  process.emitWarning(`raftkv: ${subject} ${explain()}`, { code: 'RAFTKV_ARGUMENT_IGNORED' });
+}
+
+export function describeType(value: unknown): string {
   if (value === null || value === undefined) return `${value}`;
   if (typeof value === 'object') return Array.isArray(value) ? 'an array' : 'an object';
   return `a ${typeof value}`;
@@ -170,21 +196,44 @@ export function checkCasValue(unique: string): string {
 export function toBytes(value: string | Uint8Array): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
   if (isUint8Array(value)) return value;
-  throw invalidRequestError(`a value must be text or a Uint8Array, not ${previewValue(value)}; use setJson for JSON`);
+  // Suggesting `setJson` would turn an `add` or `cas` into an unconditional write.
+  throw invalidRequestError(
+    `a value must be text or a Uint8Array, not ${previewValue(value)}; use JSON.stringify for JSON`,
+  );
+}
+
+/** Returns what the function of `update` or `updateJson` has returned. */
+export function checkChangeResult<Result>(result: Result): Result {
+  if (result === undefined)
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      'the function returned nothing',
+      'Return the new value, or null to delete the item.',
+    );
+  if (isPromise(result))
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      'the function returned a promise',
+      'Remove async, or use transact, which awaits its function.',
+    );
+  return result;
 }
 
 /** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
 export function toJson(key: string, value: unknown): string {
   const type = Object(value).constructor?.name ?? 'Object';
   let reason = `its type is ${value === undefined ? 'undefined' : type}`;
+  let remedy = isPromise(value)
+    ? 'Await it first.'
+    : 'Pass a plain object, an array, text, a number, a boolean or null.';
   try {
     const text = JSON.stringify(value);
     // A Map, or a promise that was not awaited, serializes to `{}`.
     if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
   } catch (error) {
     reason = error instanceof Error ? error.message : String(error);
+    remedy = 'Convert it first. For a bigint, such as the result of incr, use Number(…) or String(…).';
   }
-  const remedy = 'Convert it first. For a bigint, such as the result of incr, use Number(…) or String(…).';
   throw new RaftkvError(
     'REQUEST_INVALID',
     `the value of ${previewValue(key)} can't be stored as JSON: ${reason}`,

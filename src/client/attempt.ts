@@ -16,6 +16,7 @@ import type { Command, Commands } from './commands.ts';
 import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
 import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
+import { checkUnused, isCalledByIteration } from './unused-arguments.ts';
 
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
@@ -40,24 +41,56 @@ export class TransactionAttempt {
   #unfinishedCount = 0;
   #hasEnded = false;
 
-  /** The application's view. Its methods do not use `this`, so they can be destructured. */
-  readonly transaction: TransactionContext = {
-    getItem: (key) => this.#getItem(key),
-    get: async (key) => (await this.#getItem(key))?.value.toString() ?? null,
-    getJson: async (key) => parseJson(key, (await this.#getItem(key))?.value),
-    set: (key, value, options = {}) => this.#set(key, value, options),
-    setJson: (key, value, options = {}) => this.#set(key, toJson(key, value), options),
-    add: (key, value, options = {}) => this.#add(key, value, options),
-    incr: (key, by = 1, options = {}) => this.#incr(key, by, options),
-    sum: (key, by, options = {}) => this.#sum(key, by, options),
-    delete: (key) => this.write(key, () => null),
-  };
+  readonly transaction: TransactionContext = TransactionAttempt.#viewOf(this);
 
   constructor(commands: Commands, sumEncoder: SumEncoder, clock: Clock, missingCounters: readonly string[]) {
     this.missingCounters = missingCounters;
     this.#sumEncoder = sumEncoder;
     this.#commands = commands;
     this.#clock = clock;
+  }
+
+  /** The application's view. Its methods do not use `this`, so they can be destructured. */
+  static #viewOf(attempt: TransactionAttempt): TransactionContext {
+    return {
+      getItem(key) {
+        checkUnused('transaction.getItem', 1, arguments);
+        return attempt.#getItem(key);
+      },
+      async get(key) {
+        checkUnused('transaction.get', 1, arguments);
+        return (await attempt.#getItem(key))?.value.toString() ?? null;
+      },
+      async getJson(key) {
+        checkUnused('transaction.getJson', 1, arguments);
+        return parseJson(key, (await attempt.#getItem(key))?.value);
+      },
+      set(key, value, options = {}) {
+        checkUnused('transaction.set', 3, arguments);
+        attempt.#set(key, value, options);
+      },
+      setJson(key, value, options = {}) {
+        checkUnused('transaction.setJson', 3, arguments);
+        attempt.#set(key, toJson(key, value), options);
+      },
+      add(key, value, options = {}) {
+        checkUnused('transaction.add', 3, arguments);
+        return attempt.#add(key, value, options);
+      },
+      incr(key, by = 1, options = {}) {
+        checkUnused('transaction.incr', 3, arguments);
+        return attempt.#incr(key, by, options);
+      },
+      sum(key, by, options = {}) {
+        checkUnused('transaction.sum', 3, arguments);
+        attempt.#sum(key, by, options);
+      },
+      delete(key) {
+        if (arguments.length > 1) attempt.#rejectCondition(key, [...arguments]);
+        checkUnused('transaction.delete', 1, arguments);
+        attempt.write(key, () => null);
+      },
+    };
   }
 
   /** Buffers the write that `createWrite` returns, after the earlier operations on the key. */
@@ -264,6 +297,19 @@ export class TransactionAttempt {
       () => {},
     );
     return result;
+  }
+
+  /** Ignoring the version of a `delete` is safe only if this run has read that version, which the commit then checks. */
+  #rejectCondition(key: string, args: readonly unknown[]): void {
+    const uniques = args.slice(1).map((value) => (typeof value === 'object' ? Object(value).unique : value));
+    const isUnchecked = (unique: unknown) =>
+      /^\d+$/.test(String(unique)) && String(unique) !== this.#readResults.get(key)?.unique;
+    if (isCalledByIteration(args) || !uniques.some(isUnchecked)) return;
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `transaction.delete takes no unique, and would delete any version of ${previewValue(key)}`,
+      'Read the item with transaction.getItem, and delete it only if its unique matches.',
+    );
   }
 
   #checkWritable(key: string): void {

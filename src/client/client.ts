@@ -16,9 +16,11 @@ import type { ClientSettings } from './nodes/connection.ts';
 import { createSender } from './nodes/failover.ts';
 import { NodePool } from './nodes/pool.ts';
 import { resolveOptions } from './options.ts';
+import { CLIENT_SIGNATURES, callOptionsOf, checkCloseArguments, uniqueOf } from './signatures.ts';
 import { Streams } from './streams.ts';
 import { SumEncoder } from './sums.ts';
 import { Transactions } from './transaction.ts';
+import { checkMethods } from './unused-arguments.ts';
 import { UpkeepSender } from './upkeep-sender.ts';
 import { asRenewal, markOriginal } from './wrappers.ts';
 
@@ -68,6 +70,7 @@ export function assembleClient(
     ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
+  checkMethods('store', CLIENT_SIGNATURES, client);
   markOriginal(client, {
     incrIfValid: (key, by, validate) => run('incr', key, () => transactions.incrIfValid(key, by, validate)),
     createItem: (key, item) =>
@@ -98,10 +101,15 @@ function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
       // A wrapper may add its signal to a renewal, which must outlive it.
       return run('cas', key, work, asRenewal(options) ? undefined : options);
     },
-    delete: (key, unique, options) => run('delete', key, (scope) => via(scope).delete(key, unique), options),
+    delete: (key, condition, options) => {
+      const work = (scope?: CallScope) => via(scope).delete(key, uniqueOf(condition, options));
+      return run('delete', key, work, callOptionsOf(condition, options));
+    },
     incr: (key, by, options) => run('incr', key, (scope) => via(scope).incr(key, by, options), options),
-    touch: (key, ttlSeconds, unique, options) =>
-      run('touch', key, (scope) => via(scope).touch(key, ttlSeconds, unique), options),
+    touch: (key, ttlSeconds, condition, options) => {
+      const work = (scope?: CallScope) => via(scope).touch(key, ttlSeconds, uniqueOf(condition, options));
+      return run('touch', key, work, callOptionsOf(condition, options));
+    },
   } satisfies Partial<RaftkvClient>;
 }
 
@@ -153,8 +161,10 @@ function streamMethods(run: RunCall, streams: Streams) {
 
 function closeMethods(lifecycle: Lifecycle, drainMs: number) {
   return {
-    // The options are not validated: `close` must never fail, and as an event listener it receives arbitrary arguments.
-    close: (options) => lifecycle.close(options?.drain === true ? drainMs : 0),
+    close(options) {
+      checkCloseArguments(arguments);
+      return lifecycle.close(options?.drain === true ? drainMs : 0);
+    },
     [Symbol.dispose]: () => void lifecycle.close(0),
     [Symbol.asyncDispose]: () => lifecycle.close(drainMs),
   } satisfies Partial<RaftkvClient>;

@@ -1,6 +1,7 @@
 /** Turns arbitrary text into valid keys, for applications and the adapters. Stored data depends on every detail. */
 import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { checkUnused } from './unused-arguments.ts';
 
 /** Cannot match escaped text, in which every `%` is followed by a hexadecimal digit. */
 export const DIGEST_SUFFIX = /%~[\w-]{43}$/;
@@ -17,6 +18,7 @@ const ESCAPED_IN_PART = /[% :/\p{Cc}]/gu;
  * @throws RaftkvError REQUEST_INVALID for other types, so that all missing values do not share the key `undefined`
  */
 export function keyPart(text: string | number | bigint): string {
+  checkUnused('keyPart', 1, arguments);
   if (typeof text === 'bigint' || Number.isFinite(text)) return keyPart(`${text}`);
   if (typeof text !== 'string')
     throw new RaftkvError('REQUEST_INVALID', `keyPart needs text or a finite number, not ${previewValue(text)}`);

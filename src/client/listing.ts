@@ -35,7 +35,13 @@ const LIST_LAST_LINE_PATTERN = /^EN/;
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';
 
-const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = { allowEmptyPrefix: BOOLEAN_RULE, signal: SIGNAL_RULE };
+/** Options of listings, subscriptions and commands with which a caller would expect `deleteAll` to delete less. */
+const NARROWING_OPTIONS = ['after', 'limit', 'exact', 'dryRun'];
+
+export const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = {
+  allowEmptyPrefix: BOOLEAN_RULE,
+  signal: SIGNAL_RULE,
+};
 const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE, signal: SIGNAL_RULE };
 const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   ...ITERATE_OPTION_RULES,
@@ -105,6 +111,11 @@ export class Listings {
     deleteItem: (key: ListedItem['key'], unique?: string) => Promise<boolean>,
   ): Promise<number> {
     if (prefix === '') this.#checkEmptyPrefixAllowed(options);
+    const narrowing = NARROWING_OPTIONS.find((name) => (Object(options)[name] ?? false) !== false);
+    if (narrowing !== undefined) {
+      const message = `the option ${narrowing} is not supported, and ignoring it would delete every item under the prefix`;
+      throw new RaftkvError('REQUEST_INVALID', message, 'Select the items with list or keys, and delete each one.');
+    }
     return runMultiStep(async (track) => {
       let count = 0;
       for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY)) {

@@ -14,6 +14,7 @@ import { type ErrorCode, type ErrorReason, RaftkvError } from '../base/errors.ts
 import type { ConnectOptions, RaftkvClient } from './api.ts';
 import { createClient } from './client.ts';
 import { parseUrl } from './options.ts';
+import { checkUnused } from './unused-arguments.ts';
 
 export type * from './api.ts';
 export { keyPart } from './key-part.ts';
@@ -29,5 +30,6 @@ export function connect(url: string | URL, options?: Omit<ConnectOptions, 'nodes
 export function connect(options: ConnectOptions): RaftkvClient;
 export function connect(target: string | URL | ConnectOptions, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient {
   const isUrl = typeof target === 'string' || target instanceof URL;
+  checkUnused(isUrl ? 'connect(url, options)' : 'connect(options)', isUrl ? 2 : 1, arguments);
   return createClient(isUrl ? parseUrl(String(target), options) : target, systemClock, systemRandom);
 }

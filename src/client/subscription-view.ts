@@ -5,6 +5,7 @@
 import { inspect } from 'node:util';
 import type { Item, Subscription } from './api.ts';
 import { parseJson } from './items.ts';
+import { checkUnused } from './unused-arguments.ts';
 
 type Decode<Source, Value> = (key: string, source: Source) => Value;
 
@@ -22,7 +23,10 @@ export function createSubscriptionView<Value>(
     get lastError() {
       return subscription.lastError;
     },
-    current: () => subscription.current(),
+    current() {
+      checkUnused('subscription.current', 0, arguments);
+      return subscription.current();
+    },
     [Symbol.asyncIterator]() {
       // Not a generator, whose `return` would have to wait for the next change.
       const source = subscription[Symbol.asyncIterator]();

@@ -15,6 +15,7 @@ import type { Reply } from './nodes/reply-reader.ts';
 import type { SharedStream } from './nodes/shared-connection.ts';
 import type { SharedStreams } from './nodes/shared-streams.ts';
 import { IdleTimer } from './nodes/timers.ts';
+import { checkUnused } from './unused-arguments.ts';
 
 interface SubscribeOptions {
   readonly isExact: boolean;
@@ -48,7 +49,10 @@ function publicViewOf(subscription: SubscriptionState): Subscription {
     get lastError() {
       return subscription.lastError;
     },
-    current: () => subscription.sync(),
+    current() {
+      checkUnused('subscription.current', 0, arguments);
+      return subscription.sync();
+    },
     [Symbol.asyncIterator]: () => subscription.mirror.changes(),
   };
 }

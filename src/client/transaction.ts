@@ -8,7 +8,15 @@
 import { AsyncResource } from 'node:async_hooks';
 import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { TransactionContext, TransactionOptions, UpdateOptions } from './api.ts';
-import { CALL_OPTION_RULES, checkFunction, checkOptions, toBytes, toJson, UPDATE_OPTION_RULES } from './arguments.ts';
+import {
+  CALL_OPTION_RULES,
+  checkChangeResult,
+  checkFunction,
+  checkOptions,
+  toBytes,
+  toJson,
+  UPDATE_OPTION_RULES,
+} from './arguments.ts';
 import { TransactionAttempt } from './attempt.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { type CallScope, markApplicationError } from './calls.ts';
@@ -58,7 +66,7 @@ export class Transactions {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
     return this.#enqueueUpdate(key, options, scope, (text) => {
-      const result = change(text);
+      const result = checkChangeResult(change(text));
       return { result, value: result === null ? null : toBytes(result) };
     });
   }
@@ -72,7 +80,7 @@ export class Transactions {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
     return this.#enqueueUpdate(key, options, scope, (text) => {
-      const result = change(parseJson(key, text));
+      const result = checkChangeResult(change(parseJson(key, text)));
       return { result, value: result === null ? null : toBytes(toJson(key, result)) };
     });
   }

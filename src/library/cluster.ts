@@ -15,7 +15,9 @@ import { removeTree } from '../base/busy-files.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { makeTemporaryDirectory } from '../base/temporary-files.ts';
 import type { RaftkvClient } from '../client/api.ts';
+import { warnOnce } from '../client/arguments.ts';
 import { connect } from '../client/main.ts';
+import { checkMethods, type Signatures } from '../client/unused-arguments.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
 import type { StatusBody } from '../server/admin/admin-port.ts';
 import { readLog } from './child-node.ts';
@@ -30,12 +32,25 @@ const HOST = '127.0.0.1';
 /** The minimum segment size. A node preallocates part of a segment at startup, so this shortens the start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 
+const SIGNATURES: Signatures<LocalCluster> = {
+  connect: 1,
+  leader: 0,
+  kill: 1,
+  pause: 1,
+  resume: 1,
+  restart: 1,
+  log: 0,
+  close: 'listener',
+};
+
 /** @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
   if (['authFile', 'tls'].some((name) => Reflect.get(settings, name) !== undefined))
     throw new RaftkvError('CONFIG_INVALID', 'a test cluster has neither passwords nor TLS', 'Use startNode for those.');
+  if (Reflect.get(settings, 'nodes') !== undefined)
+    warnOnce('startCluster ignores settings.nodes:', () => 'it chooses the addresses itself');
   const folder = makeTemporaryDirectory('raftkv-');
   const removeFolder = () => removeTree(folder);
   const block = await reservePorts(count * PORTS_PER_NODE).catch((error: unknown) => {
@@ -72,10 +87,12 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
     writeFileSync(configFile, JSON.stringify(fileConfig, null, 2));
     await Promise.all(nodes.map(({ id }) => children.waitUntilServing(id)));
     await waitForAllVoters(nodes, children);
-    return {
+    return checkMethods<LocalCluster>('cluster', SIGNATURES, {
       addresses,
       configFile,
       connect(options = {}) {
+        if (Object(options).nodes !== undefined)
+          warnOnce('cluster.connect ignores nodes:', () => 'use connect to choose the nodes');
         const client = connect({ ...options, nodes: addresses });
         clients.add(client);
         return client;
@@ -94,7 +111,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
       log: () => nodes.map(({ id }) => readLog(folder, id)).join('\n'),
       close,
       [Symbol.asyncDispose]: close,
-    };
+    });
   } catch (error) {
     await close();
     throw error;

@@ -8,6 +8,7 @@ import {
   type OptionRules,
   SIGNAL_RULE,
 } from '../client/arguments.ts';
+import { checkUnused } from '../client/unused-arguments.ts';
 import type { ClusterOptions, LocalCluster, LocalNode, NodeOptions } from './types.ts';
 
 export type { Logger } from '../base/logger.ts';
@@ -38,6 +39,7 @@ const CLUSTER_OPTION_RULES: OptionRules<ClusterOptions> = { nodes: NUMBER_RULE, 
  * @throws RaftkvError that says why the node cannot start
  */
 export async function startNode(options: NodeOptions): Promise<LocalNode> {
+  checkUnused('startNode', 1, arguments);
   checkOptions(options, NODE_OPTION_RULES, 'CONFIG_INVALID');
   const [{ embedNode }, { runNode }] = await Promise.all([import('./node.ts'), import('../node/run-node.ts')]);
   return embedNode(options, runNode, systemClock);
@@ -49,6 +51,7 @@ export async function startNode(options: NodeOptions): Promise<LocalNode> {
  * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE, NODE_ENDED; FILE_MISSING in a bundle without the package
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<LocalCluster> {
+  checkUnused('startCluster', 1, arguments);
   checkOptions(options, CLUSTER_OPTION_RULES, 'CONFIG_INVALID');
   const { startLocalCluster } = await import('./cluster.ts');
   return startLocalCluster(options);

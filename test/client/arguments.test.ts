@@ -57,8 +57,9 @@ const KEYS = ['a b', 'a\r\nflush_all', ...LISTED];
 const PREFIXES = LISTED.slice(1);
 const VALUES = [5, 5n, null, undefined, {}, ['a'], Promise.resolve('x'), Symbol('a')];
 const SECONDS = [0, -1, 0.5, '60', null, Number.NaN, Number.POSITIVE_INFINITY];
-const UNIQUES = ['', '0', 'x', '5 noreply', 5, null, {}];
+const UNIQUES = ['', '0', 'x', '5 noreply', 5, null, Promise.resolve('1'), Buffer.from('1')];
 const SIGNALS = [null, 5, {}];
+const CONDITIONS = [...UNIQUES, ...options<library.ConditionalOptions>({ unique: UNIQUES, signal: SIGNALS })];
 const WRITE = options<WriteOptions & library.CallOptions>({
   signal: SIGNALS,
   ttlSeconds: SECONDS,
@@ -95,8 +96,8 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
     wrong: [KEYS, [undefined, work, 5n, { n: 5n }, Symbol('a'), Promise.resolve(1), new Map([[1, 2]])], SET],
   },
   add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, [...WRITE, { keepTtl: true }]] },
-  cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, ...UNIQUES], SET] },
-  delete: { right: ['a', '1', {}], wrong: [LISTED, UNIQUES, []] },
+  cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, {}, ...UNIQUES], SET] },
+  delete: { right: ['a', '1', {}], wrong: [LISTED, CONDITIONS, [{ unique: '2' }]] },
   incr: {
     right: ['a', 1, {}],
     wrong: [
@@ -105,7 +106,7 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
       options<Pick<WriteOptions, 'ttlSeconds'>>({ ttlSeconds: SECONDS }),
     ],
   },
-  touch: { right: ['a', 1, '1', {}], wrong: [KEYS, SECONDS, UNIQUES, []] },
+  touch: { right: ['a', 1, '1', {}], wrong: [KEYS, SECONDS, CONDITIONS, [{ unique: '2' }]] },
   list: { right: ['a', {}], wrong: [PREFIXES, LIST] },
   listJson: { right: ['a', {}], wrong: [PREFIXES, LIST] },
   entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER, signal: SIGNALS })] },
