@@ -15,6 +15,7 @@ import {
   type KeyPair,
   type Validity,
 } from './certificate-authority.ts';
+import { readExtraHosts, updateExtraHosts } from './extra-hosts.ts';
 
 /** Issues a cluster's certificates, and keeps them in a directory. */
 
@@ -34,14 +35,19 @@ export const CERT_MODE = 0o644;
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 /** Writes a new CA and all certificates, and returns their base file names. @throws RaftkvError CERTIFICATES_EXIST */
-export async function createCertificates(config: Config, directory: string, options: Lifetime): Promise<string[]> {
+export async function createCertificates(
+  config: Config,
+  directory: string,
+  options: Lifetime & { readonly extraHosts?: readonly string[] },
+): Promise<string[]> {
   const names = ['ca', ...certificateRequestsFor(config).keys()];
   const paths = names.flatMap((name) => pathsOf(directory, name));
   if (await finishCreating(paths)) return names;
   for (const path of paths) requireAbsent(path);
 
-  const pairs = await makeCertificates(config, validityPeriodOf(options));
   await ensureDirectory(directory);
+  const extraHosts = await updateExtraHosts(directory, options.extraHosts);
+  const pairs = await makeCertificates(config, validityPeriodOf(options), extraHosts);
   await replaceFiles([...pairs].flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
   return names;
 }
@@ -66,7 +72,7 @@ export function keyPairFiles(directory: string, name: string, { cert, key }: Key
 
 export async function issueMissing(config: Config, directory: string, options: Lifetime): Promise<void> {
   const { authority } = readCa(directory);
-  const requests = [...certificateRequestsFor(config)];
+  const requests = [...certificateRequestsFor(config, readExtraHosts(directory))];
   for (const [name] of requests) await finishCreating(pathsOf(directory, name));
   const missing = requests.filter(([name]) => !existsSync(join(directory, `${name}.crt`)));
   for (const [name] of missing) requireAbsent(join(directory, `${name}.key`));
@@ -112,10 +118,11 @@ export function caExpiryWarning({ cert }: KeyPair, options: Lifetime): string {
 export async function makeCertificates(
   config: Pick<Config, 'cluster' | 'nodes'>,
   validity: Validity,
+  extraHosts: readonly string[] = [],
 ): Promise<Map<string, KeyPair>> {
   const authority = await newAuthority(config.cluster, validity);
   const pairs = new Map<string, KeyPair>([['ca', authority]]);
-  for (const [name, request] of certificateRequestsFor(config))
+  for (const [name, request] of certificateRequestsFor(config, extraHosts))
     pairs.set(name, await issueKeyPair(authority, request, validity));
   return pairs;
 }
@@ -128,16 +135,16 @@ export function newAuthority(cluster: string, { notBefore, notAfter }: Validity)
   return createCa(name, { notBefore, notAfter: new Date(notBefore.getTime() + lifetimeMs) });
 }
 
-export function certificateRequestsFor({
-  cluster,
-  nodes,
-}: Pick<Config, 'cluster' | 'nodes'>): Map<string, CertificateRequest> {
+export function certificateRequestsFor(
+  { cluster, nodes }: Pick<Config, 'cluster' | 'nodes'>,
+  extraHosts: readonly string[] = [],
+): Map<string, CertificateRequest> {
   const requests = new Map<string, CertificateRequest>();
   for (const { id, host } of nodes) {
     requests.set(`node-${id}`, {
       commonName: `node ${id} of ${cluster}`,
       uris: [nodeUri(cluster, id)],
-      hosts: [...new Set([host, ...LOCAL_HOSTS])],
+      hosts: [...new Set([host, ...extraHosts.map((name) => name.replaceAll('{id}', String(id))), ...LOCAL_HOSTS])],
     });
   }
   requests.set('admin', { commonName: `operator of ${cluster}`, uris: [operatorUri(cluster)] });

@@ -19,6 +19,7 @@ import {
   readCa,
   validityPeriodOf,
 } from '../certificates/certificate-files.ts';
+import { updateExtraHosts } from '../certificates/extra-hosts.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
 import { print } from '../terminal/output.ts';
@@ -33,6 +34,8 @@ export interface CertsOptions {
   readonly config: string;
   readonly out: string;
   readonly days: number;
+  /** More names for the nodes' certificates, in which `{id}` stands for the node's id. */
+  readonly extraHosts?: readonly string[];
   /** Issue only the missing certificates, for newly added nodes, using the existing CA. */
   readonly missing?: boolean;
   /** Reissue all certificates using the existing CA. */
@@ -58,8 +61,9 @@ export async function certsCommand(options: CertsOptions): Promise<void> {
 
 async function renew(config: Config, directory: string, options: CertsOptions): Promise<void> {
   const { authority } = readCa(directory);
+  const extraHosts = await updateExtraHosts(directory, options.extraHosts);
   const pairs: [name: string, pair: KeyPair][] = [];
-  for (const [name, request] of certificateRequestsFor(config))
+  for (const [name, request] of certificateRequestsFor(config, extraHosts))
     pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
   await replaceFiles(pairs.flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
   print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.

@@ -1,6 +1,12 @@
 import { Option } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { CERTIFICATE_DAYS_DEFAULT, integerParser, withConfigOption } from '../terminal/options.ts';
+import {
+  CERTIFICATE_DAYS_DEFAULT,
+  integerParser,
+  listParser,
+  parseHostPattern,
+  withConfigOption,
+} from '../terminal/options.ts';
 
 export function addCertsCommand(program: Command): void {
   withConfigOption(program.command('certs'))
@@ -24,13 +30,23 @@ export function addCertsCommand(program: Command): void {
         'newAuthority',
       ]),
     )
+    .addOption(
+      new Option(
+        '--extra-hosts <names>',
+        "other names by which clients reach the nodes, comma-separated; {id} stands for the node's id",
+      )
+        .argParser(listParser(parseHostPattern))
+        .conflicts(['missing', 'newAuthority', 'dropOldAuthority']),
+    )
     .option('--days <number>', 'validity in days', integerParser(1, 9_999), CERTIFICATE_DAYS_DEFAULT)
     .examples(`
   $ raftkv certs
   $ raftkv certs --config examples/secure.json --out examples/certs
   $ raftkv certs --missing                         after adding a node to cluster.json
   $ raftkv certs --renew                           before the certificates expire
+  $ raftkv certs --renew --extra-hosts 'kv.example.org,kv-{id}.example.org'
 
+Extra hosts are saved in extra-hosts.txt in the output directory, and apply to later certificates too.
 The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
     .action(lazyAction(async () => (await import('../commands/certs.ts')).certsCommand));
 }

@@ -74,6 +74,15 @@ export function parseHost(text: string): string {
   throw new InvalidArgumentError(`${previewValue(text)} must be ${rule}.`);
 }
 
+/** Parses a host in which `{id}` stands for a node's id. */
+export function parseHostPattern(text: string): string {
+  if (!text.includes('{id}')) return parseHost(text);
+  const pattern = text.replace(/\.$/, '');
+  const example = pattern.replaceAll('{id}', '1');
+  if (isHost(example)) return pattern;
+  throw new InvalidArgumentError(`${previewValue(text)} must be ${describeHostRule(example)}.`);
+}
+
 /** Creates the `--node` option, which selects the node that a command contacts. */
 export function nodeOption(description = 'node to contact (default: try each configured node in order)'): Option {
   return new Option('--node <id>', description).argParser(parseId);

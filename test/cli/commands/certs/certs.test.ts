@@ -63,6 +63,29 @@ describe('raftkv certs', () => {
     expect(new Set(names.map((name) => certificate(name).serialNumber)).size).toBe(names.length);
   });
 
+  it('keeps extra hosts for renewed and added certificates, until others are given', async () => {
+    vi.spyOn(process.stdout, 'write').mockReturnValue(true);
+    const options = { config: file, out: join(folder, 'extra'), days: 90 };
+    const path = (name: string) => join(options.out, name);
+    const namesOfNode2 = () =>
+      ['kv', 'kv-1.shop', 'kv-2.shop'].filter((name) =>
+        new X509Certificate(readFileSync(path('node-2.crt'))).checkHost(name),
+      );
+    await certsCommand({ ...options, extraHosts: ['kv', 'kv-{id}.shop'] });
+    expect(namesOfNode2()).toEqual(['kv', 'kv-2.shop']);
+    await expect(certsCommand({ ...options, extraHosts: ['x'] })).rejects.toMatchObject({ code: 'CERTIFICATES_EXIST' });
+    await certsCommand({ ...options, renew: true });
+    expect(namesOfNode2()).toEqual(['kv', 'kv-2.shop']);
+    for (const name of ['node-2.crt', 'node-2.key']) rmSync(path(name));
+    await certsCommand({ ...options, missing: true });
+    expect(namesOfNode2()).toEqual(['kv', 'kv-2.shop']);
+    await certsCommand({ ...options, renew: true, extraHosts: ['kv'] });
+    expect(namesOfNode2()).toEqual(['kv']);
+
+    writeFileSync(path('extra-hosts.txt'), 'kv-{id}:11211\n');
+    await expect(certsCommand({ ...options, renew: true })).rejects.toThrow(/extra-hosts\.txt.*without a port/);
+  });
+
   it('includes the identity and hosts of each node', () => {
     for (const id of [1, 2, 3]) {
       const { subjectAltName } = certificate(`node-${id}`);
