@@ -91,7 +91,7 @@ export function filePermissionWarnings(field: string, path: string): string[] {
 /** One or two lost heartbeats must not trigger an election. */
 const HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3;
 /** Byte limits must fit this many maximum-size items, to leave headroom for keys, headers and other data. */
-const LARGEST_ITEMS_PER_STORE_MIN = 2;
+export const LARGEST_ITEMS_PER_STORE_MIN = 2;
 
 const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPort'] as const;
 

@@ -35,6 +35,7 @@ import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
+import { describeMemoryShortage, readMemoryBytesMax } from './memory-limit.ts';
 import { clientConnectionsMax, processCpuMs, readOpenFilesMax, reservedConnections } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
@@ -76,6 +77,9 @@ export const runNode: RunNode = async (config, nodeId, context) => {
   const node = findNode(config, nodeId);
   if (node === undefined) throw new RaftkvError('CONFIG_INVALID', `the cluster has no node ${nodeId}`);
   const secrets = await loadSecrets(config, node.id, { logger: context.logger, clock: systemClock });
+  // Logged before the store is loaded, which may get the node killed.
+  const memoryWarning = memoryWarningOf(config);
+  if (memoryWarning !== '') context.logger.warn({}, memoryWarning);
   const assembly: NodeAssembly = {
     config,
     node,
@@ -183,6 +187,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     port: node.adminPort,
     tls: secrets.tls.admin,
     credentials: secrets.credentials,
+    getMemoryWarning: () => memoryWarningOf(config),
   });
   closers.push(async () => feed.stop());
   closers.push(() => admin.close());
@@ -321,6 +326,11 @@ function httpOptionsOf({ httpOrigins = [] }: Config, node: NodeConfig, port: num
 /** All ports that use TLS share one certificate. */
 function tlsIdentityOf({ tls }: Secrets): TlsIdentity | null {
   return tls.peers ?? tls.clients?.identity ?? tls.admin?.identity ?? null;
+}
+
+/** Reads the limit each time, because a container or unit can be resized while it runs. */
+function memoryWarningOf({ limits }: Config): string {
+  return describeMemoryShortage(limits, readMemoryBytesMax());
 }
 
 function clientLimits(config: Config): Partial<ClientLimits> {

@@ -211,6 +211,14 @@ function findAccessDifferences(reports: readonly NodeReport[]): string[] {
   ];
 }
 
+/** These are not health problems, because a node may be distant on purpose, and a store may never fill up. */
+function nodeWarnings({ node, response }: NodeReport): string[] {
+  return [
+    ...(response?.replica?.slowness ? [response.replica.slowness] : []),
+    ...(response?.memoryWarning ? [`on node ${node.id}, ${response.memoryWarning}`] : []),
+  ];
+}
+
 function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
   const { nodeId: id, ready, reason, replica, certificateExpiryMs } = response;
   if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
@@ -263,11 +271,7 @@ function describeAsTable(overview: ClusterOverview): string {
       ? `Cluster ${cluster} has no leader that a majority of its ${voters.length} voters follows.`
       : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
-    ...findAccessDifferences(reports).map((difference) => `Warning: ${difference}.`),
-    // A distant node may be deliberate, so it is not a health problem.
-    ...reports.flatMap(({ response }) =>
-      response?.replica?.slowness ? [`Warning: ${response.replica.slowness}.`] : [],
-    ),
+    ...[...findAccessDifferences(reports), ...reports.flatMap(nodeWarnings)].map((warning) => `Warning: ${warning}.`),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
   // A pipe has no width, so scripts always get one row per node.

@@ -105,6 +105,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly clock: Clock;
   readonly logger: Logger;
   readonly identity: NodeIdentity;
+  readonly getMemoryWarning?: () => string;
   readonly listedNodes: LeaderContext['listedNodes'];
   readonly read: () => NodeMetricsReading;
   readonly readiness: ReadinessWatch;
@@ -139,6 +140,8 @@ export interface StatusBody extends NodeIdentity {
    * `passwords` also unless the caller has full admin access.
    */
   readonly access?: Readonly<Record<'users' | 'passwords' | 'permissions', string | null>>;
+  /** Empty if a full store fits in the node's memory; absent before version 1.0.0. */
+  readonly memoryWarning?: string | undefined;
   readonly replica: NodeStatus | null;
 }
 
@@ -314,7 +317,8 @@ function logAuditEvent(
   logger.info({ audit: action, user, client, ...details }, AUDIT_MESSAGES[action]);
 }
 
-async function buildStatusBody({ identity, read, credentials }: AdminPortOptions, caller: Caller): Promise<StatusBody> {
+async function buildStatusBody(options: AdminPortOptions, caller: Caller): Promise<StatusBody> {
+  const { identity, read, credentials } = options;
   const fingerprints = credentials?.fingerprints;
   const access = {
     users: fingerprints?.users ?? null,
@@ -322,7 +326,8 @@ async function buildStatusBody({ identity, read, credentials }: AdminPortOptions
     passwords: (caller.isAdmin ? await fingerprints?.passwords(identity.cluster) : null) ?? null,
   };
   const { uptimeSeconds, ready, reason, certificateExpiryMs, status } = read();
-  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, replica: status };
+  const memoryWarning = options.getMemoryWarning?.();
+  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, memoryWarning, replica: status };
 }
 
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */

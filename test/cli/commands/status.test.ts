@@ -314,6 +314,13 @@ describe('raftkv status --strict', () => {
     expect(code).toBe(0);
   });
 
+  it('only warns about too little memory, because the store may never fill up', async () => {
+    const small = answer(3, 3, 2, { memoryWarning: 'a full store needs more memory' });
+    const { code, output } = await status([...healthy.slice(0, 2), small], { strict: true });
+    expect(output.match(/^Warning: .*/gm)).toEqual(['Warning: on node 3, a full store needs more memory.']);
+    expect(code).toBe(0);
+  });
+
   it('tolerates a node that quickly catches up to the commit index', async () => {
     const behind = replicaAnswer(3, { appliedIndex: 36 });
     const bodies = [...healthy.slice(0, 2), [behind, behind, replicaAnswer(3, {})]];
