@@ -1,5 +1,8 @@
 # kubectl apply -k deploy/kubernetes/base
 #
+# Run one cluster per namespace, and set no namePrefix or nameSuffix. They change neither the selectors nor the hosts in
+# cluster.json, so two clusters would get each other's requests.
+#
 # See docs/guides/deployment.md, "Kubernetes".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

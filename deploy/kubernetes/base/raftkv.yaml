@@ -1,4 +1,4 @@
-# Clients connect to raftkv:11211, which routes to ready nodes. Any node can serve any request.
+# memcached clients connect to raftkv:11211, which routes to ready nodes. Any node can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,7 @@ spec:
   ports:
     - { name: client, port: 11211, targetPort: client }
 ---
-# Gives each node the DNS name that cluster.json uses.
+# Gives each node the DNS name that cluster.json and Node.js applications use.
 apiVersion: v1
 kind: Service
 metadata:
@@ -66,7 +66,7 @@ spec:
   ordinals: { start: 1 }
   serviceName: raftkv-nodes
   # Start all pods at once, because none becomes ready until a majority is up. With this policy, a rollout does not wait
-  # for a lower-numbered pod that is already down, so run `raftkv status --strict` before each one.
+  # for a lower-numbered pod that is already down, so run `raftkv status --wait` before each one.
   podManagementPolicy: Parallel
   selector: { matchLabels: *labels }
   template:
@@ -103,7 +103,8 @@ spec:
             - { name: peer, containerPort: 12211 }
             - { name: admin, containerPort: 13211 }
             - { name: probe, containerPort: 14211 }
-          # No CPU limit, because a throttled node misses heartbeats.
+          # No CPU limit, because a throttled node misses heartbeats. If you lower the memory, also lower
+          # limits.storeBytesMax in cluster.json: see docs/guides/sizing.md, "Memory limits".
           resources:
             requests: { cpu: 500m, memory: 1536Mi }
             limits: { memory: 1536Mi }
@@ -115,6 +116,9 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: probe }
+            # A new pod has a new address, which DNS caches can hide from other nodes and clients for 30 seconds. A
+            # rollout or drain stops the next pod once this one is ready, so the delay must be longer than that.
+            initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
