@@ -36,9 +36,10 @@ import { WritePath } from '../writes/write-path.ts';
 export function createComponents(context: MutableContext, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(context.stateMachine);
   const clusterClock = new ClusterClock(context, loop);
-  const sender = new Sender(context, loop, () => view.hasSubscribers, clusterClock);
   const expiry = new Expiry(context, loop, clusterClock);
   const readGate = new ReadGate(context, loop, expiry);
+  const reads = new ReadPath(context, loop, readGate);
+  const sender = new Sender(context, loop, () => view.hasSubscribers || reads.pendingReadCount > 0, clusterClock);
   const transfers = new LeaderTransfers(context, loop);
   const proposals = new ProposalQueue(context, loop, clusterClock, transfers.placement);
   const writes = new WritePath(context, loop);
@@ -58,7 +59,7 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
     proposer,
     proposals,
     applier,
-    reads: new ReadPath(context, loop, readGate),
+    reads,
     snapshotter,
     snapshotServer: new SnapshotServer(context, loop),
     fetcher: new SnapshotFetcher(context, loop, applier),

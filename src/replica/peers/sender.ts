@@ -53,6 +53,8 @@ export class Sender extends Component {
       case 'readIndexReply':
         // The follower can serve the read only once it knows that the read index is committed.
         this.#sendCommit(message.to);
+        // The read may start a subscription, which the follower can report only in its next heartbeat response.
+        this.#commitNotifier.setWantsEveryCommit(message.to, true);
         break;
     }
     sendMessage(context, message.to, message);
@@ -83,7 +85,7 @@ export class Sender extends Component {
  *
  * - entries that it proposed, because its clients are waiting for the results;
  * - all entries other than `data`, because they may change what the follower is allowed to do;
- * - every entry, if it has requested that because it has subscribers.
+ * - every entry, if it has subscribers, or a recent read that may have started a subscription.
  *
  * Safety does not depend on this: dropping a message here only delays a follower.
  */
@@ -101,18 +103,18 @@ class CommitNotifier {
   /** Defers a `commit` message until `takeDeferred` is called. */
   defer(message: Commit): void {
     this.#deferredCommits.set(message.to, message);
+    // Decided here rather than for each append, to cover the entries that were sent before the follower's request.
+    if (this.#peersWantingEveryCommit.has(message.to)) this.#awaitedIndexes.set(message.to, message.index);
   }
 
   /** Records an outgoing append, which also tells the follower the commit index. */
   onAppendSent({ to, commitIndex, entries }: Append): void {
     this.#deferredCommits.delete(to);
     this.#markNotified(to, commitIndex);
-    const awaitsAll = this.#peersWantingEveryCommit.has(to);
-    for (const entry of entries)
-      if (awaitsAll || isFollowerAwaitingCommitOf(entry, to)) this.#awaitedIndexes.set(to, entry.index);
+    for (const entry of entries) if (isFollowerAwaitingCommitOf(entry, to)) this.#awaitedIndexes.set(to, entry.index);
   }
 
-  /** Records whether `peer` wants notice of every commit, as stated in each of its heartbeat responses. */
+  /** Records whether `peer` wants notice of every commit, until its next heartbeat response. */
   setWantsEveryCommit(peer: NodeId, wantsAll: boolean): void {
     if (wantsAll) this.#peersWantingEveryCommit.add(peer);
     else this.#peersWantingEveryCommit.delete(peer);

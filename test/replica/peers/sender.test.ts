@@ -34,3 +34,19 @@ it('a heartbeat is timed only if it was actually sent', () => {
   }
   expect(told).toEqual([2]);
 });
+
+it('a follower that has read is notified of every commit, until it reports that it has no subscribers', () => {
+  const envelope = { from: 1, to: 2, term: 1 };
+  const noticesOf = (index: number) => {
+    sent = [];
+    sender.send({ kind: 'commit', ...envelope, index, indexTerm: 1, commitIndex: index });
+    sender.sendCommits();
+    return sent.length;
+  };
+  expect(noticesOf(1)).toBe(0);
+  sender.send({ kind: 'readIndexReply', ...envelope, id: 1, index: 1 });
+  expect([noticesOf(2), noticesOf(3)]).toEqual([1, 1]);
+  const status = { directoryId: 0, cannotVote: false, diskFull: false, wallMs: 0, wantsCommits: false };
+  sender.handleHeartbeatReply({ kind: 'heartbeatReply', from: 2, to: 1, term: 1, round: 1, ...status });
+  expect(noticesOf(4)).toBe(0);
+});
