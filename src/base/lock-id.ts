@@ -18,6 +18,10 @@ export function lockValueOf(itemText: string): string {
   return space < 0 ? '' : itemText.slice(space + 1);
 }
 
+export function hasLockId(itemText: string): boolean {
+  return LOCK_VALUE.test(itemText);
+}
+
 export function isLock(item: { readonly value: string; readonly expiresAtMs: number }): boolean {
-  return Number.isFinite(item.expiresAtMs) && LOCK_VALUE.test(item.value);
+  return Number.isFinite(item.expiresAtMs) && hasLockId(item.value);
 }

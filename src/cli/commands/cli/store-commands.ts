@@ -5,6 +5,7 @@ import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { formatTable, outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { describeLockItem } from './lock-labels.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoteWordIfNeeded, type StoreRequest, unquoteWord } from './words.ts';
 
@@ -67,7 +68,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       return {
         text: items
           .map(({ key, item }) =>
-            describeItem(items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '', item),
+            describeItem(items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '', key, item),
           )
           .join('\n'),
         json: items.length > 1 ? items.map(itemToJson) : first && itemToJson(first),
@@ -335,7 +336,7 @@ function parseAmount(text: string): bigint {
   return BigInt(text);
 }
 
-function describeItem(label: string, item: Item | null): string {
+function describeItem(label: string, key: string, item: Item | null): string {
   if (item === null) return `${label}not found`;
   const { value, flags, ttlSeconds, unique } = item;
   const expiry = ttlSeconds === null ? 'never expires' : `expires in ${ttlSeconds} s`;
@@ -343,11 +344,12 @@ function describeItem(label: string, item: Item | null): string {
   // When listing several items, quote a multiline value so that it cannot be mistaken for the next item.
   if (label !== '' && text.includes('\n')) text = quoteWordIfNeeded(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
-  return `${label}${text}\n  ${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
+  const details = `${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
+  return [`${label}${text}`, details, describeLockItem(key, item)].filter((line) => line !== null).join('\n  ');
 }
 
 function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
-  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, item), json: itemToJson({ key, item }) };
+  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, key, item), json: itemToJson({ key, item }) };
 }
 
 function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {

@@ -14,6 +14,8 @@ import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.t
 import { parseRequest, type StoreRequest } from '../../../../src/cli/commands/cli/words.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
 import { assembleClient } from '../../../../src/client/client.ts';
+import { lock } from '../../../../src/coordination/main.ts';
+import { joinQueue, requestTicketTimeout } from '../../../../src/coordination/tickets.ts';
 import { storeRawKeys } from '../../../client/raw-keys.ts';
 import { serveStore } from '../../../support/client-port.ts';
 import { turn } from '../../../support/text-client.ts';
@@ -246,4 +248,24 @@ describe('raftkv cli commands', () => {
       expect(await run(example), example).toHaveProperty('isSuccess');
     }
   });
+});
+
+it('labels locks and their queues, but not data that resembles them', async () => {
+  const { client, run } = await newStore();
+  const ttl = { ttlSeconds: 600 };
+  await lock(client, 'named', { ...ttl, value: 'web-2 \u001b[2J' });
+  await Promise.all([
+    lock(client, 'unnamed', ttl),
+    joinQueue(client, 'named'),
+    joinQueue(client, 'named'),
+    requestTicketTimeout(client, 'named', 200),
+    client.set('jobs.waiting', '7', ttl),
+    client.set('id', crypto.randomUUID(), ttl),
+  ]);
+  const labelOf = async (key: string) => (await run(`get ${key}`)).text.split('\n')[2];
+  expect(await labelOf('named')).toContain('a lock held by "web-2 \\u001b[2J"');
+  expect(await labelOf('unnamed')).toContain('an unnamed holder');
+  expect(await labelOf('named.waiting')).toContain('2 waiting clients');
+  expect(await labelOf('named.waiting.slow')).toContain('slow waiter');
+  expect([await labelOf('jobs.waiting'), await labelOf('id')]).toEqual([undefined, undefined]);
 });
