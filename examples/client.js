@@ -20,11 +20,9 @@ await store.updateJson('cart', (/** @type {string[] | null} */ cart) => [...(car
 console.log(await store.get('cart'));
 
 // Only one process at a time does this. If it dies, the lock expires after ten seconds.
-const lock = await tryLock(store, 'report', { ttlSeconds: 10 });
-if (lock !== null) {
+await tryLock(store, 'lock:report', { ttlSeconds: 10 }, async () => {
   console.log('writing the report');
-  await lock.release();
-}
+});
 
 try {
   await store.incr('greeting');

@@ -1,5 +1,6 @@
 // The functions shown in the guides under docs/guides. `store` is the client that `connect` returns.
 import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead, lock } from 'raftkv';
 
@@ -18,7 +19,8 @@ export async function createSession(store, user) {
 
 export async function readSession(store, id) {
   const session = await store.getJson(sessionKey(id));
-  if (session !== null) await store.touch(sessionKey(id), SESSION_SECONDS);
+  // The session is valid even if it cannot be extended.
+  if (session !== null) await store.touch(sessionKey(id), SESSION_SECONDS).catch(console.error);
   return session;
 }
 
@@ -33,12 +35,7 @@ export async function isAllowed(store, user, { requests, seconds }) {
 }
 
 export async function withLock(store, key, work) {
-  const held = await lock(store, key, { ttlSeconds: 10 });
-  try {
-    return await work(held);
-  } finally {
-    await held.release();
-  }
+  return lock(store, key, { ttlSeconds: 10, value: `${hostname()} pid ${process.pid}` }, work);
 }
 
 export async function runScheduler(store, runNextJob, signal) {
@@ -137,15 +134,19 @@ export async function readCached(store, key, load) {
   if (item !== null && item.value.length > 0) return JSON.parse(item.value.toString());
   // Add an empty placeholder. If the row changes during the load,
   // the placeholder is deleted, and `cas` does not store the stale value.
-  if (item === null) await store.add(key, '', { ttlSeconds: 60 });
+  if (item === null) await store.add(key, '', { ttlSeconds: 60 }).catch(console.error);
   const placeholder = await store.getItem(key);
   const value = await load();
   if (placeholder === null || value === undefined) return value;
-  await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 });
+  await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 }).catch(console.error);
   return value;
 }
 
-export async function changeCached(store, key, write) {
-  await write();
-  await store.delete(key);
+export async function changeCached(store, key, write, onStale = console.error) {
+  try {
+    return await write();
+  } finally {
+    // Throwing here would make the caller repeat a write that has succeeded.
+    await store.delete(key).catch(onStale);
+  }
 }

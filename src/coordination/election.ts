@@ -5,13 +5,17 @@ import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createErrorReporter } from '../client/wrappers.ts';
+import { attributeErrors } from './call-errors.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
 import { awaitRelease, type FencedLock, type WaitOptions } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
 
-export interface LeadOptions extends WaitOptions {}
+export interface LeadOptions extends WaitOptions {
+  /** Withdraws from the election. A leader's own signal is aborted, and its lock is released once `work` has ended. */
+  readonly signal?: AbortSignal | undefined;
+}
 
-/** One term as the leader. */
+/** One term as the leader. `Leadership & Fenced` also has `transact`. */
 export interface Leadership {
   /** Larger than that of every earlier leader. See `Lock.token`. */
   readonly token: bigint;
@@ -37,7 +41,7 @@ export function runForLeadership(
     while (!stopped.aborted) {
       let lock: FencedLock;
       try {
-        lock = await waitForLock(context, key, { ...options, signal: stopped });
+        lock = await attributeErrors('lead', key, waitForLock(context, key, { ...options, signal: stopped }));
         report(null);
       } catch (error) {
         if (stopped.aborted || error instanceof ClientClosed) return;

@@ -13,6 +13,7 @@ import { createErrorReporter, createItem, renewItem, upkeepReaderOf } from '../c
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import type { LockOptions } from './lock.ts';
+import { releaseMethods } from './release.ts';
 
 /** An item that exists for as long as its application runs. */
 export interface Hold {
@@ -20,7 +21,7 @@ export interface Hold {
   readonly signal: AbortSignal;
   /** Deletes the item, unless someone else has written it since. @throws RaftkvError as `Client` does */
   release(): Promise<void>;
-  /** Calls `release`, for `await using`. */
+  /** Calls `release`, for `await using`. Never rejects: an item that cannot be deleted expires. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
@@ -32,8 +33,7 @@ export async function holdItem(
 ): Promise<Hold> {
   const lease = new HoldLease(context, key, Buffer.from(value), ttlSeconds);
   await lease.start();
-  const release = () => lease.release();
-  return { signal: lease.signal, release, [Symbol.asyncDispose]: release };
+  return { signal: lease.signal, ...releaseMethods(context.client, key, () => lease.release()) };
 }
 
 class HoldLease {

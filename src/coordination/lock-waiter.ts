@@ -11,7 +11,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { checkKey } from '../client/arguments.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
-import { type FencedLock, LockLease, type LockRequest, lockOf, takeLease } from './lock.ts';
+import { type FencedLock, LockLease, type LockRequest, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
 import * as tickets from './tickets.ts';
 import { TurnQueue } from './turn-queue.ts';
@@ -91,7 +91,7 @@ class Contender {
     };
     lease.onLost = leave;
     if (!lease.isHeld()) leave();
-    return lockOf(lease, async () => {
+    return lease.toLock(async () => {
       if (await lease.release().finally(leave)) await this.#leavingQueue;
     });
   }

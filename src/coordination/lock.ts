@@ -14,9 +14,10 @@ import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import { createItem, deleteIfValue, readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
+import { releaseMethods } from './release.ts';
 import { awaitHandoff, readQueue } from './tickets.ts';
 
-/** A lock that this client holds. It is renewed until it is released or lost. */
+/** A lock that this client holds. It is renewed until it is released or lost. `Lock & Fenced` also has `transact`. */
 export interface Lock {
   /**
    * The fencing token, which is larger than that of every earlier holder. Send it with each write to another system,
@@ -33,10 +34,10 @@ export interface Lock {
   /**
    * Releases the lock. Resolves at once if it is lost. After `tryLock`, waits up to half a second for a waiting client
    * to take over.
-   * @throws RaftkvError as `Client` does
+   * @throws RaftkvError as `Client` does. The lock then expires, and the work done under it must not be repeated.
    */
   release(): Promise<void>;
-  /** Calls `release`, for `await using`. */
+  /** Calls `release`, for `await using`. Never rejects: a lock that cannot be released expires. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
@@ -51,13 +52,15 @@ export interface Fenced<Store extends Client = RaftkvClient> {
 
 export type FencedLock = Lock & Fenced<Client>;
 
+/** The option that all locks and ephemeral keys need. For all options of `lock` and `tryLock`, use `WaitOptions`. */
 export interface LockOptions {
   /** How long the lock lasts if its holder dies. */
   readonly ttlSeconds: number;
 }
 
+/** The options of `lock` and `tryLock`. */
 export interface WaitOptions extends LockOptions {
-  /** Aborts the call. It does not release a lock that the call has returned. */
+  /** Aborts the wait. Once the call has the lock, it neither releases the lock nor interrupts `work`. */
   readonly signal?: AbortSignal | undefined;
   /** Identifies the holder to callers of `currentLeader`, for example by its address. At most 1,024 bytes. */
   readonly value?: string | undefined;
@@ -86,7 +89,7 @@ export async function takeLock(context: Context, key: string, request: LockReque
   if (lease === 'taken' && request.trace) request.trace.contendedKey = key;
   if (lease === 'taken') return null;
   // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
-  return lockOf(lease, async () => {
+  return lease.toLock(async () => {
     const reading = lease.isHeld() ? readQueue(context.client, key) : null;
     const queue = (await lease.release()) ? await reading : null;
     if (queue?.item) await awaitHandoff(context, key, queue.item.unique).catch(() => {});
@@ -145,18 +148,6 @@ async function createLease(
   return 'expired';
 }
 
-export function lockOf(lease: LockLease, release: () => Promise<void>): FencedLock {
-  return {
-    token: lease.token,
-    transact: lease.transact,
-    get signal() {
-      return lease.signal;
-    },
-    release,
-    [Symbol.asyncDispose]: release,
-  };
-}
-
 interface LockItem extends LockOptions {
   readonly value: Buffer;
   readonly flags: number;
@@ -198,6 +189,19 @@ export class LockLease {
   isHeld(): boolean {
     this.#checkDeadline();
     return this.#state === 'held';
+  }
+
+  /** Returns the object that the application gets. */
+  toLock(release: () => Promise<void>): FencedLock {
+    const currentSignal = () => this.signal;
+    return {
+      token: this.token,
+      transact: this.transact,
+      get signal() {
+        return currentSignal();
+      },
+      ...releaseMethods(this.#context.client, this.#key, release),
+    };
   }
 
   /** The commit checks the lock's item, as it checks any item that the transaction has read. */

@@ -18,12 +18,22 @@ import {
 } from '../client/arguments.ts';
 import { runInScope } from '../client/calls.ts';
 import { clientPrefixOf } from '../client/wrappers.ts';
+import { attributeErrors } from './call-errors.ts';
 import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
-import { type Fenced, type Lock, type LockOptions, takeLock, type WaitOptions } from './lock.ts';
+import {
+  type Fenced,
+  type FencedLock,
+  type Lock,
+  type LockOptions,
+  type LockRequest,
+  takeLock,
+  type WaitOptions,
+} from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
+import { runThenRelease } from './release.ts';
 
 export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
@@ -49,35 +59,65 @@ function contextOf(client: Client): WaitContext {
   return context;
 }
 
-/** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
-export async function tryLock<Store extends Client>(
+type LockedWork<Store extends Client, Result> = (held: Lock & Fenced<Store>) => Result | PromiseLike<Result>;
+
+/** Like `lock` with `work`, but returns null without calling `work` if someone else holds the lock. */
+export function tryLock<Store extends Client, Result>(
   client: Store,
   key: string,
   options: WaitOptions,
-): Promise<(Lock & Fenced<Store>) | null> {
-  checkClient(client);
-  checkOptions(options, WAIT_OPTION_RULES);
-  const { ttlSeconds, value, signal } = options;
-  return runInScope('tryLock', key, clientPrefixOf(client), (scope) =>
-    takeLock(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace }),
-  );
+  work: LockedWork<Store, Result>,
+): Promise<Result | null>;
+/** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
+export function tryLock<Store extends Client>(
+  client: Store,
+  key: string,
+  options: WaitOptions,
+): Promise<(Lock & Fenced<Store>) | null>;
+export function tryLock(...args: LockArguments): Promise<unknown> {
+  return callLock('tryLock', takeLock, args);
 }
 
+/**
+ * Waits for the lock `key`, calls `work`, and releases the lock. Settles as `work` does, even if the lock is lost
+ * meanwhile, which aborts `held.signal`, or cannot be released, in which case it expires.
+ * @throws what `work` throws. Before it is called: RaftkvError as `Client` does, or the reason of `signal`
+ */
+export function lock<Store extends Client, Result>(
+  client: Store,
+  key: string,
+  options: WaitOptions,
+  work: LockedWork<Store, Result>,
+): Promise<Result>;
 /**
  * Waits for the lock `key`, and keeps it until it is released.
  * @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted first
  */
-export async function lock<Store extends Client>(
+export function lock<Store extends Client>(
   client: Store,
   key: string,
   options: WaitOptions,
-): Promise<Lock & Fenced<Store>> {
+): Promise<Lock & Fenced<Store>>;
+export function lock(...args: LockArguments): Promise<unknown> {
+  return callLock('lock', waitForLock, args);
+}
+
+type LockArguments = [client: Client, key: string, options: WaitOptions, work?: LockedWork<Client, unknown>];
+
+async function callLock(
+  operation: 'lock' | 'tryLock',
+  take: (context: WaitContext, key: string, request: LockRequest) => Promise<FencedLock | null>,
+  args: LockArguments,
+): Promise<unknown> {
+  const [client, key, options, work] = args;
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   const { ttlSeconds, value, signal } = options;
-  return runInScope('lock', key, clientPrefixOf(client), (scope) =>
-    waitForLock(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace }),
-  );
+  const held = await runInScope(operation, key, clientPrefixOf(client), (scope) => {
+    const taking = take(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace });
+    return attributeErrors(operation, key, taking, signal);
+  });
+  return held !== null && typeof work === 'function' ? runThenRelease(held, work) : held;
 }
 
 /**
