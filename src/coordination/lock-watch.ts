@@ -1,6 +1,7 @@
 /** What a waiter knows about a lock and its queue, from a subscription to each. */
 import { onAbort } from '../base/abort.ts';
-import type { Item } from '../client/api.ts';
+import { previewValue } from '../base/errors.ts';
+import type { Client, Item } from '../client/api.ts';
 import type { Context } from './context.ts';
 import { watchItem } from './item-watch.ts';
 import { parseQueue, queueKeyOf, readQueue, type TicketQueue } from './tickets.ts';
@@ -19,7 +20,20 @@ const UNSUBSCRIBED_POLL_MS = 250;
 
 export async function readLockState({ client }: Context, key: string): Promise<LockState> {
   const [item, queue] = await Promise.all([client.getItem(key), readQueue(client, key)]);
+  if (item?.ttlSeconds === null) warnAboutPermanentItem(client, key);
   return { isHeld: item !== null, queue, isConfirmed: true };
+}
+
+/** Once per client rather than per key, because the mistake is usually made for many keys. */
+const warnedClients = new WeakSet<Client>();
+
+function warnAboutPermanentItem(client: Client, key: string): void {
+  if (warnedClients.has(client)) return;
+  warnedClients.add(client);
+  const message =
+    `raftkv: waiting for the lock ${previewValue(key)}, whose item never expires and is probably data. ` +
+    `Give the lock its own key, such as ${previewValue(`lock:${key}`)}.`;
+  process.emitWarning(message, { code: 'RAFTKV_LOCK_NEVER_EXPIRES' });
 }
 
 /** `lock` and `queue` are undefined without a subscription. */

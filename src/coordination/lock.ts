@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { pause, unlessAborted } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { lockIdOf } from '../base/lock-id.ts';
+import { lockIdOf, lockValueOf } from '../base/lock-id.ts';
 import type { Client, RaftkvClient } from '../client/api.ts';
 import { checkFunction } from '../client/arguments.ts';
 import type { Trace } from '../client/calls.ts';
@@ -189,6 +189,11 @@ export class LockLease {
   isHeld(): boolean {
     this.#checkDeadline();
     return this.#state === 'held';
+  }
+
+  /** Whether this lock, which may have been taken for another call, is what `request` asks for. */
+  satisfies({ ttlSeconds, value = '' }: LockRequest): boolean {
+    return this.isHeld() && ttlSeconds === this.#item.ttlSeconds && value === lockValueOf(this.#item.value.toString());
   }
 
   /** Returns the object that the application gets. */

@@ -9,8 +9,9 @@ import {
   lock,
   tryLock,
 } from '../../../../src/coordination/main.ts';
+import { joinQueue } from '../../../../src/coordination/tickets.ts';
 import { OwnError } from '../application.ts';
-import { ALL_NODES, outcomeOf, range, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
+import { ALL_NODES, outcomeOf, range, type Scene, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
 
 /** What the client's reference and the locks guide promise for locks, elections, ephemeral keys and counters. */
 
@@ -18,6 +19,13 @@ const LONG = { ttlSeconds: 10 };
 const SHORT = { ttlSeconds: 1 };
 /** "Within about 200 ms." */
 const NOTICE_MS = 200 + SETTLE_MS;
+
+/** `AbortSignal.timeout` in virtual time. */
+function timeoutSignal(s: Scene, ms: number): AbortSignal {
+  const controller = new AbortController();
+  void s.sleep(ms).then(() => controller.abort(new OwnError('timed out')));
+  return controller.signal;
+}
 
 const lockScripts: Scripts = {
   async 'a free lock costs one round trip each way, and renewals keep its version'(s) {
@@ -193,6 +201,79 @@ const lockScripts: Scripts = {
     const releasing = s.sleep(300).then(held.release);
     await s.ends('the wait', waiting, 'done', 800, 300);
     await releasing;
+  },
+
+  async 'work keeps its outcome if its lock is lost or cannot be released'(s) {
+    const store = s.connect({ timeoutMs: 300 });
+    const error = s.random.pick([null, new OwnError('the work failed')]);
+    const faults = { none() {}, loss: () => s.other.delete('loss'), outage: () => s.disconnect(ALL_NODES) };
+    for (const [key, cause] of Object.entries(faults)) {
+      let signal: AbortSignal | undefined;
+      const call = lock(store, key, SHORT, async (held) => {
+        ({ signal } = held);
+        await cause();
+        if (error !== null) throw error;
+      });
+      await s.ends(`the call with the fault "${key}"`, call, error ?? 'done', 300 + 2 * SETTLE_MS);
+      s.equal('the signal', signal?.aborted, key === 'loss');
+      s.equal('the holder', await currentLeader(s.other, key), key === 'outage' ? '' : null);
+    }
+    await s.ends('the wait for the expiry', lock(s.other, 'outage', LONG), 'done', 1_500);
+  },
+
+  async 'an overloaded lock keeps serving callers that limit their wait'(s) {
+    const stores = await Promise.all(range(s.random.pick([1, 3])).map(() => s.warmUp(s.connect())));
+    const [roundTripMs, timeoutMs, measuredMs] = [40, 800, 1_600];
+    const turnMs = 2 * (roundTripMs + s.stage.cluster.roundTripMs);
+    s.link.roundTripMs = roundTripMs;
+    const fromMs = s.app.nowMs + 2 * timeoutMs;
+    let servedCount = 0;
+    const work = () => (servedCount += Number(fromMs < s.app.nowMs && s.app.nowMs < fromMs + measuredMs));
+    const calls = [];
+    for (; s.app.nowMs < fromMs + measuredMs; await s.sleep(turnMs / 5))
+      calls.push(
+        lock(s.random.pick(stores), 'a', { ...LONG, signal: timeoutSignal(s, timeoutMs) }, work).catch(String),
+      );
+    await Promise.all(calls);
+    s.between('the goodput', (servedCount * turnMs) / measuredMs, 0.6, Infinity);
+    s.equal('the lock afterward', await s.other.get('a'), null);
+  },
+
+  async 'a call that follows an aborted one gets its own TTL and value'(s) {
+    const store = await s.warmUp();
+    s.link.roundTripMs = 100;
+    for (const options of [
+      { ttlSeconds: 60, value: '' },
+      { ...LONG, value: 'second' },
+    ]) {
+      void outcomeOf(lock(store, 'a', { ...LONG, signal: timeoutSignal(s, s.random.between(1, 90)) }));
+      await lock(store, 'a', options, async () => {
+        s.equal('the holder', await currentLeader(s.other, 'a'), options.value);
+        s.between('the TTL', await s.ttlOf('a'), options.ttlSeconds - 1, options.ttlSeconds);
+      });
+    }
+  },
+
+  async 'callers with a short timeout get past many abandoned tickets'(s) {
+    await Promise.all([s.warmUp(), ...range(60).map(() => joinQueue(s.other, 'a'))]);
+    const use = () => outcomeOf(lock(s.client, 'a', { ...LONG, signal: timeoutSignal(s, 300) }, () => {}));
+    await use().then(use);
+    s.equal('the third call', await use(), 'done');
+  },
+
+  async 'a loop of lock does not keep overtaking a waiter that finds the lock free'(s) {
+    const { store, other } = s;
+    let overtakeCount = 0;
+    // The rival gets in just before each of the waiter's writes, and is gone before its next read.
+    const add: Client['add'] = async (key, ...rest) => {
+      if (key !== 'a' || overtakeCount > 5) return store.add(key, ...rest);
+      const rival = await lock(other, 'a', { ...LONG, signal: timeoutSignal(s, 80) }).catch(() => null);
+      if (rival !== null) overtakeCount++;
+      return store.add(key, ...rest).finally(rival?.release);
+    };
+    await s.warmUp(other);
+    await lock({ ...store, add }, 'a', LONG);
+    s.equal('how often it was overtaken', overtakeCount, 1);
   },
 
   async 'queued lock calls reject together if no node responds'(s) {
