@@ -1,12 +1,18 @@
 /** What all calls of a client have in common: draining, tracing, aborting, and errors that identify the call. */
 import { tracingChannel } from 'node:diagnostics_channel';
 import { unlessAborted } from '../base/abort.ts';
-import { type ErrorCode, previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
+import { type ErrorCode, type ErrorReason, previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
 import type { CallOptions, CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import type { SendOptions } from './nodes/call.ts';
 import type { GracefulSender } from './nodes/failover.ts';
-import { ClientClosed, notDoneError, outcomeUnknownError, TransactionsUnsupported } from './nodes/outcomes.ts';
+import {
+  ClientClosed,
+  type Failure,
+  notDoneError,
+  outcomeUnknownError,
+  TransactionsUnsupported,
+} from './nodes/outcomes.ts';
 
 export type Trace = { -readonly [Field in keyof CallTrace]: CallTrace[Field] };
 
@@ -14,6 +20,8 @@ export type Trace = { -readonly [Field in keyof CallTrace]: CallTrace[Field] };
 export interface CallScope extends Required<Pick<SendOptions, 'signal' | 'onAttempt'>> {
   readonly trace: Trace;
   mayHaveWritten: boolean;
+  /** See `diagnoseAbort`. */
+  abortReason?: ErrorReason;
 }
 
 type Work<Result> = (scope?: CallScope) => Promise<Result>;
@@ -80,7 +88,22 @@ export function runInScope<Result>(
     scope.mayHaveWritten ||= isWrite;
   };
   const scope: CallScope = { trace, signal, onAttempt, mayHaveWritten: false };
-  return traceCall(trace, () => (signal === undefined ? work(scope) : runUntilAborted(work, scope, signal)));
+  return traceCall(scope, () => (signal === undefined ? work(scope) : runUntilAborted(work, scope, signal)));
+}
+
+/** A lock or transaction rejects with the reason of its signal, so only its trace can say what it was waiting for. */
+export function diagnoseAbort<Result>(
+  waiting: Promise<Result>,
+  scope: CallScope | undefined,
+  signal: AbortSignal | undefined,
+  findOutage: () => Failure | null,
+): Promise<Result> {
+  if (scope === undefined || !signal) return waiting;
+  return waiting.catch((error: unknown) => {
+    if (signal.aborted && Object.is(error, signal.reason))
+      scope.abortReason = findOutage()?.reason ?? (scope.trace.contendedKey === undefined ? 'ABORTED' : 'CONTENTION');
+    throw error;
+  });
 }
 
 /** The signal cancels unsent requests. Sent ones run on without their caller, so other calls are unaffected. */
@@ -104,7 +127,7 @@ function describeFailure(error: RaftkvError, call: string): RaftkvError {
 }
 
 /** `tracePromise` publishes the result or the error. Both may contain values, so they bypass it. */
-function traceCall<Result>(context: CallTrace, work: () => Promise<Result>): Promise<Result> {
+function traceCall<Result>(scope: CallScope, work: () => Promise<Result>): Promise<Result> {
   return new Promise((resolve, reject) => {
     const traced = async () => {
       try {
@@ -112,10 +135,10 @@ function traceCall<Result>(context: CallTrace, work: () => Promise<Result>): Pro
       } catch (error) {
         reject(error);
         const code = error instanceof RaftkvError ? error.code : undefined;
-        const message = `${context.operation} failed${code ? ` with ${code}` : ''}`;
-        throw Object.assign(new Error(message), { code, reason: reasonOf(error) });
+        const message = `${scope.trace.operation} failed${code ? ` with ${code}` : ''}`;
+        throw Object.assign(new Error(message), { code, reason: scope.abortReason ?? reasonOf(error) });
       }
     };
-    void Promise.allSettled([callTracingChannel.tracePromise(traced, context)]);
+    void Promise.allSettled([callTracingChannel.tracePromise(traced, scope.trace)]);
   });
 }

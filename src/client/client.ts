@@ -5,7 +5,7 @@
 import type { Clock } from '../base/clock.ts';
 import type { Client, ConnectOptions, DeleteAllOptions, RaftkvClient } from './api.ts';
 import { toJson } from './arguments.ts';
-import { type CallScope, createCallRunner, type RunCall } from './calls.ts';
+import { type CallScope, createCallRunner, diagnoseAbort, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
 import { parseJson } from './items.ts';
@@ -14,6 +14,7 @@ import { Lifecycle } from './lifecycle.ts';
 import { Listings } from './listing.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { createSender } from './nodes/failover.ts';
+import type { Failure } from './nodes/outcomes.ts';
 import { NodePool } from './nodes/pool.ts';
 import { resolveOptions } from './options.ts';
 import { CLIENT_SIGNATURES, callOptionsOf, checkCloseArguments, uniqueOf } from './signatures.ts';
@@ -60,24 +61,27 @@ export function assembleClient(
   const run = createCallRunner(lifecycle, keyPrefix, sender);
   const transactions = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, lifecycle.closed);
   const streams = new Streams(pool, keyPrefix, lifecycle.closing);
+  const findOutage = () => sender.findOutage();
   const client: RaftkvClient = {
     keyPrefix,
     closeSignal: lifecycle.closing,
     ...eventMethods,
     ...itemMethods(run, commands, upkeep),
-    ...transactionMethods(run, transactions),
+    ...transactionMethods(run, transactions, findOutage),
     ...listingMethods(run, new Listings(listSender, keyPrefix), commands),
     ...streamMethods(run, streams),
     ...closeMethods(lifecycle, settings.timeoutMs),
   };
   checkMethods('store', CLIENT_SIGNATURES, client);
   markOriginal(client, {
-    incrIfValid: (key, by, validate) => run('incr', key, () => transactions.incrIfValid(key, by, validate)),
+    incrIfValid: (key, by, validate, options) =>
+      run('incr', key, (scope) => transactions.incrIfValid(key, by, validate, scope), options),
     createItem: (key, item) =>
       run(item.command, key, (scope) => commands.withOptions({ ...scope, isUrgent: true }).createItem(key, item)),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
+    findOutage,
   });
   return { client, base64Items: base64Methods(run, commands) };
 }
@@ -120,9 +124,12 @@ function base64Methods(run: RunCall, commands: Commands): Base64Items {
   };
 }
 
-function transactionMethods(run: RunCall, transactions: Transactions) {
+function transactionMethods(run: RunCall, transactions: Transactions, findOutage: () => Failure | null) {
   return {
-    transact: (work, options) => run('transact', undefined, (scope) => transactions.transact(work, options, scope)),
+    transact: (work, options) =>
+      run('transact', undefined, (scope) =>
+        diagnoseAbort(transactions.transact(work, options, scope), scope, options?.signal, findOutage),
+      ),
     update: (key, change, options) =>
       run('update', key, (scope) => transactions.update(key, change, options, scope), options),
     updateJson: (key, change, options) =>

@@ -86,11 +86,17 @@ export class Transactions {
   }
 
   /** See `ClientInternals.incrIfValid`. */
-  async incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint> {
+  async incrIfValid(
+    key: string,
+    by: bigint,
+    validate: (text: string | null) => void,
+    scope?: CallScope,
+  ): Promise<bigint> {
     const place = this.#queue.reserve([this.#commands.toPrefixedKey(key)]);
     try {
-      validate(await this.#commands.unordered().get(key));
-      return await this.#commands.via(place.send).incr(key, by);
+      validate(await this.#commands.unordered().withOptions(scope).get(key));
+      scope?.signal?.throwIfAborted();
+      return await this.#commands.via(place.send).withOptions(scope).incr(key, by);
     } finally {
       place.release();
     }

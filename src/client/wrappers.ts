@@ -7,14 +7,15 @@
  * also delay any call, so a call that depends on another is made only after that has returned.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client, Copy, Item, RaftkvClient } from './api.ts';
-import { isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes.ts';
+import type { CallOptions, Client, Copy, Item, RaftkvClient } from './api.ts';
+import { type Failure, isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
 const INTERNALS = Symbol.for('raftkv.ClientInternals.3');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
+const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
 const RENEWAL = Symbol.for('raftkv.Renewal');
 
@@ -39,8 +40,9 @@ interface ClientInternals {
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
   /** Reads a counter, and increments it unless `validate` throws. It takes its place among the key's calls at once. */
-  incrIfValid(key: string, by: bigint, validate: (text: string | null) => void): Promise<bigint>;
+  incrIfValid(key: string, by: bigint, validate: (text: string | null) => void, options?: CallOptions): Promise<bigint>;
   emitError(error: RaftkvError): void;
+  findOutage(): Failure | null;
 }
 
 /** The mark refers to the client itself, so it does not hold for a proxy or for an object that inherits it. */
@@ -48,8 +50,9 @@ export function markOriginal(client: RaftkvClient, internals: ClientInternals): 
   return Object.defineProperties(client, {
     [ORIGINAL_CLIENT]: { value: client, configurable: true },
     [INTERNALS]: { value: internals, configurable: true },
-    // Enumerable, because `{ ...client }` has the client's events.
+    // Enumerable, because `{ ...client }` has the client's events and connections.
     [EMIT_ERROR]: { value: internals.emitError, configurable: true, enumerable: true },
+    [FIND_OUTAGE]: { value: internals.findOutage, configurable: true, enumerable: true },
   });
 }
 
@@ -88,6 +91,16 @@ export function createErrorReporter(client: Client): (error: unknown) => void {
     if (code !== undefined && code !== lastCode) Reflect.get(client, EMIT_ERROR)?.(error);
     lastCode = code;
   };
+}
+
+/** Null while the client is being served, and for a wrapper that forwards only methods. */
+export function findOutageOf(client: Client): Failure | null {
+  return Reflect.get(client, FIND_OUTAGE)?.() ?? null;
+}
+
+/** A wrapper's `get` may drop the options, and then cannot be aborted. */
+export function getWithOptions(client: Pick<RaftkvClient, 'get'>, key: string, options?: CallOptions) {
+  return options === undefined ? client.get(key) : client.get(key, options);
 }
 
 /** Returns the `keyPrefix`; empty for a wrapper that forwards only methods. */
@@ -143,9 +156,9 @@ export async function incrIfValid(
 ): Promise<bigint> {
   const internals = internalsOf(client);
   if (internals !== undefined) return internals.incrIfValid(...args);
-  const [key, by, validate] = args;
-  validate(await client.get(key));
-  return client.incr(key, by);
+  const [key, by, validate, options] = args;
+  validate(await getWithOptions(client, key, options));
+  return client.incr(key, by, options);
 }
 
 /** Returns the item's cas unique, or null unless it has this value. */

@@ -6,17 +6,21 @@
  * imported from Redis, is converted by its first addition.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client } from '../client/api.ts';
-import { incrIfValid } from '../client/wrappers.ts';
+import type { CallOptions, Client } from '../client/api.ts';
+import { getWithOptions, incrIfValid } from '../client/wrappers.ts';
+import { signalOptionOf } from './call-options.ts';
 
 /** A counter that can go below 0. It has 64 bits, and wraps around from 2^63 - 1 to -2^63. */
 export interface Counter {
   /**
-   * Adds `by`, which defaults to 1 and may be negative, and returns the new total.
+   * Adds `by`, which defaults to 1 and may be negative, and returns the new total. A number in place of `options` is
+   * ignored, so that `amounts.map(add)` works.
    * @throws RaftkvError as `Client` does
    */
-  add(by?: number | bigint): Promise<bigint>;
+  add(by?: number | bigint, options?: CallOptions | number): Promise<bigint>;
   /** Returns the total; 0 if there is no such counter. */
+  total(options: CallOptions | undefined): Promise<bigint>;
+  /** A separate signature, so that `add().then(total)` compiles. */
   total(): Promise<bigint>;
 }
 
@@ -31,23 +35,26 @@ export function createCounter(client: Client, key: string): Counter {
     isNumber = parseCounterText(key, text).suffix === '';
     if (!isNumber) throw new RaftkvError('REQUEST_REFUSED', `the counter ${previewValue(key)} has a suffix`);
   };
-  const incr = (by: bigint) => (isNumber ? client.incr(key, by) : incrIfValid(client, key, by, requireNumber));
+  const incr = (by: bigint, options?: CallOptions) =>
+    isNumber ? client.incr(key, by, options) : incrIfValid(client, key, by, requireNumber, options);
 
   return {
     async add(by = 1) {
+      const options = signalOptionOf('counter.add', 2, arguments);
       if (typeof by === 'number' && !Number.isSafeInteger(by))
         throw new RaftkvError('REQUEST_INVALID', `a counter cannot change by ${by}`);
       const step = BigInt(by);
       try {
-        if (fitsIn64Bits(step)) return BigInt.asIntN(64, await incr(BigInt.asUintN(64, step)));
+        if (fitsIn64Bits(step)) return BigInt.asIntN(64, await incr(BigInt.asUintN(64, step), options));
       } catch (error) {
         if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED')) throw error;
       }
       isNumber = false;
-      return parseCounterText(key, await client.update(key, (text) => addToText(key, text, step))).total;
+      return parseCounterText(key, await client.update(key, (text) => addToText(key, text, step), options)).total;
     },
     async total() {
-      return parseCounterText(key, await client.get(key)).total;
+      const options = signalOptionOf('counter.total', 1, arguments);
+      return parseCounterText(key, await getWithOptions(client, key, options)).total;
     },
   };
 }

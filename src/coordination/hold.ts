@@ -6,13 +6,14 @@
  * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
  */
 
+import { unlessAborted } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { createErrorReporter, createItem, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
-import type { LockOptions } from './lock.ts';
+import { awaitRelease, type LockOptions } from './lock.ts';
 import { releaseMethods } from './release.ts';
 
 /** An item that exists for as long as its application runs. */
@@ -25,14 +26,28 @@ export interface Hold {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+export interface HoldOptions extends LockOptions {
+  /** Aborts the call. It does not release an item that the call has returned. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 export async function holdItem(
   context: Context,
   key: string,
   value: string,
-  { ttlSeconds }: LockOptions,
+  { ttlSeconds, signal }: HoldOptions,
 ): Promise<Hold> {
+  signal?.throwIfAborted();
   const lease = new HoldLease(context, key, Buffer.from(value), ttlSeconds);
-  await lease.start();
+  const starting = lease.start();
+  try {
+    await unlessAborted(starting, signal);
+  } catch (error) {
+    // After an abort, the write in flight may still store the item.
+    const released = starting.then(() => lease.release());
+    await awaitRelease(released, signal, context.clock);
+    throw error;
+  }
   return { signal: lease.signal, ...releaseMethods(context.client, key, () => lease.release()) };
 }
 

@@ -11,6 +11,7 @@ import type { Client, RaftkvClient } from '../client/api.ts';
 import { checkFunction } from '../client/arguments.ts';
 import type { Trace } from '../client/calls.ts';
 import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
+import { checkUnused } from '../client/unused-arguments.ts';
 import { createItem, deleteIfValue, readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
@@ -210,7 +211,8 @@ export class LockLease {
   }
 
   /** The commit checks the lock's item, as it checks any item that the transaction has read. */
-  readonly transact: Client['transact'] = async (work, options) => {
+  readonly transact: Client['transact'] = async (work, options, ...unused) => {
+    checkUnused('held.transact', 2, [work, options, ...unused]);
     checkFunction('work', work);
     return this.#context.client.transact(async (transaction) => {
       const item = this.isHeld() ? await transaction.getItem(this.#key) : null;

@@ -5,7 +5,7 @@
 import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockValueOf } from '../base/lock-id.ts';
-import type { Client } from '../client/api.ts';
+import type { CallOptions, Client } from '../client/api.ts';
 import {
   asRequired,
   checkClient,
@@ -16,13 +16,15 @@ import {
   SIGNAL_RULE,
   TEXT_RULE,
 } from '../client/arguments.ts';
-import { runInScope } from '../client/calls.ts';
-import { clientPrefixOf } from '../client/wrappers.ts';
+import { diagnoseAbort, runInScope } from '../client/calls.ts';
+import { checkUnused } from '../client/unused-arguments.ts';
+import { clientPrefixOf, findOutageOf, getWithOptions } from '../client/wrappers.ts';
 import { attributeErrors } from './call-errors.ts';
+import { signalOptionOf } from './call-options.ts';
 import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
-import { type Hold, holdItem } from './hold.ts';
+import { type Hold, type HoldOptions, holdItem } from './hold.ts';
 import {
   type Fenced,
   type FencedLock,
@@ -40,10 +42,9 @@ export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions,
 /** The value is sent to every candidate, and a leader without a subscription polls it. */
 const LEADER_VALUE_BYTES_MAX = 1024;
 
-const HOLD_OPTION_RULES: OptionRules<LockOptions> = { ttlSeconds: asRequired(SECONDS_RULE) };
+const HOLD_OPTION_RULES: OptionRules<HoldOptions> = { ttlSeconds: asRequired(SECONDS_RULE), signal: SIGNAL_RULE };
 const WAIT_OPTION_RULES: OptionRules<WaitOptions> = {
   ...HOLD_OPTION_RULES,
-  signal: SIGNAL_RULE,
   value: {
     expectation: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
     accepts: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
@@ -110,12 +111,13 @@ async function callLock(
   args: LockArguments,
 ): Promise<unknown> {
   const [client, key, options, work] = args;
+  checkUnused(operation, typeof work === 'function' ? 4 : 3, args);
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   const { ttlSeconds, value, signal } = options;
   const held = await runInScope(operation, key, clientPrefixOf(client), (scope) => {
     const taking = take(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace });
-    return attributeErrors(operation, key, taking, signal);
+    return diagnoseAbort(attributeErrors(operation, key, taking, signal), scope, signal, () => findOutageOf(client));
   });
   return held !== null && typeof work === 'function' ? runThenRelease(held, work) : held;
 }
@@ -132,6 +134,7 @@ export async function lead<Store extends Client>(
   options: LeadOptions,
   work: (leadership: Leadership & Fenced<Store>) => Promise<void>,
 ): Promise<void> {
+  checkUnused('lead', 4, arguments);
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
   checkFunction('work', work);
@@ -140,23 +143,27 @@ export async function lead<Store extends Client>(
 }
 
 /** Returns the `value` of whoever leads the election or holds the lock `key`: '' for none, null if nobody does. */
+export function currentLeader(client: Client, key: string, options?: CallOptions | number): Promise<string | null>;
 export async function currentLeader(client: Client, key: string): Promise<string | null> {
+  const options = signalOptionOf('currentLeader', 3, arguments);
   checkClient(client);
-  const text = await client.get(key);
+  const text = await attributeErrors('currentLeader', key, getWithOptions(client, key, options));
   return text === null ? null : lockValueOf(text);
 }
 
 /** Stores an ephemeral item, and renews it until it is released. If the process dies, it expires after `ttlSeconds`. */
-export async function hold(client: Client, key: string, value: string, options: LockOptions): Promise<Hold> {
+export async function hold(client: Client, key: string, value: string, options: HoldOptions): Promise<Hold> {
+  checkUnused('hold', 4, arguments);
   checkClient(client);
   checkOptions(options, HOLD_OPTION_RULES);
   if (!TEXT_RULE.accepts(value))
     throw new RaftkvError('REQUEST_INVALID', `the value must be text, not ${previewValue(value)}`);
-  return holdItem(contextOf(client), key, value, options);
+  return attributeErrors('hold', key, holdItem(contextOf(client), key, value, options), options.signal);
 }
 
 /** Returns the counter `key`, which works like `Client.incr` but can go below 0. */
 export function counter(client: Client, key: string): Counter {
+  checkUnused('counter', 2, arguments);
   checkClient(client);
   return createCounter(client, key);
 }

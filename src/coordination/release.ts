@@ -4,6 +4,7 @@
  */
 import type { Client } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { checkUnused } from '../client/unused-arguments.ts';
 import { createErrorReporter } from '../client/wrappers.ts';
 import { attributeError } from './call-errors.ts';
 
@@ -15,10 +16,12 @@ interface Releasable {
 const RELEASE_REMEDY = 'Only the release failed, so do not repeat the work. The item expires after its ttlSeconds.';
 
 export function releaseMethods(client: Client, key: string, deleteItem: () => Promise<void>): Releasable {
-  const release = () =>
-    deleteItem().catch((error: unknown) => {
+  function release(): Promise<void> {
+    checkUnused('held.release', 'listener', arguments);
+    return deleteItem().catch((error: unknown) => {
       throw attributeError(error, 'release', key, RELEASE_REMEDY);
     });
+  }
   const report = (error: unknown) => {
     if (!(error instanceof ClientClosed)) createErrorReporter(client)(error);
   };

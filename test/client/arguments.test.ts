@@ -168,7 +168,7 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
       right: [client, 'a', { ttlSeconds: 1 }, work],
       wrong: [clients, KEYS, WAIT, FUNCTIONS],
     },
-    currentLeader: { right: [client, 'a'], wrong: [clients, LISTED] },
+    currentLeader: { right: [client, 'a', {}], wrong: [clients, LISTED, []] },
     hold: {
       right: [client, 'a', 'x', { ttlSeconds: 1 }],
       wrong: [clients, KEYS, VALUES, [undefined, {}, ...options<LockOptions>({ ttlSeconds: SECONDS })]],

@@ -125,6 +125,51 @@ describe('the error and the trace identify', () => {
     expect(await currentLeader(store, 'room')).toBe('bob');
   });
 
+  it('a held lock or a conflict, to an aborted wait', async () => {
+    const traceOf = recordTraces();
+    const { store, newClient } = await newStore();
+    await lock(store, 'room', { ttlSeconds: 600 });
+    const [waiter, controller] = [newClient(), new AbortController()];
+    const { signal } = controller;
+    // The waiter gives up as soon as its first write has failed, before it has joined the queue.
+    waiter.getItem = () => new Promise(() => controller.abort('late'));
+    const contention = { contendedKey: 'room', error: { reason: 'CONTENTION' } };
+    await expect(lock(waiter, 'room', { ttlSeconds: 600, signal })).rejects.toBe('late');
+    expect(await traceOf('lock')).toMatchObject(contention);
+
+    const second = new AbortController();
+    const losing = store.transact(
+      async ({ get, set }) => {
+        if ((await get('room')) === 'changed') second.abort('late');
+        set('room', 'mine');
+        await waiter.set('room', 'changed');
+      },
+      { signal: second.signal },
+    );
+    await expect(losing).rejects.toBe('late');
+    expect(await traceOf('transact')).toMatchObject(contention);
+  });
+
+  it.each([
+    [['down', 'down', 'down'], 500, 'UNREACHABLE'],
+    [['no-leader', 'down', 'down'], 900, 'NO_QUORUM'],
+    [['frozen', 'frozen', 'frozen'], 10, 'ABORTED'],
+  ] as const)('nodes that are %j, to a wait that is aborted after %d ms', async (states, ms, reason) => {
+    const traceOf = recordTraces();
+    const { store, setStates, outcomesOf, run } = newScriptedClient();
+    await outcomesOf([store.get('a')]);
+    setStates(...states);
+    const controller = new AbortController();
+    const { signal } = controller;
+    const locks = [1, 2].map(() => lock(store, 'room', { ttlSeconds: 600, signal }));
+    const outcomes = Promise.allSettled([...locks, store.transact(({ get }) => get('a'), { signal })]);
+    await run(ms);
+    controller.abort('late');
+    expect(await outcomes).toMatchObject(Array(3).fill({ reason: 'late' }));
+    expect(await traceOf('lock')).toMatchObject({ contendedKey: undefined, error: { reason } });
+    expect(await traceOf('transact')).toMatchObject({ error: { reason } });
+  });
+
   it('a full quota', async () => {
     const traceOf = recordTraces();
     const users = { ada: { write: [''] } };

@@ -44,12 +44,21 @@ describe('one argument too many causes one warning', () => {
   );
 
   it('in every exported function', async () => {
-    const { connect, keyPart, startNode, startCluster } = library;
-    const functions = { connect, keyPart, startNode, startCluster };
+    const { RaftkvError: _, ...functions } = library;
     await expectArgumentCounts(
       { ...functions, ...keyv, ...rateLimit, ...session, ...unstorage },
-      { 1: 'connect keyPart startNode startCluster default', 2: 'keyvStore rateLimitStore sessionStore' },
+      {
+        1: 'connect keyPart startNode startCluster default',
+        2: 'keyvStore rateLimitStore sessionStore counter',
+        3: 'lock tryLock currentLeader',
+        4: 'lead hold',
+      },
     );
+  });
+
+  it('in every method of a lock and a counter', async () => {
+    await expectArgumentCounts(await library.lock(store, 'a', { ttlSeconds: 600 }), { 0: 'release', 2: 'transact' });
+    await expectArgumentCounts(library.counter(store, 'b'), { 1: 'total', 2: 'add' });
   });
 
   it('in every method of the adapters', async () => {

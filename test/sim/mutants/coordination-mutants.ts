@@ -19,7 +19,7 @@ export const coordinationMutants: readonly Mutant[] = [
     replace: "isNumber = parseCounterText(key, text).suffix === '' && !text?.endsWith(' ');",
     also: {
       file: 'coordination/counter.ts',
-      find: 'await client.update(key, (text) => addToText(key, text, step))',
+      find: 'await client.update(key, (text) => addToText(key, text, step), options)',
       replace: `await client.transact(async (transaction) => {
         const text = await transaction.get(key);
         transaction.set(key, addToText(key, text, step), { keepTtl: !text?.endsWith(' ') });

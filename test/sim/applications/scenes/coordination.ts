@@ -211,7 +211,7 @@ const lockScripts: Scripts = {
       let signal: AbortSignal | undefined;
       const call = lock(store, key, SHORT, async (held) => {
         ({ signal } = held);
-        await cause();
+        await Promise.all([cause(), s.sleep(10)]);
         if (error !== null) throw error;
       });
       await s.ends(`the call with the fault "${key}"`, call, error ?? 'done', 300 + 2 * SETTLE_MS);

@@ -1,0 +1,88 @@
+/** The arguments, results, errors and warnings of the coordination functions. */
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { RaftkvError } from '../../src/base/errors.ts';
+import { counter, currentLeader, hold, lock, tryLock } from '../../src/coordination/main.ts';
+import { newStore } from '../client/support.ts';
+import { recordWarnings } from '../support/unused-arguments.ts';
+
+const TTL = { ttlSeconds: 600 };
+
+it('tryLock calls its function only if the lock is free', async () => {
+  const { store } = await newStore();
+  const work = vi.fn(() => currentLeader(store, 'job'));
+  expect(await lock(store, 'job', TTL, () => tryLock(store, 'job', TTL, work))).toBeNull();
+  expect(work).not.toHaveBeenCalled();
+  expect(await tryLock(store, 'job', { ...TTL, value: 'ada' }, work)).toBe('ada');
+  expect(await store.get('job')).toBeNull();
+});
+
+it('a failed automatic release is an error event', async () => {
+  const { store } = await newStore();
+  const onError = vi.fn();
+  store.on('error', onError);
+  const broken = { ...store, delete: (key: string) => store.delete(key, undefined, { signal: AbortSignal.abort() }) };
+  expect(await lock(broken, 'job', TTL, () => 'done')).toBe('done');
+  expect(onError.mock.calls).toMatchObject([[{ code: 'NOT_DONE', remedy: expect.stringContaining('do not repeat') }]]);
+});
+
+it("errors name the application's call, and its own errors are unchanged", async () => {
+  const { store } = await newStore();
+  const own = new RaftkvError('NOT_DONE', 'get "job": no answer');
+  await expect(lock(store, 'job', TTL, () => Promise.reject(own))).rejects.toBe(own);
+  await expect(lock(store, 'job', { ...TTL, signal: AbortSignal.abort(own) })).rejects.toBe(own);
+  const held = await lock(store, 'job', TTL);
+  await store.close();
+  await expect(held.release()).rejects.toThrow(/^release "job": nothing/);
+  await expect(tryLock(store, 'job', TTL)).rejects.toThrow(/^tryLock "job": nothing/);
+  await expect(hold(store, 'job', '', TTL)).rejects.toThrow(/^hold "job": nothing/);
+});
+
+it('a waiter warns once about an item that never expires', async () => {
+  const { store, newClient } = await newStore();
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  await Promise.all([lock(newClient(), 'held', TTL), store.set('account:1', '{}'), store.set('account:2', '{}')]);
+  for (const key of ['held', 'account:1', 'account:2']) {
+    const waiting = lock(store, key, TTL);
+    while ((await store.get(`${key}.waiting`)) === null);
+    await Promise.all([store.delete(key), waiting]);
+  }
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('"account:1"'), { code: 'RAFTKV_LOCK_NEVER_EXPIRES' }]]);
+});
+
+it.each(['a client', 'a wrapper'])('a signal aborts counters and currentLeader through %s', async (kind) => {
+  const { store } = await newStore();
+  const client = kind === 'a client' ? store : { ...store };
+  const { add, total } = counter(client, 'visits');
+  const controller = new AbortController();
+  const options = { signal: controller.signal };
+  const aborted = { code: 'NOT_DONE', reason: 'ABORTED' };
+  const first = add(1, options);
+  controller.abort();
+  await expect(first).rejects.toMatchObject(aborted);
+  expect(
+    await Promise.all([1, 2].map(add))
+      .then(() => add())
+      .then(total),
+  ).toBe(4n);
+  const calls = [add(1, options), add(2n ** 70n, options), total(options), currentLeader(client, 'job', options)];
+  expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: aborted })));
+  expect(await total()).toBe(4n);
+});
+
+it('a counter warns that it ignores a TTL', async () => {
+  const { store } = await newStore();
+  const warnings = recordWarnings();
+  await counter(store, 'visits').add(1, { signal: new AbortController().signal, ...TTL });
+  expect(warnings).toEqual([expect.stringContaining('ttlSeconds')]);
+  expect(await store.getItem('visits')).toMatchObject({ ttlSeconds: null });
+});
+
+it('an aborted hold leaves no item', async () => {
+  const { store } = await newStore();
+  const controller = new AbortController();
+  const holding = hold(store, 'service', 'up', { ...TTL, signal: controller.signal });
+  controller.abort('late');
+  await expect(holding).rejects.toBe('late');
+  await expect.poll(() => store.get('service'), { timeout: 60_000 }).toBeNull();
+});
