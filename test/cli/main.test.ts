@@ -200,7 +200,7 @@ describe.concurrent('raftkv', () => {
   });
 
   it('prints its version, and the commit if it was built from one', async () => {
-    const stdout = expect.stringMatching(/^\d+\.\d+\.\d+( \([0-9a-f]{12}(-dirty)?\))?\n$/);
+    const stdout = expect.stringMatching(/^\d+\.\d+\.\d+(-[\w.]+)?( \([0-9a-f]{12}(-dirty)?\))?\n$/);
     expect(await raftkv(['--version'])).toMatchObject({ code: 0, stdout });
   });
 

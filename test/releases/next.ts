@@ -16,7 +16,7 @@ import { changed, root } from '../sim/mutants/patched.ts';
  */
 export const NEXT_VERSION = 9;
 /** The output of `raftkv --version`: the next minor version. */
-const PROGRAM_VERSION = readVersion().replace(/\d+(?=\.\d+$)/, (minor) => `${Number(minor) + 1}`);
+const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${Number(minor) + 1}.0`);
 
 const version: readonly Change[] = [
   { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },

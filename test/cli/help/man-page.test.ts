@@ -13,7 +13,7 @@ function check(command: string, ...args: readonly string[]): string | null {
 
 describe('the manual page', () => {
   it('has every command with its options and examples', () => {
-    expect(page).toMatch(/^\.TH RAFTKV 1 2026-12-21 "raftkv \d+\.\d+\.\d+"/);
+    expect(page).toMatch(/^\.TH RAFTKV 1 2026-12-21 "raftkv \d+\.\d+\.\d+(-[\w.]+)?"/);
     expect(page).toContain('.SS "raftkv member add [options] <id>"');
     expect(page).toContain('.B "\\-\\-learner"\nkeep the node a non\\-voting learner until');
     expect(page).toContain('\n  $ raftkv member remove 3\n');
