@@ -36,9 +36,11 @@ const THIRD = { release: 'third', commit: '3b77787d', level: 6 } as const;
 /** 0.4.0. */
 const FOURTH = { release: 'fourth', commit: 'b8bb6808', level: 7 } as const;
 /** 0.5.0. */
-const PREVIOUS = { release: 'previous', commit: 'aded300c', level: 7 } as const;
+const FIFTH = { release: 'fifth', commit: 'aded300c', level: 7 } as const;
+/** 0.6.0. */
+const PREVIOUS = { release: 'previous', commit: '755a5bd4', level: 8 } as const;
 /** The releases whose peer protocol version is still supported. */
-const ROLLING = [SECOND, THIRD, FOURTH, PREVIOUS];
+const ROLLING = [SECOND, THIRD, FOURTH, FIFTH, PREVIOUS];
 
 type Release = 'first' | (typeof ROLLING)[number]['release'] | 'this' | 'next';
 
@@ -175,7 +177,8 @@ it.each(ROLLING.flatMap((from) => runs.map((run) => ({ ...from, run }))))(
     await untilLevel(level);
     const library = pathToFileURL(join(await builtRelease(commit), 'dist/library.js')).href;
     const released: { connect: typeof connect } = await import(library);
-    const withMixes = release === 'previous';
+    // From 0.5.0, the mixes also cross the level at which the client starts to pipeline them.
+    const withMixes = release === 'previous' || release === 'fifth';
     writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, withMixes });
     // Only consecutive releases are promised to work together, so one node is enough for the older ones.
     const rolledBack = release === 'previous' ? ALL : [1];
