@@ -1,3 +1,4 @@
+import { reasonOf } from '../../../src/base/errors.ts';
 import { type Client, connect, type RaftkvClient, RaftkvError } from '../../../src/client/main.ts';
 import type { Random } from '../../support/random.ts';
 import { describe } from '../incarnation.ts';
@@ -22,6 +23,8 @@ export interface CallOptions {
   readonly isExcused?: (code: string) => boolean;
   /** The key that decides whether a revoked grant explains an error. */
   readonly key?: string;
+  /** The signal of a call that must reject at once if it is aborted. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 interface PendingCall {
@@ -92,6 +95,14 @@ export class Application {
     return new Promise((resolve) => void this.process.post(ms, resolve, true));
   }
 
+  /** Simulates a synchronous function that takes `ms`: the process neither sends nor receives for that much longer. */
+  compute(ms: number): void {
+    if (ms === 0) return;
+    const { link } = this.process;
+    link.stalledUntilMs = Math.max(link.stalledUntilMs, this.nowMs) + ms;
+    this.#stage.disturbances.add({ kind: 'frozen', user: this.name, fromMs: this.nowMs, untilMs: link.stalledUntilMs });
+  }
+
   /** Starts a task, which the run waits for. */
   spawn(task: () => Promise<unknown>): void {
     this.taskCount++;
@@ -155,6 +166,10 @@ export class Application {
     this.pendingCalls.add(pending);
     this.trace(`calls ${name}`);
     if (this.isWorking) for (const callback of this.onNextCall.splice(0)) callback();
+    const { signal } = options;
+    const checkSettled = () =>
+      this.check('aborts', !this.pendingCalls.has(pending), () => `${name} is still pending after its abort`);
+    signal?.addEventListener('abort', () => this.process.post(0, checkSettled));
     try {
       const result = await start();
       this.trace(`${name} returns ${typeof result === 'object' && result !== null ? '' : result}`);
@@ -164,7 +179,9 @@ export class Application {
       const code = error instanceof OwnError ? 'own error' : String(Object(error).code);
       this.trace(`${name} fails: ${code} ${Object(error).message}`);
       this.#stage.count(`failed with ${code}`);
-      const isExplained = error instanceof OwnError || this.#explains(code, `${error}`, pending.startMs, options);
+      const isAborted = signal?.aborted === true && reasonOf(error) === 'ABORTED';
+      const isExplained =
+        error instanceof OwnError || isAborted || this.#explains(code, `${error}`, pending.startMs, options);
       const property = code === 'NOT_DONE' || code === 'OUTCOME_UNKNOWN' ? 'completion' : 'true errors';
       this.check(property, isExplained, () => `${name} failed without a cause: ${code} ${Object(error).message}`);
       return { status: error instanceof RaftkvError && code === 'OUTCOME_UNKNOWN' ? 'unknown' : 'failed', error };

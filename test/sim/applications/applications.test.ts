@@ -20,7 +20,7 @@ it('a hundred seeds check every property, and replay exactly', { tags: 'long' },
     if (seed % 4 === 0) expect((await runChecked(seed, runSeed)).traceHash, `seed ${seed}`).toBe(traceHash);
   }
   const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota'];
-  const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost'];
+  const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost', 'aborts'];
   const scenes = [
     'items',
     'methods',

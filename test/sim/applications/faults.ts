@@ -47,7 +47,8 @@ const OTHER_FAULTS = [
   ...['revokeGrants', 'revokeSomeGrants', 'rotatePassword', 'reloadFiles'],
 ] as const;
 
-type FaultKind = keyof typeof NODE_FAULTS | (typeof OTHER_FAULTS)[number];
+/** `evictSessionUnnoticed` matters only while writes are in flight, so a workload has to aim it. */
+type FaultKind = keyof typeof NODE_FAULTS | (typeof OTHER_FAULTS)[number] | 'evictSessionUnnoticed';
 
 const FAULT_KINDS = [...Object.keys(NODE_FAULTS), ...OTHER_FAULTS] as FaultKind[];
 
@@ -155,6 +156,15 @@ export class Faults {
         application.mayLoseSession = true;
         cluster.evictSessionsOf(name, random.pick(cluster.nodes));
         return null;
+      case 'evictSessionUnnoticed':
+        // The writes are applied, but their responses are lost, and the session ends before they can be resent.
+        this.#disturb('outage', name, durationMs + RECOVERY_MS);
+        process.link.losesResponses = true;
+        this.#stage.world.after(durationMs / 2, () => this.#begin('evictSession', application, 0));
+        return () => {
+          process.link.losesResponses = false;
+          for (const socket of process.sockets) socket.reset();
+        };
       case 'freezeApplication':
         this.#disturb('frozen', name, durationMs + 4 * cluster.roundTripMs);
         process.pause();

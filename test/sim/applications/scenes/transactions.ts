@@ -88,32 +88,6 @@ export const transactionScripts: Scripts = {
     for (const key of ['a', 'b', 'c', 'd']) await race(key);
   },
 
-  async 'the calls behind an update that conflicts take effect once and in order'(s) {
-    const { store, other, random, link } = s;
-    await Promise.all([s.warmUp(), s.warmUp(other)]);
-    link.roundTripMs = 100;
-    const double = (text: string | null) => `${2 * Number(text)}`;
-    for (const key of ['a', 'b', 'c']) {
-      // The other calls queue behind the first, and then form one round.
-      const first = store.update(key, () => '1');
-      let rival: Promise<unknown> | undefined;
-      const losing = store.update(key, (text) => {
-        rival ??= other.set(key, '5');
-        return double(text);
-      });
-      const calls = [losing, store.get(key), store.incr(key), store.update(key, double), store.getJson(key)];
-      await first;
-      await s.sleep(random.between(100, 250));
-      const unrelated = [store.incr(`${key}2`), store.getJson(`${key}2`), store.incr(`${key}2`)];
-      const isReconnected = random.chance(0.6);
-      if (isReconnected) await s.sleep(random.between(0, 100)).then(() => s.disconnect());
-      const results = (await Promise.all([...calls, ...unrelated])).map(Number);
-      await rival;
-      // A read that is resent may see later writes.
-      s.equal('the results', results, [10, 10, 11, 22, 22, 1, isReconnected && results[6] === 2 ? 2 : 1, 2]);
-    }
-  },
-
   async 'a conflict leaves the pipelines of other keys intact, even if its response comes after a failover'(s) {
     const { other, random, link } = s;
     const [store] = await Promise.all([s.warmUp(s.connect({ nodeTimeoutMs: 240 })), s.warmUp(other)]);

@@ -2,6 +2,7 @@ import type { RaftkvClient, TransactionContext } from '../../../../src/client/ma
 import { counter } from '../../../../src/coordination/main.ts';
 import { type Application, type Outcome, OwnError } from '../application.ts';
 import type { Stage, Workload } from '../stage.ts';
+import { checkKeyHistory, type KeyCall } from './key-history.ts';
 
 /**
  * "Calls on the same key take effect in the order you make them, even if you don't await them."
@@ -18,10 +19,12 @@ interface Arguments {
   readonly key: string;
   readonly n: number;
   readonly unique: string;
+  readonly signal: AbortSignal | undefined;
 }
 
 interface Method {
   readonly isRead?: true;
+  readonly hasNoSignal?: true;
   /** Exactly one of these makes the call. A transaction is ordered when its function returns for the last time. */
   readonly call?: (args: Arguments) => Promise<unknown>;
   readonly transact?: (transaction: TransactionContext, args: Arguments) => unknown;
@@ -39,64 +42,93 @@ const counted = (state: State, n: number) => [plus(state, n), numberIn(plus(stat
 const added = (state: State, n: number) => state ?? written(n, false);
 
 const METHODS: Readonly<Record<string, Method>> = {
-  get: { isRead: true, call: ({ store, key }) => store.get(key).then(parse), model: (s) => [s, numberIn(s)] },
-  getJson: { isRead: true, call: ({ store, key }) => store.getJson(key), model: (s) => [s, numberIn(s)] },
+  get: {
+    isRead: true,
+    call: ({ store, key, signal }) => store.get(key, { signal }).then(parse),
+    model: (s) => [s, numberIn(s)],
+  },
+  getJson: {
+    isRead: true,
+    call: ({ store, key, signal }) => store.getJson(key, { signal }),
+    model: (s) => [s, numberIn(s)],
+  },
   getItem: {
     isRead: true,
-    call: ({ store, key }) => store.getItem(key).then((item) => item && `${+item.value} ${item.ttlSeconds !== null}`),
+    call: ({ store, key, signal }) =>
+      store.getItem(key, { signal }).then((item) => item && `${+item.value} ${item.ttlSeconds !== null}`),
     model: (s) => [s, s && `${s.number} ${s.hasTtl}`],
   },
   getMany: {
     isRead: true,
-    call: ({ store, key }) => store.getMany([`${key}-none`, key, 'own:a b']).then((found) => parse(found.get(key))),
+    call: ({ store, key, signal }) =>
+      store.getMany([`${key}-none`, key, 'own:a b'], { signal }).then((found) => parse(found.get(key))),
     model: (s) => [s, numberIn(s)],
   },
-  set: { call: ({ store, key, n }) => store.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
+  set: {
+    call: ({ store, key, n, signal }) => store.set(key, `${n}`, { signal }),
+    model: (_, n) => [written(n, false), undefined],
+  },
   setWithTtl: {
-    call: ({ store, key, n }) => store.setJson(key, n, TTL),
+    call: ({ store, key, n, signal }) => store.setJson(key, n, { ...TTL, signal }),
     model: (_, n) => [written(n, true), undefined],
   },
   setKeepingTtl: {
-    call: ({ store, key, n }) => store.set(key, `${n}`, { keepTtl: true }),
+    call: ({ store, key, n, signal }) => store.set(key, `${n}`, { keepTtl: true, signal }),
     model: (s, n) => [changed(s, n), undefined],
   },
-  add: { call: ({ store, key, n }) => store.add(key, `${n}`), model: (s, n) => [added(s, n), s === null] },
+  add: {
+    call: ({ store, key, n, signal }) => store.add(key, `${n}`, { signal }),
+    model: (s, n) => [added(s, n), s === null],
+  },
   cas: {
-    call: ({ store, key, n, unique }) => store.cas(key, `${n}`, unique),
+    call: ({ store, key, n, unique, signal }) => store.cas(key, `${n}`, unique, { signal }),
     model: (s, n) => (s?.version === 0 ? [written(n, false), true] : [s, false]),
   },
-  delete: { call: ({ store, key }) => store.delete(key), model: (s) => [null, s !== null] },
+  delete: {
+    call: ({ store, key, signal }) => store.delete(key, undefined, { signal }),
+    model: (s) => [null, s !== null],
+  },
   deleteIfUnchanged: {
-    call: ({ store, key, unique }) => store.delete(key, unique),
+    call: ({ store, key, unique, signal }) => store.delete(key, unique, { signal }),
     model: (s) => (s?.version === 0 ? [null, true] : [s, false]),
   },
-  incr: { call: ({ store, key, n }) => store.incr(key, n).then(Number), model: counted },
-  touch: { call: ({ store, key }) => store.touch(key, 1000), model: (s) => [s && { ...s, hasTtl: true }, s !== null] },
+  incr: { call: ({ store, key, n, signal }) => store.incr(key, n, { signal }).then(Number), model: counted },
+  touch: {
+    call: ({ store, key, signal }) => store.touch(key, 1000, undefined, { signal }),
+    model: (s) => [s && { ...s, hasTtl: true }, s !== null],
+  },
   touchIfUnchanged: {
-    call: ({ store, key, unique }) => store.touch(key, undefined, unique),
+    call: ({ store, key, unique, signal }) => store.touch(key, undefined, unique, { signal }),
     model: (s) => (s?.version === 0 ? [{ ...s, hasTtl: false }, true] : [s, false]),
   },
   update: {
-    call: ({ store, key, n }) => store.update(key, (text) => `${Number(text) + n}`).then(parse),
+    call: ({ store, key, n, signal }) => store.update(key, (text) => `${Number(text) + n}`, { signal }).then(parse),
     model: counted,
   },
   updateJson: {
-    call: ({ store, key, n }) => store.updateJson<number>(key, (old) => (old ?? 0) + n, TTL),
+    call: ({ store, key, n, signal }) => store.updateJson<number>(key, (old) => (old ?? 0) + n, { ...TTL, signal }),
     model: (s, n) => [written((s?.number ?? 0) + n, true), (s?.number ?? 0) + n],
   },
-  updateToNull: { call: ({ store, key }) => store.update(key, () => null), model: () => [null, null] },
+  updateToNull: {
+    call: ({ store, key, signal }) => store.update(key, () => null, { signal }),
+    model: () => [null, null],
+  },
   updateThatThrows: {
-    call: ({ store, key }) => {
+    call: ({ store, key, signal }) => {
       const seen = (text: string | null): never => {
         throw new OwnError(`${parse(text)}`);
       };
       return store
-        .update(key, seen)
+        .update(key, seen, { signal })
         .catch((error) => (error instanceof OwnError ? error.message : Promise.reject(error)));
     },
     model: (s) => [s, `${numberIn(s)}`],
   },
-  counterAdd: { call: ({ store, key, n }) => counter(store, key).add(n).then(Number), model: counted },
+  counterAdd: {
+    hasNoSignal: true,
+    call: ({ store, key, n }) => counter(store, key).add(n).then(Number),
+    model: counted,
+  },
   transactSet: { transact: (tx, { key, n }) => tx.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
   transactSum: { transact: (tx, { key, n }) => tx.sum(key, n), model: (s, n) => [plus(s, n), undefined] },
   transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [plus(s, -n), undefined] },
@@ -146,10 +178,12 @@ interface Step {
 export function callOrder(stage: Stage): Workload {
   const methods = stage.someOf(Object.entries(METHODS), stage.random.pick([0.12, 0.25, 0.6]));
   const hasBusyCounters = stage.random.chance(0.3);
+  const abortShare = stage.random.pick([0, 0.3]);
   // At the previous level, a sum that finds its counter missing runs again.
   const isNewest = stage.cluster.version === 'newest';
   let keyCount = 0;
 
+  /** Returns false if the state of the key is unknown from now on. */
   async function runBurst(app: Application, key: string): Promise<boolean> {
     const { store, random } = app;
     const before = await app.call(`getItem ${key}`, () => store.getItem(key));
@@ -158,9 +192,10 @@ export function callOrder(stage: Stage): Workload {
     const startMs = app.nowMs;
     const steps: Step[] = [];
     const calls: Promise<unknown>[] = [];
-    const issue = ([name, method]: [string, Method]) => {
+    const issue = ([name, method]: [string, Method], mayAbort = false) => {
+      const signal = app.maybeSignal(mayAbort && !method.hasNoSignal ? abortShare : 0, stage.cluster.roundTripMs);
       const step: Step = { name, method, n: 1 + random.below(20), position: stage.world.nextTimestamp() };
-      const args = { store, key, n: step.n, unique: item?.unique ?? '1' };
+      const args = { store, key, n: step.n, unique: item?.unique ?? '1', signal };
       let runCount = 0;
       const work = async (transaction: TransactionContext) => {
         const result = await method.transact?.(transaction, args);
@@ -170,14 +205,15 @@ export function callOrder(stage: Stage): Workload {
         return result;
       };
       steps.push(step);
-      const call = app.call(`${name} ${key} ${step.n}`, () => method.call?.(args) ?? store.transact(work));
+      const start = () => method.call?.(args) ?? store.transact(work, { signal });
+      const call = app.call(`${name} ${key} ${step.n}`, start, { signal: method.call && signal });
       calls.push(call.then((outcome) => (step.outcome = outcome)));
     };
     const isCounter = hasBusyCounters && random.chance(0.3);
     const counterMethods = Object.entries(METHODS).filter(([name]) => COUNTER_METHODS.includes(name));
     const chosen = isCounter ? stage.someOf(counterMethods, 0.6) : methods;
     for (let left = isCounter ? COUNTER_BURST_CALLS : 2 + random.below(6); left > 0; left--) {
-      issue(random.pick(chosen));
+      issue(random.pick(chosen), !isCounter);
       // Only the next event loop iteration is sure to come after the promise of a transaction's function.
       if (steps.at(-1)?.method.transact || random.chance(0.2))
         await app.sleep(isCounter ? 0 : random.pick([0, 0, 0.3, 2]));
@@ -194,7 +230,7 @@ export function callOrder(stage: Stage): Workload {
     issue(['getItem', METHODS['getItem'] as Method]);
     await Promise.all(calls);
     const initial = item && { number: Number(item.value), hasTtl: item.ttlSeconds !== null, version: 0 };
-    return checkBurst(app, initial, steps, app.isCalmSince(startMs));
+    return checkKeyHistory<State>(app, key, [initial], historyOf(steps), startMs) !== null;
   }
 
   return {
@@ -207,22 +243,13 @@ export function callOrder(stage: Stage): Workload {
   };
 }
 
-/** Returns false if the state of the key is unknown from now on. */
-function checkBurst(app: Application, initial: State, steps: readonly Step[], isCalm: boolean): boolean {
+function historyOf(steps: readonly Step[]): KeyCall<State>[] {
   const effective = steps.filter(({ outcome }) => outcome?.status !== 'failed').sort((a, b) => a.position - b.position);
-  const isKnown = effective.every(({ outcome }) => outcome?.status === 'done');
-  const states = [initial];
-  for (const { method, n } of effective) states.push(method.model(states.at(-1) ?? null, n)[0]);
-  for (const [index, { name, method, n, outcome }] of effective.entries()) {
-    if (outcome?.status !== 'done') break;
-    // "The exception is a `get` that is resent after a failover or reconnect, which may see later writes."
-    const mayBeResent = method.isRead && !isCalm;
-    if (mayBeResent && !isKnown) continue;
-    const expected = states.slice(index, mayBeResent ? undefined : index + 1).map((state) => method.model(state, n)[1]);
-    app.check('order', expected.includes(outcome.result), () => {
-      const order = effective.map((step) => `${step.name} ${step.n}`).join(', ');
-      return `call ${index + 1} (${name}) of [${order}] on ${numberIn(initial)} returned ${outcome.result}, not ${expected[0]}`;
-    });
-  }
-  return isKnown;
+  return effective.map(({ name, method, n, outcome }) => ({
+    name: `${name} ${n}`,
+    isRead: method.isRead ?? false,
+    isInDoubt: outcome?.status !== 'done',
+    result: outcome?.status === 'done' ? outcome.result : undefined,
+    model: (state) => method.model(state, n),
+  }));
 }
