@@ -3,7 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, ConditionalOptions, RaftkvClient } from './api.ts';
 import { BOOLEAN_RULE, CALL_OPTION_RULES, checkOptions, type OptionRules, TEXT_RULE } from './arguments.ts';
 import { DELETE_ALL_OPTION_RULES } from './listing.ts';
-import { checkUnused, isPlainObject, type Signatures } from './unused-arguments.ts';
+import { checkUnused, isPlainObject, mayBeEventData, type Signatures } from './unused-arguments.ts';
 
 const READ = { count: 2, options: CALL_OPTION_RULES };
 const CLOSE = { count: 1, options: { drain: BOOLEAN_RULE } };
@@ -40,7 +40,7 @@ export const CLIENT_SIGNATURES: Signatures<Omit<RaftkvClient, 'close'>> = {
 
 /** `close` takes options, but is also used as an event listener. */
 export function checkCloseArguments(args: ArrayLike<unknown>): void {
-  checkUnused('store.close', isPlainObject(args[0]) ? CLOSE : 'listener', args);
+  checkUnused('store.close', mayBeEventData(args[0]) ? 'listener' : CLOSE, args);
 }
 
 /** What follows the key of `delete`, or the TTL of `touch`. */

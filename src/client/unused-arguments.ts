@@ -27,8 +27,10 @@ export function checkUnused(name: string, signature: Signature, args: ArrayLike<
   for (let index = validatedCountOf(signature); index < args.length; index++) {
     const value = args[index];
     if (value === undefined || value === null || (signature === 'listener' && mayBeEventData(value))) continue;
-    if (typeof signature === 'object' && index < signature.count && isOptionsObject(value))
-      checkUnusedOptions(name, signature.options, value);
+    const rules = typeof signature === 'object' && index < signature.count ? signature.options : undefined;
+    // An AbortController or a Request works in place of `{ signal }`.
+    if (rules?.['signal']?.accepts(Object(value).signal) && !isPlainObject(value)) continue;
+    if (rules !== undefined && isOptionsObject(value)) checkUnusedOptions(name, rules, value);
     else
       warnOnce(`${name} ignores argument ${index + 1}`, () => `(${describeType(value)}): ${usageOf(signature, index)}`);
   }
@@ -81,9 +83,17 @@ function usageOf(signature: Signature, index: number): string {
   return count === 0 ? 'it takes no arguments' : `it takes only ${count}`;
 }
 
-/** Events carry names, exit codes, errors and sockets. Options, a signal or a callback were meant to have an effect. */
-function mayBeEventData(value: unknown): boolean {
-  return !(typeof value === 'function' || value instanceof AbortSignal || isPlainObject(value));
+/**
+ * Events and hooks pass names, errors, test contexts and servers. A signal, a bare callback or a flat object was
+ * meant to have an effect. This calls no getter, because cleanup must not fail.
+ */
+export function mayBeEventData(value: unknown): boolean {
+  if (typeof value === 'function') return Object.keys(value).length > 0;
+  if (!isPlainObject(value)) return !(value instanceof AbortSignal);
+  const properties = Object.values(Object.getOwnPropertyDescriptors(value));
+  const isSetting = ({ get, value: content }: PropertyDescriptor) =>
+    get === undefined && (Object(content) !== content || content instanceof AbortSignal);
+  return properties.length === 0 || !properties.every(isSetting);
 }
 
 /** Compares the name, because under Jest an object literal may belong to another realm. */

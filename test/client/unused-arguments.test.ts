@@ -125,7 +125,7 @@ describe('options that have no effect', () => {
   });
 });
 
-it('lets methods be callbacks and listeners without a warning', async () => {
+it('lets methods be callbacks and listeners without a warning', async (context) => {
   const keys = ['1', '2'];
   await Promise.all(keys.map(write));
   expect(await Promise.all([...keys.map(store.get), ...Array.from(keys, store.get)])).toEqual(['x', 'x', 'x', 'x']);
@@ -135,6 +135,9 @@ it('lets methods be callbacks and listeners without a warning', async () => {
     new Map([['7', '1']]).forEach(transaction.delete);
   });
   expect(await Promise.all(keys.map(store.deleteAll))).toEqual([0, 0]);
+  await store.get('1', new AbortController());
+  await call(store.close, context);
+  await call(store.close, {}, context.task);
   new EventEmitter().on('stop', store.close).emit('stop', 'SIGTERM', 15);
   expect(warnings).toEqual([]);
   expect([store.get.name, store.get.length]).toEqual(['get', 2]);

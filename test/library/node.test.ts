@@ -12,6 +12,7 @@ import { embedNode } from '../../src/library/node.ts';
 import { reservePorts } from '../../src/library/ports.ts';
 import type { NodeContext, RunNode } from '../../src/node/types.ts';
 import { createManualClock } from '../support/manual-clock.ts';
+import { expectArgumentCounts } from '../support/unused-arguments.ts';
 
 /** A single-node configuration with a short election timeout. Its data directory is removed after the test. */
 async function newConfig(): Promise<ClusterConfig & { readonly dataDir: string }> {
@@ -52,6 +53,9 @@ describe('an embedded node', () => {
     store.close();
     await again.close();
   });
+
+  it('warns about the arguments that it ignores', async () =>
+    expectArgumentCounts(await startNode({ id: 1, config: await newConfig() }), { 0: 'close' }));
 
   it('accepts a transaction as the first request of a new cluster', async () => {
     const config = await newConfig();
