@@ -35,6 +35,14 @@ export function mergeSlowLogs({ cluster, bodies, missing }: Responses<SlowLogBod
   };
 }
 
+/** The client library sends meta commands, whose names its users never see. */
+const META_COMMAND_LABELS: Readonly<Record<string, string>> = {
+  mg: 'mg (get)',
+  ms: 'ms (set)',
+  md: 'md (delete)',
+  ma: 'ma (incr)',
+};
+
 export function describeSlowLog(report: ReturnType<typeof mergeSlowLogs>): string {
   const { nodes, missing, requests, omitted, stalls } = report;
   const total = nodes.reduce((sum, node) => sum + node.total, 0);
@@ -47,7 +55,7 @@ export function describeSlowLog(report: ReturnType<typeof mergeSlowLogs>): strin
     countText(request.count),
     request.client || '-',
     request.user ?? '-',
-    request.command,
+    META_COMMAND_LABELS[request.command] ?? request.command,
     `${request.key}${request.isKeyTruncated ? '…' : ''}`,
   ]);
   const header = ['TIME (UTC)', 'NODE', 'DURATION', 'CAUSE', 'COUNT', 'CLIENT', 'USER', 'COMMAND', 'KEY'];

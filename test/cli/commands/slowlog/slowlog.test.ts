@@ -41,6 +41,10 @@ async function slowlog(responses: readonly FakeResponse[], ...args: string[]) {
 }
 
 describe('raftkv slowlog', () => {
+  it('explains the meta commands that the client library sends', async () => {
+    expect((await slowlog([logOf(1, [entry({ command: 'ma' })])])).stdout).toContain('ma (incr)');
+  });
+
   it('merges the nodes by time, explains the causes, and names the nodes that are missing', async () => {
     const { code, stdout } = await slowlog([
       logOf(1, [entry({ atMs: 2000 })], { stalls: [{ atMs: 1000, durationMs: 912, cpuMs: 1 }] }),
