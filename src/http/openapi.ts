@@ -46,9 +46,12 @@ const BODY_CONTENT_BY_TYPE = {
           op: { type: 'string', enum: Object.keys(OPERATIONS) },
           ...KEY_PROPERTIES,
           ...VALUE_PROPERTIES,
-          ttl: integerSchema('The TTL in seconds.'),
-          cas: stringSchema('For cas and check: the expected ETag without quotes, or 0 if the item must not exist.'),
-          by: integerSchema('For incr and decr: the delta. Defaults to 1.'),
+          ttl: integerSchema('The TTL in seconds. For sumup and sumdown, it applies only to a new counter.'),
+          keepTtl: { type: 'boolean', description: 'For set and cas: keeps the expiration time of an existing item.' },
+          cas: stringSchema(
+            'For cas and check: the expected ETag without quotes. For check, 0 if the item must not exist.',
+          ),
+          by: integerSchema('For incr, decr, sumup and sumdown: the delta. Defaults to 1. A counter stops at 0.'),
         },
       },
     },
@@ -86,6 +89,14 @@ const ETAG_HEADER = {
   },
 };
 
+const READ_HEADERS = {
+  ...ETAG_HEADER,
+  'Raftkv-TTL': {
+    description: 'The seconds until the item expires, rounded up, or -1 if it never does.',
+    schema: { type: 'integer', minimum: -1 },
+  },
+};
+
 const COMMON_ERROR_RESPONSES: Readonly<Record<number, string>> = {
   400: 'The request is invalid. Nothing was changed.',
   401: 'Authentication is required, or the credentials are wrong.',
@@ -94,11 +105,11 @@ const COMMON_ERROR_RESPONSES: Readonly<Record<number, string>> = {
 };
 const WRITE_ERROR_RESPONSES = { 504: 'The outcome is unknown: the write may have taken effect, or may still do so.' };
 
-const describeParameter = (where: 'query' | 'header', name: string, { description, isNumber }: Parameter) => ({
+const describeParameter = (where: 'query' | 'header', name: string, { description, schema }: Parameter) => ({
   name,
   in: where,
   description,
-  schema: isNumber ? { type: 'integer', minimum: 1 } : { type: 'string' },
+  schema: schema ?? { type: 'string' },
 });
 
 function describeResponse(
@@ -114,7 +125,7 @@ function describeResponse(
       : success;
   return {
     description,
-    ...(statusesWithEtag?.includes(status) && { headers: ETAG_HEADER }),
+    ...(statusesWithEtag?.includes(status) && { headers: method === 'PUT' ? ETAG_HEADER : READ_HEADERS }),
     ...(content && method !== 'HEAD' && { content }),
   };
 }
@@ -143,7 +154,7 @@ function describeOperation(operation: Operation, method: string) {
 /** Every GET route also answers HEAD, but only for an item does that return something useful. */
 function describeHeadOperation(getItem: Operation) {
   const responses = { ...getItem.responses, 200: 'The item exists. Content-Length is the length of its value.' };
-  const summary = 'Get the ETag and length of an item';
+  const summary = 'Get the ETag, TTL and length of an item';
   return { ...describeOperation({ ...getItem, summary, responses }, 'HEAD'), operationId: 'headItem' };
 }
 

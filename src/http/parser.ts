@@ -237,7 +237,7 @@ export class HttpParser<User = unknown> extends Request {
       case 'getItem':
         return this.complete(Command.gets, consumed);
       case 'putItem':
-        return this.#readPut(head, query.get('ttl'), consumed);
+        return this.#readPut(head, query, consumed);
       case 'deleteItem':
         return this.#readDelete(consumed);
       case 'listItems':
@@ -270,12 +270,16 @@ export class HttpParser<User = unknown> extends Request {
     return true;
   }
 
-  #readPut(head: RequestHead, ttl: string | undefined, consumed: number): number {
+  #readPut(head: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
     const { ifMatch, ifNoneMatch } = this.responseOptions;
     // A partial value would replace the whole one.
     if (head.fields.has('content-range')) return this.replyWith(PARTIAL_PUT_UNSUPPORTED, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
       return this.replyWith(TOO_LARGE, consumed);
+    const ttl = query.get('ttl');
+    const keepTtl = query.get('keepTtl') ?? 'false';
+    const keepsTtl = keepTtl === 'true' && ttl === undefined && ifMatch !== '*' && ifNoneMatch === '';
+    if (!keepsTtl && keepTtl !== 'false') return this.replyWith(BAD_KEEP_TTL, consumed);
     const exptimeSeconds = ttl === undefined ? 0 : readTimeToLive(ttl, this.#nowMs());
     if (exptimeSeconds === null) return this.replyWith(BAD_TTL, consumed);
     this.flags = 0;
@@ -287,10 +291,11 @@ export class HttpParser<User = unknown> extends Request {
         ? this.complete(Command.add, consumed)
         : this.replyWith(BAD_CONDITION, consumed);
     }
-    if (ifMatch === '') return this.complete(Command.put, consumed);
+    if (ifMatch === '') return this.complete(keepsTtl ? Command.putKeepTtlOrFail : Command.put, consumed);
     if (ifMatch === '*') return this.complete(Command.replace, consumed);
     const refusal = this.#readCas();
-    return refusal === null ? this.complete(Command.cas, consumed) : this.replyWith(refusal, consumed);
+    if (refusal !== null) return this.replyWith(refusal, consumed);
+    return this.complete(keepsTtl ? Command.casKeepTtlOrFail : Command.cas, consumed);
   }
 
   #readDelete(consumed: number): number {
@@ -423,6 +428,10 @@ const BAD_CONDITION = badRequestReply(
 const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
   'partial writes are not supported',
   'Send the whole value, without Content-Range.',
+);
+const BAD_KEEP_TTL = badRequestReply(
+  'keepTtl must be true or false, and cannot be combined with ttl or the condition *',
+  'Send keepTtl=true alone, or with an ETag in If-Match.',
 );
 const BAD_TTL = badRequestReply(
   'ttl must be a positive integer number of seconds',

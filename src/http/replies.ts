@@ -78,10 +78,12 @@ export function outcomeUnknownReply(why: string): Buffer {
 export const CONTINUE_RESPONSE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const NODE_STOPPING_REPLY = notDoneReply('the node is stopping', 'connection: close\r\n');
 export const ITEM_NOT_FOUND = errorReply({ status: 404, error: 'the item does not exist', remedy: '' });
+/** A write that has succeeded makes its own condition fail, so starting over would apply it twice. */
+export const RESENT_WRITE_HINT = 'If this write was resent, an earlier copy may have succeeded.';
 const CONDITION_FAILED = errorReply({
   status: 412,
   error: 'the If-Match or If-None-Match condition failed; nothing was changed',
-  remedy: 'Read the item again.',
+  remedy: `Read the item again. ${RESENT_WRITE_HINT}`,
 });
 /** Bounds how much of a request header an error message echoes. */
 const WEAK_ETAG = /W\/("[^"]{0,64}")/;

@@ -3,7 +3,8 @@
 /** A query parameter or a header. */
 export interface Parameter {
   readonly description: string;
-  readonly isNumber?: true;
+  /** Defaults to a string. */
+  readonly schema?: object;
 }
 
 type Parameters = Readonly<Record<string, Parameter>>;
@@ -29,7 +30,8 @@ export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
 const IF_MATCH: Parameter = {
   description: 'Requires the item to have this ETag or, with *, to exist. A write accepts only one ETag.',
 };
-const CONDITION_FAILED = 'The precondition failed. Nothing was changed.';
+const CONDITION_FAILED =
+  'The precondition failed, and this request changed nothing. If it was resent, an earlier copy may have succeeded.';
 
 export const ITEM_PATH = '/items/';
 
@@ -55,7 +57,14 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       id: 'putItem',
       summary: 'Store an item',
       query: {
-        ttl: { description: 'The TTL in seconds. By default, the item never expires.', isNumber: true },
+        ttl: {
+          description: 'The TTL in seconds. By default, the item never expires.',
+          schema: { type: 'integer', minimum: 1 },
+        },
+        keepTtl: {
+          description: 'Keeps the expiration time of an existing item. Not with ttl or the condition *.',
+          schema: { type: 'boolean' },
+        },
       },
       fields: {
         'If-Match': IF_MATCH,

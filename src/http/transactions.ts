@@ -10,25 +10,41 @@ import { readTimeToLive, readUint64 } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
-type Field = 'value' | 'ttl' | 'cas' | 'by';
+type Field = 'value' | 'ttl' | 'cas' | 'by' | 'keepTtl';
 
 interface OperationTraits {
   readonly op: Op;
   readonly command: Command;
   readonly requiredFields?: readonly Field[];
   readonly optionalFields?: readonly Field[];
+  /** What the operation becomes with `keepTtl: true`. */
+  readonly keepingTtl?: Pick<OperationTraits, 'op' | 'command'>;
 }
 
 export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
-  set: { op: Op.set, command: Command.set, requiredFields: ['value'], optionalFields: ['ttl'] },
+  set: {
+    op: Op.set,
+    command: Command.set,
+    requiredFields: ['value'],
+    optionalFields: ['ttl', 'keepTtl'],
+    keepingTtl: { op: Op.putKeepTtl, command: Command.putKeepTtlOrFail },
+  },
   add: { op: Op.add, command: Command.add, requiredFields: ['value'], optionalFields: ['ttl'] },
   replace: { op: Op.replace, command: Command.replace, requiredFields: ['value'], optionalFields: ['ttl'] },
-  cas: { op: Op.cas, command: Command.cas, requiredFields: ['value', 'cas'], optionalFields: ['ttl'] },
+  cas: {
+    op: Op.cas,
+    command: Command.cas,
+    requiredFields: ['value', 'cas'],
+    optionalFields: ['ttl', 'keepTtl'],
+    keepingTtl: { op: Op.casKeepTtl, command: Command.casKeepTtlOrFail },
+  },
   delete: { op: Op.delete, command: Command.delete },
   incr: { op: Op.incr, command: Command.incr, optionalFields: ['by'] },
   decr: { op: Op.decr, command: Command.decr, optionalFields: ['by'] },
   touch: { op: Op.touch, command: Command.touch, requiredFields: ['ttl'] },
   check: { op: Op.check, command: Command.check, requiredFields: ['cas'] },
+  sumup: { op: Op.sumUp, command: Command.sumUp, optionalFields: ['by', 'ttl'] },
+  sumdown: { op: Op.sumDown, command: Command.sumDown, optionalFields: ['by', 'ttl'] },
 };
 
 /** The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects. */
@@ -57,8 +73,7 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
   const commands: Command[] = [];
   for (const operation of operations) {
     const fields: Readonly<Record<string, unknown>> = Object(operation);
-    const op = fields['op'];
-    const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
+    const traits = traitsOf(fields);
     const problem =
       traits === undefined
         ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}`
@@ -69,6 +84,11 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
     commands.push(traits.command);
   }
   return { kind: 'transaction', commands, encoded: list.bytes.subarray(0, list.length) };
+}
+
+function traitsOf({ op, keepTtl }: Readonly<Record<string, unknown>>): OperationTraits | undefined {
+  const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
+  return traits !== undefined && keepTtl === true ? { ...traits, ...traits.keepingTtl } : traits;
 }
 
 /** Fills `scratchCommand`. Returns an error message, or null if the operation is valid. */
@@ -86,6 +106,9 @@ function fillScratchCommand(
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
   const value = requiredFields.includes('value') ? readTextOrBase64(fields, 'value') : NO_BYTES;
   if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
+  const { keepTtl = false } = fields;
+  if (typeof keepTtl !== 'boolean') return 'keepTtl must be true or false';
+  if (keepTtl && fields['ttl'] !== undefined) return 'keepTtl cannot be combined with ttl';
   const neverExpires = fields['ttl'] === undefined && !requiredFields.includes('ttl');
   const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return 'ttl must be a positive integer number of seconds';

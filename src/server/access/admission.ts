@@ -1,5 +1,6 @@
 import type { Replica } from '../../replica/replica.ts';
-import { type Command, commandSpecOf, type LevelRejection } from '../../requests/commands.ts';
+import { argumentOf } from '../../requests/arguments.ts';
+import { Command, commandSpecOf, type LevelRejection } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { authorize, downgrade } from './authorization.ts';
 import type { User } from './credentials.ts';
@@ -79,6 +80,13 @@ function applyLevelRule(
   const { op, level } = commandSpecOf(command);
   const { whenBelowMin } = level;
   if (whenBelowMin === 'admit') return command;
+  // The commands of an HTTP transaction arrive together, and some need a higher level than the transaction itself.
+  if (command === Command.transact) {
+    for (const part of argumentOf(request, 'transaction').commands) {
+      const verdict = applyLevelRule(part, request, client, replica);
+      if (!isAdmitted(verdict)) return verdict;
+    }
+  }
   if (typeof whenBelowMin === 'string') return op !== null && replica.mayPropose(op) ? command : whenBelowMin;
   if (hasClusterLevel(command, replica)) return command;
   // A numbered write belongs to a session, and opening the session has made the node catch up.

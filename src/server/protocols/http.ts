@@ -12,17 +12,19 @@ import {
   NODE_STOPPING_REPLY,
   notDoneReply,
   outcomeUnknownReply,
+  RESENT_WRITE_HINT,
   TOO_MANY_CLIENTS,
   TOO_MANY_CONNECTIONS_REPLY,
 } from '../../http/replies.ts';
 import { matchesEtagCondition } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
+import { ttlSecondsLeft } from '../../memcached/items.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { DENIAL_REMEDY } from '../access/denials.ts';
 import { QUOTA_REMEDY } from '../access/quotas.ts';
-import { itemReadBySlot, recordFetch } from '../requests/fetches.ts';
+import { freshNowMs, itemReadBySlot, recordFetch } from '../requests/fetches.ts';
 import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
 import { totalChunkBytes } from '../requests/page.ts';
 import {
@@ -87,6 +89,12 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
+  if (typeof status === 'object' && status.kind === 'needsUpgrade')
+    return errorReply({
+      status: 503,
+      error: `nothing was changed: the cluster cannot ${status.action} yet`,
+      remedy: 'Upgrade all nodes, then run `raftkv upgrade finish`.',
+    });
   if (typeof status === 'object' && status.kind === 'quotaExceeded')
     return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
@@ -178,7 +186,7 @@ function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext):
   if (closesConnection) output.latin1('connection: close\r\n');
   if (origin === '') return;
   output.latin1(`access-control-allow-origin: ${origin}\r\naccess-control-allow-credentials: true\r\n`);
-  output.latin1('access-control-expose-headers: etag\r\nvary: origin\r\n');
+  output.latin1('access-control-expose-headers: etag, raftkv-ttl\r\nvary: origin\r\n');
 }
 
 let cachedHttpDate = '';
@@ -217,7 +225,9 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   const { output } = context;
   const isNotModified = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
   writeHead(slot, isNotModified ? '304 Not Modified\r\n' : '200 OK\r\n', context);
-  output.latin1(`etag: "${item.cas}"\r\n`);
+  // Always sent, because a cache keeps the headers that a 304 omits, and `touch` can remove a TTL without a new ETag.
+  const ttlSeconds = Number.isFinite(item.expiresAtMs) ? ttlSecondsLeft(item.expiresAtMs, freshNowMs(context)) : -1;
+  output.latin1(`etag: "${item.cas}"\r\nraftkv-ttl: ${ttlSeconds}\r\n`);
   output.latin1(isNotModified ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
   if (!isNotModified && !isHead) output.value(slot.key, item);
 }
@@ -298,7 +308,7 @@ function writeTransaction(slot: Slot, context: ReplyContext): void {
 /** Remedies for some of the reasons why an operation of a transaction can fail. */
 const TRANSACTION_REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
-  nonNumeric: 'Use incr and decr only on items whose value is a number.',
+  nonNumeric: 'Use incr, decr, sumup and sumdown only on items whose value is a number.',
   tooLarge: TOO_LARGE_REMEDY,
   outOfMemory: LIMIT_REMEDIES.STORE_FULL,
 };
@@ -307,7 +317,7 @@ function notCommittedReply(operation: number, reason: string): Buffer {
   return errorReply({
     status: 409,
     error: `nothing was changed: operation ${operation} failed (${reason})`,
-    remedy: TRANSACTION_REMEDIES[reason] ?? 'Read the items again.',
+    remedy: TRANSACTION_REMEDIES[reason] ?? `Read the items again. ${RESENT_WRITE_HINT}`,
     details: { operation, reason },
   });
 }

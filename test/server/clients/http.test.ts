@@ -10,6 +10,7 @@ import { hasPythonRequests, readWithRequests } from '../../support/python-reques
 
 const HOST = 'Host: localhost\r\n';
 const WAIT = { timeout: 60_000 };
+const ABOUT_9000 = expect.stringMatching(/^(9000|8\d{3})$/);
 const SHOP = 'https://shop.example';
 
 async function serveHttp(
@@ -365,6 +366,69 @@ describe('a transaction over HTTP', () => {
     const body = gzipSync(JSON.stringify({ operations: [{ op: 'delete', key: 'a' }] }));
     const response = await ask('POST /transactions', { body, headers: { 'content-encoding': 'gzip' } });
     expect(response).toMatchObject({ status: 400, body: expect.stringContaining('Content-Encoding') });
+  });
+
+  it('creates a counter with sumup or sumdown, and gives only a new one its TTL', async () => {
+    const { port, ask } = await serveHttp();
+    await post(port, [
+      { op: 'sumup', key: 'a', by: 5, ttl: 9000 },
+      { op: 'sumdown', key: 'b' },
+    ]);
+    await post(port, [
+      { op: 'sumdown', key: 'a', by: 2 },
+      { op: 'sumup', key: 'b', ttl: 9000 },
+    ]);
+    expect(await ask('GET /items/a')).toMatchObject({ body: '3', headers: { 'raftkv-ttl': ABOUT_9000 } });
+    expect(await ask('GET /items/b')).toMatchObject({ body: '1', headers: { 'raftkv-ttl': '-1' } });
+  });
+
+  it('keeps a TTL with keepTtl, as PUT does', async () => {
+    const { port, ask } = await serveHttp();
+    await ask('PUT /items/a?ttl=9000', { body: '1' });
+    await ask('PUT /items/a?keepTtl=true', { body: '2' });
+    await ask('PUT /items/a?keepTtl=true', { body: '3', headers: { 'if-match': '"2"' } });
+    await post(port, [{ op: 'set', key: 'a', value: '4', keepTtl: true }]);
+    await post(port, [{ op: 'cas', key: 'a', value: '5', cas: '4', keepTtl: true }]);
+    expect((await ask('PUT /items/a?keepTtl=true', { body: 'x', headers: { 'if-match': '"2"' } })).status).toBe(412);
+    expect((await post(port, [{ op: 'cas', key: 'a', value: 'x', cas: '4', keepTtl: true }])).status).toBe(409);
+    expect(await ask('GET /items/a', { headers: { 'if-none-match': '"5"' } })).toMatchObject({
+      status: 304,
+      headers: { 'raftkv-ttl': ABOUT_9000 },
+    });
+    await ask('PUT /items/a?keepTtl=false', { body: '6' });
+    expect((await ask('HEAD /items/a')).headers['raftkv-ttl']).toBe('-1');
+  });
+
+  it('rejects a keepTtl that it cannot honor, as PUT does', async () => {
+    const { port, ask } = await serveHttp();
+    const responses = await Promise.all([
+      ...[{ ttl: 5 }, { keepTtl: 'true' }, { op: 'replace' }].map((fields) =>
+        post(port, [{ op: 'set', key: 'a', value: '', keepTtl: true, ...fields }]),
+      ),
+      ...['', '=1', '=true&ttl=5'].map((rest) => ask(`PUT /items/a?keepTtl${rest}`, { body: '1' })),
+      ...['if-match', 'if-none-match'].map((name) =>
+        ask('PUT /items/a?keepTtl=true', { body: '1', headers: { [name]: '*' } }),
+      ),
+    ]);
+    expect(responses.map(({ status }) => status)).toEqual(Array(8).fill(400));
+  });
+
+  it('proposes no operation that the cluster level lacks', async () => {
+    const { port, ask } = await serveHttp({}, new FakeReplica({ level: 5 }));
+    for (const fields of [{ op: 'sumup' }, { op: 'sumdown' }, { op: 'set', value: '1', keepTtl: true }])
+      expect(
+        (
+          await post(port, [
+            { op: 'delete', key: 'b' },
+            { key: 'a', ...fields },
+          ])
+        ).status,
+      ).toBe(503);
+    expect(await ask('PUT /items/a?keepTtl=true', { body: '1' })).toMatchObject({
+      status: 503,
+      body: expect.stringContaining('upgrade finish'),
+    });
+    expect((await post(port, [{ op: 'check', key: 'a', cas: '0' }])).status).toBe(200);
   });
 
   it('fails with a temporary error below its cluster level', async () => {
