@@ -1,0 +1,313 @@
+"""A raftkv client over HTTP, for Python 3.9 or later, using only the standard library.
+
+Copy this file into your project, or port it. docs/guides/other-languages.md explains the protocol.
+Keys and values are text. Threads may share a Store, but each process needs its own.
+"""
+
+import base64
+import http.client
+import json
+import math
+import random
+import ssl
+import threading
+import time
+import uuid
+from collections import namedtuple
+from contextlib import closing, contextmanager, suppress
+from urllib.parse import quote
+
+# Longer than an election, during which a healthy node holds requests.
+NODE_TIMEOUT_SECONDS = 3
+# A healthy node sends heartbeats more often than this.
+STREAM_IDLE_SECONDS_MAX = 10
+# Retries wait for a random time up to this, so that clients do not keep colliding.
+RETRY_DELAY_SECONDS_MAX = 0.1
+# A marker must outlive every copy of its request, including one that a stalled node still holds.
+MARKER_TTL_SECONDS = 3600
+# A holder stops trusting its lock early, because its clock may run slower than the cluster's.
+SAFE_TTL_FRACTION = 0.9
+# Leaves time for one renewal to fail.
+RENEWALS_PER_TTL = 3
+
+NETWORK_ERRORS = (OSError, http.client.HTTPException)
+
+Item = namedtuple('Item', 'value cas')
+# If `was_resent`, an earlier copy of the request may have taken effect, or may still do so.
+Response = namedtuple('Response', 'status cas body was_resent')
+
+
+class RaftkvError(Exception):
+    """`code` is from docs/reference/errors.md. NOT_COMMITTED also has the failed `operation` and its `reason`."""
+
+    def __init__(self, code, message, reason=None, operation=None):
+        super().__init__(f'{code}: {message}')
+        self.code, self.reason, self.operation = code, reason, operation
+
+
+class Store:
+    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix='marker:'):
+        """`nodes` lists each node's 'host:httpPort', and `tls` is an ssl.SSLContext. `timeout` is in seconds."""
+        if isinstance(nodes, str) or not nodes:
+            raise ValueError("nodes must be a list such as ['10.0.0.1:15211']")
+        self._nodes = list(nodes)
+        self._node = random.choice(self._nodes)
+        self._tls, self._timeout, self._marker_prefix = tls, timeout, marker_prefix
+        self._idle_connections = {node: [] for node in self._nodes}
+        login = base64.b64encode(f'{user}:{password}'.encode()).decode()
+        self._headers = {'Authorization': f'Basic {login}'} if user else {}
+
+    def get(self, key):
+        """Returns an Item, or None."""
+        response = _expect(self._send('GET', _path(key)), 200, 404)
+        return Item(response.body.decode(), response.cas) if response.status == 200 else None
+
+    def set(self, key, value, **options):
+        """Takes `ttl` or `keepTtl`."""
+        self.commit([{'op': 'set', 'key': key, 'value': value, **options}])
+
+    def sum(self, key, by=1, **options):
+        """Adds to a counter, which starts and stops at 0. Takes `ttl` for a new counter."""
+        self.commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
+
+    def commit(self, operations):
+        """Applies the operations atomically, and only once, however often they have to be resent."""
+        marker = f'{self._marker_prefix}{uuid.uuid4()}'
+        operations = [*operations, {'op': 'add', 'key': marker, 'value': 'committed', 'ttl': MARKER_TTL_SECONDS}]
+        response = self._post(operations)
+        if response.status != 200 and not (response.was_resent and self._has_committed(marker)):
+            raise _error(response.body, operations)
+
+    def _has_committed(self, marker):
+        """Takes the marker before reading it, so that no copy of the transaction can commit afterward."""
+        try:
+            _expect(self._add(marker, 'canceled', MARKER_TTL_SECONDS), 204, 412)
+            return _expect(self._send('GET', _path(marker)), 200).body == b'committed'
+        except RaftkvError as error:
+            raise RaftkvError('OUTCOME_UNKNOWN', 'the write may have taken effect, or may still do so') from error
+
+    def transact(self, keys, change):
+        """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes."""
+        deadline = time.monotonic() + self._timeout
+        while True:
+            items = [self.get(key) for key in keys]
+            checks = [_check(key, item.cas if item else '0') for key, item in zip(keys, items)]
+            operations = change(*[item and item.value for item in items])
+            try:
+                self.commit(checks + operations)
+                return operations
+            except RaftkvError as error:
+                if error.operation not in checks or time.monotonic() >= deadline:
+                    raise
+            _pause()
+
+    @contextmanager
+    def lock(self, key, *, ttl, value='', wait=math.inf):
+        """Holds and renews the lock during a `with` block. Raises TimeoutError after waiting for `wait` seconds."""
+        lock = self._acquire(key, ttl, value, time.monotonic() + wait)
+        try:
+            threading.Thread(target=lock._keep_renewing, daemon=True).start()
+            yield lock
+        finally:
+            lock._release()
+
+    def _acquire(self, key, ttl, label, deadline):
+        random_id = str(uuid.uuid4())
+        value = f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')
+        # Polling would rarely find a busy lock free, because other waiters are notified at once.
+        with closing(self._snapshots(key, deadline)) as snapshots:
+            for items in snapshots:
+                lock = None
+                if key not in items:
+                    sent_at = time.monotonic()
+                    response = _expect(self._add(key, value, ttl), 204, 412)
+                    if response.status == 204:
+                        lock = Lock(self, key, response.cas, ttl, sent_at)
+                elif items[key].value == value:
+                    # An earlier request took the lock at an unknown time, and its response was lost.
+                    lock = Lock(self, key, items[key].cas, ttl, -math.inf)
+                if lock and (lock.is_held() or lock._renew()):
+                    return lock
+
+    def follow(self, prefix):
+        """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages."""
+        previous = None
+        for items in self._snapshots(prefix, math.inf):
+            if items != previous:
+                previous = dict(items)
+                yield dict(items)
+
+    def _snapshots(self, prefix, deadline):
+        headers = {**self._headers, 'Accept': 'text/event-stream'}
+        while time.monotonic() < deadline:
+            node = self._node
+            try:
+                with closing(self._connect(node)) as connection:
+                    socket = connection.sock
+                    connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
+                    with connection.getresponse() as stream:
+                        if 400 <= stream.status < 500:
+                            raise _error(stream.read())
+                        yield from _parse_events(_read_lines(stream, socket, deadline))
+            except NETWORK_ERRORS as error:
+                _raise_if_tls_refused(error)
+            self._fail_over(node)
+        raise TimeoutError(f'timed out waiting for {prefix!r}')
+
+    def _add(self, key, value, ttl):
+        return self._send('PUT', f'{_path(key)}?ttl={ttl}', value.encode(), {'If-None-Match': '*'})
+
+    def _post(self, operations):
+        return self._send('POST', '/transactions', json.dumps({'operations': operations}).encode())
+
+    def _send(self, method, path, body=None, headers=None):
+        """Tries one node after another, so the request must be safe to resend."""
+        deadline = time.monotonic() + self._timeout
+        was_resent = False
+        while True:
+            node, connection = self._node, None
+            try:
+                connection = self._reuse_or_connect(node)
+                connection.request(method, path, body, {**self._headers, **(headers or {})})
+                response = connection.getresponse()
+                content = response.read()
+                self._idle_connections[node].append(connection)
+                if response.status not in (502, 503, 504):
+                    return Response(response.status, response.getheader('ETag', '').strip('"'), content, was_resent)
+                failure = content.decode(errors='replace')
+                was_resent |= response.status != 503
+            except NETWORK_ERRORS as error:
+                failure = error
+                if connection:
+                    connection.close()
+                if not was_resent:
+                    _raise_if_tls_refused(error)
+                was_resent |= connection is not None
+            self._fail_over(node)
+            if time.monotonic() >= deadline:
+                code = 'OUTCOME_UNKNOWN' if was_resent and method != 'GET' else 'NOT_DONE'
+                raise RaftkvError(code, f'no node completed the request; {node} failed with: {failure}')
+
+    def _reuse_or_connect(self, node):
+        with suppress(IndexError):
+            return self._idle_connections[node].pop()
+        return self._connect(node)
+
+    def _connect(self, node):
+        if self._tls:
+            connection = http.client.HTTPSConnection(node, timeout=NODE_TIMEOUT_SECONDS, context=self._tls)
+        else:
+            connection = http.client.HTTPConnection(node, timeout=NODE_TIMEOUT_SECONDS)
+        connection.connect()
+        return connection
+
+    def _fail_over(self, failed_node):
+        self._node = self._nodes[(self._nodes.index(failed_node) + 1) % len(self._nodes)]
+        _pause()
+
+
+class Lock:
+    def __init__(self, store, key, cas, ttl, renewed_at):
+        # The fencing token, which is larger than that of every earlier holder.
+        self.token = int(cas)
+        self._store, self._key, self._ttl = store, key, ttl
+        self._fence = _check(key, cas)
+        # When the last successful request was sent: the TTL may have started long before its response arrived.
+        self._renewed_at = renewed_at
+        self._ended = threading.Event()
+
+    def is_held(self):
+        """False if the lock may have been lost. Stop the work that it protects."""
+        return not self._ended.is_set() and time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
+
+    def commit(self, operations):
+        """Like Store.commit, but raises LOCK_LOST and changes nothing unless the lock is still held."""
+        try:
+            self._store.commit([self._fence, *operations])
+        except RaftkvError as error:
+            if error.operation is not self._fence:
+                raise
+            self._ended.set()
+            raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} is no longer held. Take it again.') from error
+
+    def _renew(self):
+        sent_at = time.monotonic()
+        response = self._store._post([self._fence, {'op': 'touch', 'key': self._key, 'ttl': self._ttl}])
+        if _expect(response, 200, 409).status == 200:
+            self._renewed_at = sent_at
+        else:
+            self._ended.set()
+        return self.is_held()
+
+    def _keep_renewing(self):
+        interval = self._ttl / RENEWALS_PER_TTL
+        while not self._ended.wait(max(RETRY_DELAY_SECONDS_MAX, self._renewed_at + interval - time.monotonic())):
+            with suppress(RaftkvError):
+                self._renew()
+
+    def _release(self):
+        self._ended.set()
+        # A failed release must not replace the outcome of the work. The lock then expires.
+        with suppress(RaftkvError):
+            self._store._send('DELETE', _path(self._key), headers={'If-Match': f'"{self.token}"'})
+
+
+def _read_lines(stream, socket, deadline):
+    while (seconds_left := deadline - time.monotonic()) > 0:
+        socket.settimeout(min(seconds_left, STREAM_IDLE_SECONDS_MAX))
+        line = stream.readline()
+        if not line.endswith(b'\n'):
+            return
+        yield line.decode().rstrip()
+
+
+def _parse_events(lines):
+    """Yields the items at each `current` event. In between, they may show part of a transaction."""
+    items = {}
+    for line in lines:
+        if line == 'event: reset':
+            items = {}
+        elif line == 'event: current':
+            yield items
+        elif line.startswith('data: {'):
+            change = json.loads(line.removeprefix('data: '))
+            if change['cas'] is None:
+                items.pop(_text(change, 'key'), None)
+            else:
+                items[_text(change, 'key')] = Item(_text(change, 'value'), change['cas'])
+
+
+def _text(change, name):
+    return change[name] if name in change else base64.b64decode(change[f'{name}Base64']).decode(errors='surrogateescape')
+
+
+def _path(key):
+    return f'/items/{quote(key, safe="")}'
+
+
+def _check(key, cas):
+    return {'op': 'check', 'key': key, 'cas': cas}
+
+
+def _pause():
+    time.sleep(random.uniform(0, RETRY_DELAY_SECONDS_MAX))
+
+
+def _expect(response, *statuses):
+    if response.status not in statuses:
+        raise _error(response.body)
+    return response
+
+
+def _error(body, operations=()):
+    try:
+        details = json.loads(body)
+    except ValueError:
+        return RaftkvError('MESSAGE_INVALID', f'the response is not from a raftkv node: {body[:60]!r}')
+    failed = operations[details['operation'] - 1] if operations and details['code'] == 'NOT_COMMITTED' else None
+    return RaftkvError(details['code'], f'{details["error"]}. {details["remedy"]}', details.get('reason'), failed)
+
+
+def _raise_if_tls_refused(error):
+    if isinstance(error, ssl.SSLError) and 'CERTIFICATE' in str(error):
+        raise RaftkvError('TLS_REFUSED', f'{error}. Check the CA and the client certificate.') from error
