@@ -83,6 +83,7 @@ function applyLevelRule(
   // The commands of an HTTP transaction arrive together, and some need a higher level than the transaction itself.
   if (command === Command.transact) {
     for (const part of argumentOf(request, 'transaction').commands) {
+      if (commandSpecOf(part).level.min <= level.min) continue;
       const verdict = applyLevelRule(part, request, client, replica);
       if (!isAdmitted(verdict)) return verdict;
     }

@@ -145,16 +145,18 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
       ],
     ),
   transact: ({ key, cas }) =>
-    Object.entries(OPERATIONS).flatMap(([op, { requiredFields: needs = [] }]) => {
-      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1 };
+    Object.entries(OPERATIONS).flatMap(([op, { requiredFields: needs = [], keepingTtl }]) => {
+      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1, keepTtl: true };
       const fields = Object.fromEntries(needs.map((name) => [name, values[name]]));
-      return [{ key }, { keyBase64: base64(key) }].map((name): HttpSample => {
-        const operations = [
-          { op: 'set', key: OWN, value: '1' },
-          { op, ...name, ...fields },
-        ];
-        return ['POST /transactions', '', JSON.stringify({ operations })];
-      });
+      return [{ key }, { keyBase64: base64(key) }, ...(keepingTtl ? [{ key, keepTtl: true }] : [])].map(
+        (name): HttpSample => {
+          const operations = [
+            { op: 'set', key: OWN, value: '1' },
+            { op, ...name, ...fields },
+          ];
+          return ['POST /transactions', '', JSON.stringify({ operations })];
+        },
+      );
     }),
   describe: () => [['HEAD /openapi.json'], ['OPTIONS /items']],
 };
