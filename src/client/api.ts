@@ -217,7 +217,7 @@ export interface ClientEvents {
   readonly failover: { readonly from: string; readonly to: string; readonly reason: string };
   /** The cluster was restored, recovered or recreated under its name. Acknowledged writes and locks may be gone. */
   readonly restore: { readonly node: string; readonly previousClusterId: string; readonly clusterId: string };
-  /** A connection has failed, or `lead` or `hold` cannot write. The client keeps retrying, and needs no listener. */
+  /** A connection or an automatic release has failed, or `lead` or `hold` cannot write. It needs no listener. */
   readonly error: RaftkvError;
 }
 
