@@ -50,8 +50,8 @@ export class Incarnation {
     this.#startedAtMs = world.nowMs;
     const rate = 1 + options.drift;
     this.clock = {
-      wallMs: () => Math.floor(world.nowMs * rate + this.wallOffsetMs),
-      monotonicMs: () => (world.nowMs - this.#startedAtMs) * rate,
+      wallMs: () => Math.floor(this.nowMs * rate + this.wallOffsetMs),
+      monotonicMs: () => (this.nowMs - this.#startedAtMs) * rate,
       after: (delayMs, callback) => {
         const event = this.post(Math.max(1, delayMs) / rate, callback, true);
         return () => {
@@ -60,6 +60,10 @@ export class Incarnation {
       },
       endOfIteration: (callback) => this.#endOfIteration(callback),
     };
+  }
+
+  get nowMs(): number {
+    return this.world.nowMs;
   }
 
   /** Schedules a callback in this process. */

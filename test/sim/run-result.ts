@@ -23,8 +23,8 @@ export interface RunResult {
   readonly cpuMs: number;
 }
 
-/** Builds the result for a run that could not report its own. */
-export function failedRun(seed: number, check: string, message: string): RunResult {
+/** The result of a run that has counted nothing. */
+export function emptyRun(seed: number): RunResult {
   const nothing = {
     simulatedMs: 0,
     events: 0,
@@ -35,13 +35,10 @@ export function failedRun(seed: number, check: string, message: string): RunResu
     unknown: 0,
     cpuMs: 0,
   };
-  return {
-    seed,
-    violation: { check, message: `${check}: ${message}` },
-    traceHash: '',
-    ...nothing,
-    undecided: false,
-    faults: {},
-    counts: {},
-  };
+  return { seed, violation: null, traceHash: '', ...nothing, undecided: false, faults: {}, counts: {} };
+}
+
+/** Builds the result for a run that could not report its own. */
+export function failedRun(seed: number, check: string, message: string): RunResult {
+  return { ...emptyRun(seed), violation: { check, message: `${check}: ${message}` } };
 }

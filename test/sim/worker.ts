@@ -1,5 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
 import * as applications from './applications/run.ts';
+import { loadComparison } from './comparison/compare.ts';
 import * as cluster from './run.ts';
 import type { RunResult } from './run-result.ts';
 
@@ -11,7 +12,9 @@ setFlagsFromString('--always-sparkplug');
 // Later releases of Node.js lack this flag, and would print an error.
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=200000');
 
-const { runSeed } = process.argv[2] === 'applications' ? applications : cluster;
+const [kind, ...libraries] = process.argv.slice(2);
+const { runSeed } =
+  kind === 'comparison' ? loadComparison(libraries) : kind === 'applications' ? applications : cluster;
 const send = (result: RunResult) => process.send?.(result);
 
 process.on('message', (seed: number) => {

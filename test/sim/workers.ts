@@ -7,7 +7,9 @@ const SEED_MS_MAX = 120_000;
 interface Simulator {
   /** As returned by `bundleSimulator`. */
   readonly path: string;
-  readonly kind: 'cluster' | 'applications';
+  readonly kind: 'cluster' | 'applications' | 'comparison';
+  /** For a comparison, the bundles of the candidate and then of its references. */
+  readonly libraries?: readonly string[];
 }
 
 /**
@@ -25,13 +27,13 @@ export async function runSeeds(
  * Runs seeds in one worker. A worker that dies or hangs fails its current seed. Resolves to the seed to continue with.
  */
 function runUntilItEnds(
-  { path, kind }: Simulator,
+  { path, kind, libraries = [] }: Simulator,
   first: number,
   nextSeed: () => number | null,
   report: (result: RunResult) => void,
 ): Promise<number | null> {
   return new Promise((resolve, reject) => {
-    const worker: ChildProcess = fork(path, [kind], { execArgv: ['--enable-source-maps'] });
+    const worker: ChildProcess = fork(path, [kind, ...libraries], { execArgv: ['--enable-source-maps'] });
     let seed: number | null = first;
     let watchdog: NodeJS.Timeout | undefined;
     const give = () => {

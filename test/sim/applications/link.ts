@@ -1,6 +1,8 @@
 type Edit = ((text: string, nodeId: number) => string) | null;
 
 const PACKET_BYTES = 1_500;
+/** A fast link delivers this much of its traffic at a time, because each delivery is slow to simulate. */
+const DELIVERY_MS = 2;
 
 /** The network between one application and the nodes. A scene changes it to cause a fault at an exact moment. */
 export class Link {
@@ -10,6 +12,10 @@ export class Link {
   extraRoundTripMs: (nodeId: number) => number = () => 0;
   /** For each connection and direction. */
   bytesPerMs = Infinity;
+  /** How long a new connection carries nothing. */
+  handshakeMs = 0;
+  /** Whether TLS connections succeed. They are not encrypted. */
+  acceptsTls = false;
   /** Data in both directions is held back until this time. */
   stalledUntilMs = 0;
   /** A connection that loses one response loses all later ones too. */
@@ -23,6 +29,7 @@ export class Link {
   editRequest: Edit = null;
   onRequest: ((request: string, nodeId: number) => void) | null = null;
   dialCount = 0;
+  sentBytes = 0;
   receivedBytes = 0;
 
   /** Shortens the pages of listings, which would otherwise take thousands of items to fill. */
@@ -37,6 +44,7 @@ export class Link {
 
   /** Returns the packets that the node receives. */
   carryRequest(bytes: Buffer, nodeId: number): Buffer[] {
+    this.sentBytes += bytes.length;
     this.onRequest?.(bytes.toString(), nodeId);
     return this.#toPackets(bytes, nodeId, this.editRequest);
   }
@@ -50,8 +58,9 @@ export class Link {
   #toPackets(sent: Buffer, nodeId: number, edit: Edit): Buffer[] {
     const bytes = edit === null ? sent : Buffer.from(edit(sent.toString('latin1'), nodeId), 'latin1');
     if (this.bytesPerMs === Infinity) return [bytes];
-    const length = Math.ceil(bytes.length / PACKET_BYTES);
-    return Array.from({ length }, (_, i) => bytes.subarray(i * PACKET_BYTES, (i + 1) * PACKET_BYTES));
+    const size = Math.max(PACKET_BYTES, Math.floor(DELIVERY_MS * this.bytesPerMs));
+    const length = Math.ceil(bytes.length / size);
+    return Array.from({ length }, (_, i) => bytes.subarray(i * size, (i + 1) * size));
   }
 }
 
@@ -59,3 +68,5 @@ export class Link {
 export const DIRECT_PORT = 11212;
 /** Resolves to the addresses of all nodes. Each node also has the name that it advertises, such as `node-1`. */
 export const CLUSTER_HOST = 'cluster';
+/** A load balancer, which passes each connection to the next running node. */
+export const BALANCED_HOST = '10.0.0.100';

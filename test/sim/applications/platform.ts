@@ -15,6 +15,9 @@ import { runningProcess } from './process.ts';
 export function withSimulatedPlatform<Result>(world: World, run: () => Result): Result {
   const randomBytes = (length: number) => Buffer.from(Array.from({ length }, () => runningProcess().random.below(256)));
   const lookup: net.LookupFunction = (host, _, callback) => callback(null, runningProcess().resolve(host));
+  // After a hangup, a client without TLS checks whether the node requires it. That handshake never completes.
+  const connectTls = (options: net.TcpNetConnectOpts) =>
+    runningProcess().link.acceptsTls ? runningProcess().dial(options) : new net.Socket().destroy();
   const realRandomBytes = crypto.randomBytes;
   const replacements: readonly (readonly [object, object])[] = [
     [
@@ -29,8 +32,7 @@ export function withSimulatedPlatform<Result>(world: World, run: () => Result): 
     ],
     [Date, { now: () => runningProcess().clock.wallMs() }],
     [net, { connect: (options: net.TcpNetConnectOpts) => runningProcess().dial(options) }],
-    // After a hangup, a client checks whether the node requires TLS. That handshake never completes.
-    [tls, { connect: () => new net.Socket().destroy() }],
+    [tls, { connect: connectTls, createSecureContext: () => ({}) }],
     [dns, { lookup }],
     [
       crypto,

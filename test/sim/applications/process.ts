@@ -3,11 +3,15 @@ import { EventEmitter } from 'node:events';
 import { isIP, type TcpNetConnectOpts } from 'node:net';
 import type { Random } from '../../support/random.ts';
 import { newer } from '../binaries.ts';
+import type { Event } from '../event-queue.ts';
 import { Incarnation } from '../incarnation.ts';
 import { addressOf, type SimNode, WALL_START_MS } from '../node.ts';
 import type { NodeSocket } from '../socket.ts';
 import type { World } from '../world.ts';
-import { CLUSTER_HOST, DIRECT_PORT, Link } from './link.ts';
+import { BALANCED_HOST, CLUSTER_HOST, DIRECT_PORT, Link } from './link.ts';
+
+/** A node, as an application sees it. */
+export type Reachable = Pick<SimNode, 'id' | 'connect'> & { readonly running: object | null };
 
 /** The share of responses that arrive in two parts. */
 const SPLIT_SHARE = 0.1;
@@ -21,7 +25,7 @@ export function runningProcess(): SimProcess {
 }
 runningProcess.isAny = () => running !== null;
 
-export const hostOf = (node: SimNode): string => `10.0.0.${node.id}`;
+export const hostOf = (node: Reachable): string => `10.0.0.${node.id}`;
 
 /** The process of an application: its event loop, and the timers and sockets that the client library has open. */
 export class SimProcess extends Incarnation {
@@ -30,12 +34,43 @@ export class SimProcess extends Incarnation {
   readonly sockets = new Set<ProcessSocket>();
   /** The delays of the library's timers that would keep the process alive. */
   readonly libraryTimers = new Set<{ readonly delayMs: number }>();
-  readonly #nodes: readonly SimNode[];
+  readonly #nodes: readonly Reachable[];
+  #busyUntilMs = 0;
+  /** The callbacks that became due while the process was busy. */
+  readonly #overdue: (() => void)[] = [];
+  #balancedCount = 0;
 
-  constructor(world: World, id: number, random: Random, nodes: readonly SimNode[]) {
+  constructor(world: World, id: number, random: Random, nodes: readonly Reachable[]) {
     super(world, id, newer, WALL_START_MS, { drift: 0, random, iterationMs: 0.05 });
     this.random = random;
     this.#nodes = nodes;
+  }
+
+  /** Runs ahead of the world's time during a callback that has called `spend`. */
+  override get nowMs(): number {
+    return Math.max(this.world.nowMs, this.#busyUntilMs);
+  }
+
+  /** Blocks the event loop, as a slow function does. */
+  spend(ms: number): void {
+    this.#busyUntilMs = this.nowMs + ms;
+  }
+
+  override post(delayMs: number, callback: () => void, isTimer = false): Event {
+    const runWhenFree = () => {
+      if (this.#overdue.length === 0 && this.#busyUntilMs <= this.world.nowMs) callback();
+      else if (this.#overdue.push(() => event.run && callback()) === 1) this.#catchUp();
+    };
+    const aheadMs = running === this ? this.nowMs - this.world.nowMs : 0;
+    const event = super.post(aheadMs + delayMs, runWhenFree, isTimer);
+    return event;
+  }
+
+  #catchUp(): void {
+    super.post(this.nowMs - this.world.nowMs, () => {
+      this.call(() => this.#overdue.shift()?.());
+      if (this.#overdue.length > 0) this.#catchUp();
+    });
   }
 
   override call(callback: () => void): void {
@@ -60,9 +95,15 @@ export class SimProcess extends Incarnation {
 
   dial({ host = '', port, lookup }: TcpNetConnectOpts): ProcessSocket {
     const socket = new ProcessSocket(this, port === DIRECT_PORT ? new Link() : this.link);
-    const open = (ip: unknown) => socket.open(this.#nodes.find((node) => hostOf(node) === ip));
+    const open = (ip: unknown) => socket.open(this.#nodeAt(ip));
     this.post(0, () => (isIP(host) ? open(host) : lookup?.(host, {}, (_, ip) => open(ip))));
     return socket;
+  }
+
+  #nodeAt(ip: unknown): Reachable | undefined {
+    if (ip !== BALANCED_HOST) return this.#nodes.find((node) => hostOf(node) === ip);
+    const nodes = this.#nodes.filter((node) => node.running !== null);
+    return nodes[(this.nodeId + this.#balancedCount++) % nodes.length];
   }
 
   resolve(host: string): LookupAddress[] {
@@ -105,9 +146,10 @@ class ProcessSocket extends EventEmitter {
     owner.sockets.add(this);
   }
 
-  open(node: SimNode | undefined): void {
+  open(node: Reachable | undefined): void {
     if (this.destroyed) return;
     this.nodeId = node?.id ?? 0;
+    this.#outbound.busyUntilMs = this.#process.nowMs + this.link.handshakeMs;
     const onBytes = (bytes: Buffer) => {
       for (const packet of this.link.carryResponse(bytes, this.nodeId))
         this.#cross(this.#inbound, () => this.#receiveBytes(packet), packet.length);
@@ -166,7 +208,8 @@ class ProcessSocket extends EventEmitter {
     const { world } = this.#process;
     const { silent, stalledUntilMs, bytesPerMs, roundTripMs, extraRoundTripMs } = this.link;
     if (silent.includes(this.nodeId)) this.forget();
-    direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, world.nowMs) + bytes / bytesPerMs;
+    const sentAtMs = direction === this.#outbound ? this.#process.nowMs : world.nowMs;
+    direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, sentAtMs) + bytes / bytesPerMs;
     const delayMs = direction.busyUntilMs - world.nowMs + (roundTripMs + extraRoundTripMs(this.nodeId)) / 2;
     direction.arrivals.push(arrive);
     if (delayMs === 0) direction.arrivals.shift()?.();

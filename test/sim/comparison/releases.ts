@@ -1,0 +1,36 @@
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { build } from 'esbuild';
+import { root } from '../mutants/patched.ts';
+
+/** The commits of the releases that a client must keep up with. Earlier ones did not keep the order of calls. */
+export const RELEASES: Readonly<Record<string, string>> = { '0.5.0': 'aded300c', '0.6.0': '755a5bd4' };
+
+/** The name of the working tree, including uncommitted changes. */
+export const CURRENT = 'current';
+
+const ENTRY = 'test/sim/comparison/library.ts';
+
+/** Bundles the client of a release, a commit or `CURRENT` into `folder`, and returns the bundle's path. */
+export async function bundleLibrary(name: string, folder: string): Promise<string> {
+  const outfile = join(folder, `${name}.cjs`);
+  const project = name === CURRENT ? root : join(folder, name);
+  if (name !== CURRENT) {
+    mkdirSync(project, { recursive: true });
+    const archive = join(project, 'source.tar');
+    execFileSync('git', ['archive', '--output', archive, RELEASES[name] ?? name, 'src'], { cwd: root });
+    execFileSync('tar', ['-xf', archive], { cwd: project });
+    cpSync(join(root, ENTRY), join(project, ENTRY));
+  }
+  await build({
+    entryPoints: [join(project, ENTRY)],
+    nodePaths: [join(root, 'node_modules')],
+    outfile,
+    bundle: true,
+    platform: 'node',
+    target: 'node20',
+    logLevel: 'error',
+  });
+  return outfile;
+}
