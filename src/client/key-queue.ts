@@ -14,6 +14,7 @@ import type { CallScope } from './calls.ts';
 import type { GracefulSender, Send } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import { type Change, QueuedCall, type QueueSettings, type Request, type Update } from './queued-call.ts';
+import { PipelineSlots, RoundSize } from './round-limits.ts';
 import { UpdateRounds, type WriteOutcome } from './update-round.ts';
 
 /** The place of a call whose request is not known yet. */
@@ -37,10 +38,9 @@ interface Lane {
   /** Whether updates wait for a backoff or cooldown. */
   isPaused: boolean;
   backoff?: ConflictBackoff;
+  readonly roundSize: RoundSize;
 }
 
-/** The functions of a round run without yielding to the event loop. */
-const ROUND_UPDATES_MAX = 256;
 /** Limits the work that a failed guard wastes. */
 const ROUND_CALLS_MAX = 4096;
 
@@ -49,13 +49,14 @@ export class KeyQueue {
   readonly #settings: QueueSettings;
   readonly #closedSignal: AbortSignal;
   readonly #rounds: UpdateRounds;
+  readonly #slots = new PipelineSlots();
   readonly #lanes = new Map<string, Lane>();
 
   constructor(sender: GracefulSender, settings: RetrySettings, closed: AbortSignal) {
     this.#sender = sender;
     this.#settings = { ...settings, explainTimeout: () => sender.explainTimeout() };
     this.#closedSignal = closed;
-    this.#rounds = new UpdateRounds(sender, closed, settings.clock);
+    this.#rounds = new UpdateRounds(sender, closed, settings.clock, this.#slots);
   }
 
   readonly send: Send = (keys, bytes, effect, shape, options) => {
@@ -109,11 +110,13 @@ export class KeyQueue {
 
   #add(keys: string[], work: Exclude<QueuedCall['work'], Request>, reject: (error: unknown) => void): QueuedCall {
     const call = new QueuedCall(keys, work, this.#settings, reject, () => this.#advance(keys));
+    if (this.#lanes.size === 0) this.#slots.forgetHalts();
     for (const key of keys) {
       const link = { call, next: undefined };
       const lane = this.#lanes.get(key);
       if (lane === undefined) {
-        this.#lanes.set(key, { first: link, last: link, isInRound: false, isPaused: false });
+        const roundSize = new RoundSize(this.#settings.timeoutMs);
+        this.#lanes.set(key, { first: link, last: link, isInRound: false, isPaused: false, roundSize });
       } else {
         lane.first ??= link;
         lane.last.next = link;
@@ -161,12 +164,11 @@ export class KeyQueue {
     const nextOn = (key: string) => (cursors.has(key) ? cursors.get(key) : this.#frontOf(key));
     const seen = new Set<QueuedCall>();
     const visited = [firstKey];
-    let updateCount = 0;
+    let updatesLeft = this.#lanes.get(firstKey)?.roundSize.updatesMax ?? 0;
     for (const key of visited) {
       const call = nextOn(key)?.call;
       if (call === undefined || call.work.kind === 'placeholder') continue;
-      if (call.work.kind === 'update' && (this.#lanes.get(key)?.isPaused || ++updateCount > ROUND_UPDATES_MAX))
-        continue;
+      if (call.work.kind === 'update' && (this.#lanes.get(key)?.isPaused || --updatesLeft < 0)) continue;
       const isNext = call.isNextOnAllKeys((each) => nextOn(each)?.call);
       if (isNext || !seen.has(call)) visited.push(...call.keys);
       seen.add(call);
@@ -183,7 +185,8 @@ export class KeyQueue {
     const keys = new Set(round.flatMap((call) => call.keys));
     const lanes = [...keys].flatMap((key) => this.#lanes.get(key) ?? []);
     for (const lane of lanes) lane.isInRound = true;
-    for (const [key, outcome] of await this.#rounds.run(round))
+    const sizes = lanes.map(({ roundSize }) => roundSize);
+    for (const [key, outcome] of await this.#rounds.run(round, sizes))
       void this.#backOff(key, outcome, clock.monotonicMs() - startMs);
     for (const lane of lanes) lane.isInRound = false;
     this.#advance(keys);

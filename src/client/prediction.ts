@@ -2,6 +2,7 @@
  * Guesses what a write of `commands.ts` does to items. It decodes the request, so that the many calls that are never
  * queued need not describe themselves. A wrong guess costs a retry.
  */
+import { NUMERIC_VALUE_BYTES_MAX } from '../kv/arithmetic.ts';
 import type { Item } from './api.ts';
 import { addToCounter } from './sums.ts';
 
@@ -36,7 +37,7 @@ export function predictedItem(value: Uint8Array, flags: number): Item {
 function afterAdding(item: Item | null, isDecrease: boolean, amount = '0'): Item | null {
   const text = item?.value.toString() ?? '0';
   const [, digits] = /^(\d{1,20})(\s|$)/.exec(text) ?? [];
-  if (digits === undefined) return item;
+  if (digits === undefined || text.length > NUMERIC_VALUE_BYTES_MAX) return item;
   const total = addToCounter(BigInt(digits), isDecrease ? -BigInt(amount) : BigInt(amount));
   return predictedItem(Buffer.from(`${total}`.padEnd(text.length)), item?.flags ?? 0);
 }

@@ -4,6 +4,7 @@ import type { RaftkvError } from '../base/errors.ts';
 import type { UpdateOptions } from './api.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import type { CallScope } from './calls.ts';
+import type { Write } from './items.ts';
 import type { GracefulSender, RequestEffect } from './nodes/failover.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
@@ -34,6 +35,8 @@ export interface Update {
   mayShareWrite: boolean;
   /** False after its guarded write was refused, which a node may do without checking the guard. */
   mayUseGuard: boolean;
+  /** A write to the same key that a node has refused while this update was waiting. */
+  refusal?: { readonly write: Write; readonly error: RaftkvError };
 }
 
 export type QueueSettings = RetrySettings & Pick<GracefulSender, 'explainTimeout'>;

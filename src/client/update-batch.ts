@@ -1,20 +1,22 @@
 /** Consecutive `update` and `get` calls on one key, which share one write but have the outcomes of separate calls. */
-import { RaftkvError } from '../base/errors.ts';
+import { RaftkvError, reasonOf } from '../base/errors.ts';
 import type { Item, UpdateOptions } from './api.ts';
 import { markApplicationError } from './calls.ts';
 import { buildReplacementWrite, type Write } from './items.ts';
 import type { SendOptions } from './nodes/call.ts';
 import { notDoneError } from './nodes/outcomes.ts';
-import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall, Request, Update } from './queued-call.ts';
 
 /** What a call has done. It holds only if the write of its batch succeeds. */
 interface Member {
   readonly call: QueuedCall;
-  /** False for a read, and for a function that threw. */
+  /** False for a read, and for an update that fails without being sent. */
   readonly hasWritten: boolean;
+  readonly isRefused?: true;
   readonly deliver: () => void;
 }
+
+type Refusal = NonNullable<Update['refusal']>;
 
 /** Fits the lowest `limits.itemBytesMax` with any key. The client does not know the actual limit. */
 const ALWAYS_VALID_BYTES = 512;
@@ -50,10 +52,16 @@ export class UpdateBatch {
   }
 
   /** Runs the function on its predecessor's value. Returns false if one write cannot stand for both. */
-  addUpdate(call: QueuedCall, { change, options }: Update): boolean {
+  addUpdate(call: QueuedCall, { change, options, refusal }: Update): boolean {
     try {
-      const { result, value } = change(this.#value?.toString() ?? null);
+      const current = this.#value;
+      const { result, value } = change(current?.toString() ?? null);
       const next = value && this.#buildWrite(value, options);
+      if (next && refusal && isRefusedLikewise(next, current, refusal)) {
+        // Like the error of a function, this counts only once the value that the function saw is confirmed.
+        this.#members.push({ call, hasWritten: false, isRefused: true, deliver: () => call.fail(refusal.error) });
+        return true;
+      }
       if (this.write && !canSupersede(next, this.write)) return false;
       this.write = next;
       this.#members.push({ call, hasWritten: true, deliver: result });
@@ -82,54 +90,51 @@ export class UpdateBatch {
   }
 
   /**
-   * Reads stay in the queue, and so do updates that may not be the cause.
+   * Calls that may not be the cause stay in the queue, unless later calls may have taken effect.
    * @param round whose later updates may be refused for the same reason
    */
   onFailed(error: unknown, isGuarded: boolean, round: readonly QueuedCall[]): void {
     const isShared = this.#members.filter(({ call }) => call.work.kind === 'update').length > 1;
     for (const { call, hasWritten } of this.#members) {
       const { work } = call;
-      if (work.kind !== 'update') continue;
       // A refusal is final only for an unshared, unguarded write, whose value cannot come from a wrong prediction.
       if (isRefusal(error) && (isShared || isGuarded)) {
+        if (work.kind !== 'update') continue;
         work.mayShareWrite = false;
         if (!isShared) work.mayUseGuard = false;
       } else if (hasWritten) {
         call.fail(error);
       } else if (isGuarded) {
-        // The function may have seen a value that was never stored, but cannot run again after later calls.
-        call.fail(notDoneError('the value that the function rejected could not be confirmed'));
+        // The call may have seen a value that was never stored, but cannot run again after later calls.
+        call.fail(notDoneError('the value that the call has read could not be confirmed', reasonOf(error)));
       }
     }
-    if (isRefusal(error) && !isShared && !isGuarded && this.write) this.#refuseLikewise(round, this.write, error);
+    if (isRefusal(error) && !isShared && !isGuarded && this.write)
+      this.#shareRefusal(round, { write: this.write, error });
   }
 
   /**
-   * Fails the later updates that would have been refused at the same moment. At a full quota, each would otherwise take
-   * a round to fail, and the calls between them would time out. Those calls stay in the queue.
+   * Spares the later updates from sending what has just been refused. At a full quota, each would otherwise take a
+   * round to fail, and the calls between them would time out.
    */
-  #refuseLikewise(round: readonly QueuedCall[], refused: Write, error: RaftkvError): void {
-    let { item } = this;
+  #shareRefusal(round: readonly QueuedCall[], refusal: Refusal): void {
+    // Until another write can succeed, the item is the one that was read, and needs no guard to confirm it.
+    let isUnchanged = true;
     for (const call of round.filter(({ isSettled, keys }) => !isSettled && keys.includes(this.key))) {
       const { work } = call;
-      // A transaction may free space on its other keys.
-      if (work.kind === 'request' && work.effect === 'once' && call.keys.length > 1) return;
-      const next = new UpdateBatch(this.key, item).#predictWrite(call);
-      if (next === undefined) continue;
-      if (next === null || next.value.length < refused.value.length)
-        item = next && predictedItem(next.value, next.flags);
-      else if (mayPassUnlike(next, refused)) return;
-      else if (work.kind === 'update') call.fail(error);
+      if (work.kind === 'request' && work.effect === 'once') {
+        // A transaction may free space on its other keys.
+        if (call.keys.length > 1) return;
+        isUnchanged &&= refusesAnySize(refusal.error);
+      }
+      if (work.kind !== 'update') continue;
+      work.refusal = refusal;
+      if (!isUnchanged) continue;
+      const batch = new UpdateBatch(this.key, this.item);
+      batch.addUpdate(call, work);
+      if (batch.#members[0]?.isRefused) call.fail(refusal.error);
+      else isUnchanged = batch.write === undefined;
     }
-  }
-
-  #predictWrite(call: QueuedCall): UpdateBatch['write'] {
-    if (call.work.kind === 'update') this.addUpdate(call, call.work);
-    if (call.work.kind !== 'request') return this.write;
-    const items = new Map([[this.key, this.item]]);
-    predict(call.work.bytes, items);
-    const after = items.get(this.key);
-    return after === this.item ? undefined : after && this.#buildWrite(after.value, {});
   }
 
   #buildWrite(value: Uint8Array, options: UpdateOptions): Write {
@@ -155,9 +160,16 @@ function canSupersede(next: Write | null, earlier: Write): boolean {
   );
 }
 
-/** Whether a node may accept `next`, although it is no smaller. Quotas exempt the change of a counter. */
-function mayPassUnlike(next: Write, refused: Write): boolean {
-  const isExempt = ({ keepTtl, value }: Write) =>
+function refusesAnySize({ code, reason }: RaftkvError): boolean {
+  return code === 'ACCESS_REFUSED' || reason === 'DISK_FULL';
+}
+
+/** Whether the node would have refused `next` too. Quotas exempt a counter, and a write that does not grow its item. */
+function isRefusedLikewise(next: Write, current: Buffer | null, { write: refused, error }: Refusal): boolean {
+  if (refusesAnySize(error)) return true;
+  if (refused.ttlSeconds > ALWAYS_VALID_TTL_SECONDS) return false;
+  if (next.value.length < refused.value.length || next.value.length <= (current?.length ?? -1)) return false;
+  const isCounter = ({ keepTtl, value }: Write) =>
     keepTtl !== 'no' && /^\d{1,20} *$/.test(Buffer.from(value).toString());
-  return refused.ttlSeconds > ALWAYS_VALID_TTL_SECONDS || (isExempt(next) && !isExempt(refused));
+  return isCounter(refused) || !isCounter(next);
 }

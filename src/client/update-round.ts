@@ -6,59 +6,99 @@
  * is *guarded* by that value. If a guard fails, the cluster applies nothing after it, and the rest stays in the queue.
  * A prediction thus never affects what is stored or read.
  *
- * Retries are pipelined too. Otherwise a client would have to win twice in a row to clear its backlog on a hot key.
+ * Retries are pipelined too, within `round-limits.ts`. Otherwise a client would have to win twice in a row to clear its
+ * backlog on a hot key.
  */
 import type { Clock } from '../base/clock.ts';
 import { digestValue } from '../base/value-digest.ts';
 import { PIPELINING_LEVEL } from '../base/versions.ts';
-import type { Item } from './api.ts';
 import { type Command, Commands } from './commands.ts';
 import { storeCommand } from './items.ts';
 import { WITHDRAWN } from './nodes/call.ts';
 import type { GracefulSender } from './nodes/failover.ts';
-import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall } from './queued-call.ts';
+import type { PipelineSlots, RoundSize } from './round-limits.ts';
 import { UpdateBatch } from './update-batch.ts';
+import { type Items, type Plan, planRound } from './update-plan.ts';
 
 export type WriteOutcome = 'committed' | 'conflict';
 
-type Items = Map<string, Item | null>;
+interface WriteReport {
+  /** The outcome of each key's last write. */
+  readonly outcomes: Map<string, WriteOutcome>;
+  hasLost: boolean;
+  wasWithdrawn: boolean;
+  firstResponseAtMs: number;
+}
 
 export class UpdateRounds {
   readonly #sender: GracefulSender;
   /** Bypass the queue, and add no key prefix. */
   readonly #commands: Commands;
   readonly #clock: Clock;
+  readonly #slots: PipelineSlots;
 
-  constructor(sender: GracefulSender, closed: AbortSignal, clock: Clock) {
+  constructor(sender: GracefulSender, closed: AbortSignal, clock: Clock, slots: PipelineSlots) {
+    this.#slots = slots;
     this.#sender = sender;
     this.#commands = new Commands(sender.send.bind(sender), '', closed, clock);
     this.#clock = clock;
   }
 
-  /** Returns the outcome of each key's last write, and never rejects. Calls that stay unsettled have had no effect. */
-  async run(round: readonly QueuedCall[]): Promise<Map<string, WriteOutcome>> {
+  /**
+   * Returns the outcome of each key's last write, and never rejects. Calls that stay unsettled have had no effect.
+   * @param sizes one for each key. The first limits this round, and all learn from it.
+   */
+  async run(round: readonly QueuedCall[], sizes: readonly RoundSize[]): Promise<Map<string, WriteOutcome>> {
+    const clock = this.#clock;
     const updates = round.filter(({ work }) => work.kind === 'update');
     for (const call of updates) call.startRunning();
+    const startMs = clock.monotonicMs();
     const items = await this.#read(updates);
+    const readAtMs = clock.monotonicMs();
+    const isExhaustedBy = (bytes: number) => sizes[0]?.isExhaustedBy(clock.monotonicMs() - readAtMs, bytes) === true;
+    const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
+    const { isPipeline, wasCut, bytes } = plan;
+    const plannedAtMs = clock.monotonicMs();
+    if (isPipeline) this.#slots.take();
+    const { outcomes, hasLost, wasWithdrawn, firstResponseAtMs } = await this.#write(plan, round);
+    for (const call of updates) call.resumeWaiting();
+    const isHalted = isPipeline && (hasLost || wasWithdrawn);
+    if (isPipeline) this.#slots.release(!isHalted);
+    // The next write would wait behind the withdrawn requests, while the value that it is based on gets older.
+    if (isHalted) await this.#sender.whenHaltDrained;
+    const baseMs = readAtMs - startMs + Math.max(0, firstResponseAtMs - plannedAtMs);
+    const msPerByte = isPipeline ? (clock.monotonicMs() - firstResponseAtMs) / bytes : 0;
+    const settledUpdates = updates.filter(({ isSettled }) => isSettled).length;
+    for (const size of sizes) size.record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte });
+    return outcomes;
+  }
+
+  #mayPipeline(updates: readonly QueuedCall[]): boolean {
     const { level, hasSession } = this.#sender;
-    const mayUseGuards = round.every(({ work }) => work.kind !== 'update' || work.mayUseGuard);
-    const { steps, needsPipeline } = plan(round, items, level >= PIPELINING_LEVEL && hasSession && mayUseGuards);
-    const outcomes = new Map<string, WriteOutcome>();
+    const mayUseGuards = updates.every(({ work }) => work.kind !== 'update' || work.mayUseGuard);
+    return level >= PIPELINING_LEVEL && hasSession && mayUseGuards && this.#slots.hasFree;
+  }
+
+  async #write({ steps, isPipeline }: Plan, round: readonly QueuedCall[]): Promise<WriteReport> {
+    const report: WriteReport = { outcomes: new Map(), hasLost: false, wasWithdrawn: false, firstResponseAtMs: 0 };
     const commit = async (batch: UpdateBatch) => {
       try {
-        const isCommitted = await (needsPipeline ? this.#writeGuarded(batch) : this.#writeIfUnchanged(batch));
-        outcomes.set(batch.key, isCommitted ? 'committed' : 'conflict');
+        const isCommitted = await (isPipeline ? this.#writeGuarded(batch) : this.#writeIfUnchanged(batch));
+        report.outcomes.set(batch.key, isCommitted ? 'committed' : 'conflict');
+        report.hasLost ||= !isCommitted;
         if (isCommitted) batch.onCommitted();
         else batch.onConflict();
       } catch (error) {
-        if (error !== WITHDRAWN) batch.onFailed(error, needsPipeline, round);
+        report.wasWithdrawn ||= error === WITHDRAWN;
+        report.hasLost ||= error !== WITHDRAWN && isPipeline;
+        if (error !== WITHDRAWN) batch.onFailed(error, isPipeline, round);
       }
+      report.firstResponseAtMs ||= this.#clock.monotonicMs();
     };
     // Without a pipeline, the requests stay in the queue until the round has ended.
-    await Promise.all(steps.map((step) => (step instanceof UpdateBatch ? commit(step) : needsPipeline && send(step))));
-    for (const call of updates) call.resumeWaiting();
-    return outcomes;
+    await Promise.all(steps.map((step) => (step instanceof UpdateBatch ? commit(step) : isPipeline && send(step))));
+    return report;
   }
 
   /** A round is chosen before its reads are sent. Otherwise a call could see a value from before it was made. */
@@ -101,37 +141,4 @@ async function send(call: QueuedCall): Promise<void> {
     if (error === WITHDRAWN) call.resumeWaiting();
     else call.fail(error);
   }
-}
-
-/** Runs the functions, and groups them into batches. Without `mayPipeline`, only a key's first step can be a batch. */
-function plan(round: readonly QueuedCall[], items: Items, mayPipeline: boolean) {
-  const steps: (UpdateBatch | QueuedCall)[] = [];
-  /** The batch that a key's next call may join; null after any other step. */
-  const openBatches = new Map<string, UpdateBatch | null>();
-  let needsPipeline = false;
-  for (const call of round) {
-    const { work, keys } = call;
-    const [key = ''] = keys;
-    let batch = openBatches.get(key);
-    if (call.isSettled || work.kind === 'placeholder') continue;
-    if (work.kind === 'request') {
-      if (batch?.addRead(call, work)) continue;
-      for (const each of keys) openBatches.set(each, null);
-      if (mayPipeline && work.effect === 'once') predict(work.bytes, items);
-      steps.push(call);
-      continue;
-    }
-    if (!batch || !work.mayShareWrite || !batch.addUpdate(call, work)) {
-      const followsStep = openBatches.has(key);
-      openBatches.set(key, null);
-      if (followsStep && !mayPipeline) continue;
-      needsPipeline ||= followsStep;
-      batch = new UpdateBatch(key, items.get(key) ?? null);
-      batch.addUpdate(call, work);
-      steps.push(batch);
-      if (work.mayShareWrite) openBatches.set(key, batch);
-    }
-    if (batch.write !== undefined) items.set(key, batch.write && predictedItem(batch.write.value, batch.write.flags));
-  }
-  return { steps, needsPipeline };
 }

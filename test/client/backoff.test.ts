@@ -37,6 +37,7 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
     level: 0,
     hasSession: false,
     pendingCount: 0,
+    whenHaltDrained: Promise.resolve(),
     explainTimeout: () => ({ message: 'timed out' }),
     findOutage: () => null,
     async drain() {},

@@ -41,6 +41,8 @@ export class Channel<Call> {
   /** When to request a session again, if none was available. */
   sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
   #state: ChannelState = 'dialing';
+  #responseCount = 0;
+  readonly #waiters: { readonly responseCount: number; resolve(): void }[] = [];
 
   constructor(name: 'reads' | 'writes', node: Endpoint, connection: Connection<Call | ControlRequest>) {
     this.name = name;
@@ -56,6 +58,19 @@ export class Channel<Call> {
     if (!NEXT_STATES[this.#state].includes(next))
       throw new RaftkvError('INVARIANT_BROKEN', `a connection cannot go from ${this.#state} to ${next}`);
     this.#state = next;
+    if (next === 'retired') for (const { resolve } of this.#waiters.splice(0)) resolve();
+  }
+
+  /** Resolves when the requests that are pending now have their responses, or the channel is retired. */
+  whenAnswered(): Promise<void> {
+    const { pendingCount } = this.connection;
+    if (pendingCount === 0 || this.#state === 'retired') return Promise.resolve();
+    return new Promise((resolve) => this.#waiters.push({ responseCount: this.#responseCount + pendingCount, resolve }));
+  }
+
+  countResponse(): void {
+    this.#responseCount++;
+    while (this.#waiters[0]?.responseCount === this.#responseCount) this.#waiters.shift()?.resolve();
   }
 
   sendControl(request: ControlRequest, ...parameters: readonly (string | number)[]): void {

@@ -129,6 +129,7 @@ export class Channels<Call> {
       onReply: (request, reply) => {
         const whole = before.length === 0 ? reply : { ...reply, before };
         before = [];
+        channel.countResponse();
         events.onReply(channel, request, whole);
       },
       onTimeout: (reason) => events.onTimeout(channel, reason),

@@ -177,7 +177,7 @@ export class Connection<Request> {
     this.#destination = destination;
     this.#settings = settings;
     this.#events = events;
-    const greetingMs = nodeTimeoutMs * (tlsPacing?.timeoutFactor ?? 1);
+    const greetingMs = tlsPacing?.connectTimeoutMs(nodeTimeoutMs) ?? nodeTimeoutMs;
     this.#greetingTimer = new IdleTimer(clock, greetingMs, () => this.fail(`no answer within ${greetingMs} ms`));
     this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
       events.onTimeout?.(`${destination.label} does not answer`),

@@ -80,6 +80,8 @@ export interface GracefulSender extends Sender {
   readonly hasSession: boolean;
   /** Includes requests that have timed out but still occupy a connection. */
   readonly pendingCount: number;
+  /** Resolves when the requests that the latest halt has withdrawn no longer occupy the connection. */
+  readonly whenHaltDrained: Promise<void>;
   /** Why a call has timed out that was still waiting for earlier calls for its keys. */
   explainTimeout(): Failure;
   /** Describes all nodes if the client is not being served. */
@@ -101,6 +103,7 @@ export function createSender(settings: SenderSettings, pool = new NodePool(setti
 }
 
 class FailoverSender implements GracefulSender {
+  whenHaltDrained = Promise.resolve();
   readonly #settings: SenderSettings;
   readonly #pool: NodePool;
   readonly #window = new SessionWindow<Call>();
@@ -285,6 +288,7 @@ class FailoverSender implements GracefulSender {
 
   /** The write has not consumed its sequence number, so the cluster has rejected all writes after it. */
   #handleHalt(channel: Channel<Call>, guarded: Call): void {
+    this.whenHaltDrained = channel.whenAnswered();
     this.#calls.withdrawAfter(guarded);
     this.#window.markSettled(guarded);
     this.#handshake.resynchronize(channel);

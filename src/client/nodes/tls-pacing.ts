@@ -27,23 +27,28 @@ export interface PacedHandshake {
 const queues = new Map<string, { start(): void; onProgress(): void }[]>();
 
 export class TlsPacing {
-  /** Stretches the time allowed for connecting. A slow handshake doubles it, and a fast one resets it. */
-  timeoutFactor = 1;
   probesResumeAtMs = 0;
+  #latestHandshakeMs = 0;
   readonly #clock: Clock;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
+  /** For as long as probes pause, a connection may take twice as long as the latest handshake. */
+  connectTimeoutMs(nodeTimeoutMs: number): number {
+    if (this.#clock.monotonicMs() >= this.probesResumeAtMs) return nodeTimeoutMs;
+    return Math.max(nodeTimeoutMs, Math.min(2 * this.#latestHandshakeMs, TIMEOUT_FACTOR_MAX * nodeTimeoutMs));
+  }
+
   /** `onProgress` is called when the node has answered an earlier handshake, which shows that it is not frozen. */
   enqueue(node: string, onProgress: () => void): PacedHandshake {
-    const startMs = this.#clock.monotonicMs();
+    const stopwatch = startStopwatch(this.#clock);
     const queue = queues.get(node) ?? [];
     const entry = {
       start() {},
       onProgress: () => {
-        this.#pauseProbes(startMs);
+        this.#record(stopwatch.read());
         onProgress();
       },
     };
@@ -53,21 +58,33 @@ export class TlsPacing {
       end: (outcome) => {
         const index = queue.indexOf(entry);
         if (index < 0) return;
+        stopwatch.stop();
         queue.splice(index, 1);
         if (queue.length === 0) queues.delete(node);
         queue[CONCURRENT_HANDSHAKES_MAX - 1]?.start();
         if (outcome === 'answered') for (const later of queue.slice(index)) later.onProgress();
-        const isSlow = this.#clock.monotonicMs() - startMs >= SLOW_HANDSHAKE_MS;
-        if (outcome === 'unreachable' || (outcome === 'unanswered' && !isSlow)) return;
-        this.timeoutFactor = isSlow ? Math.min(2 * this.timeoutFactor, TIMEOUT_FACTOR_MAX) : 1;
-        this.#pauseProbes(startMs);
+        const ms = stopwatch.read();
+        if (outcome === 'answered' || (outcome === 'unanswered' && ms >= SLOW_HANDSHAKE_MS)) this.#record(ms);
       },
     };
   }
 
-  #pauseProbes(handshakeStartMs: number): void {
-    const nowMs = this.#clock.monotonicMs();
-    const ms = nowMs - handshakeStartMs;
-    this.probesResumeAtMs = ms < SLOW_HANDSHAKE_MS ? 0 : nowMs + Math.min(PROBE_PAUSE_FACTOR * ms, PROBE_PAUSE_MS_MAX);
+  #record(handshakeMs: number): void {
+    const pauseMs = Math.min(PROBE_PAUSE_FACTOR * handshakeMs, PROBE_PAUSE_MS_MAX);
+    this.#latestHandshakeMs = handshakeMs;
+    this.probesResumeAtMs = handshakeMs < SLOW_HANDSHAKE_MS ? 0 : this.#clock.monotonicMs() + pauseMs;
   }
+}
+
+/** Counts timer ticks, so that an application that blocks its event loop, however long, adds only one. */
+function startStopwatch(clock: Clock): { read(): number; stop(): void } {
+  const tickMs = SLOW_HANDSHAKE_MS / 2;
+  let ticks = 0;
+  const schedule = (): (() => void) => clock.after(tickMs, tick, { unref: true });
+  const tick = () => {
+    ticks++;
+    cancel = schedule();
+  };
+  let cancel = schedule();
+  return { read: () => ticks * tickMs, stop: () => cancel() };
 }

@@ -1,0 +1,94 @@
+/**
+ * Limits what rounds of updates put at risk (docs/internals/design/client.md, Losing makes an attempt smaller). Without
+ * these limits, a longer backlog makes a conflict more likely, and each conflict makes the backlog longer.
+ */
+
+/** The functions of a round run without yielding to the event loop. */
+const ROUND_UPDATES_MAX = 256;
+/** What the first conflict on a key may waste, because nothing has warned of it. */
+const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 32;
+/** Below this, the timing of an attempt is noise, and a smaller one is no more likely to win. */
+const BUDGET_MS_MIN = 1;
+
+export interface RoundReport {
+  /** Whether a write has conflicted, or has halted its pipeline. */
+  readonly hasLost: boolean;
+  /** Whether the time budget left calls out. */
+  readonly wasCut: boolean;
+  readonly isPipeline: boolean;
+  readonly settledUpdates: number;
+  /** The time for the read and the first write, which even the smallest round takes. */
+  readonly baseMs: number;
+  /** How much longer each further byte made the round. */
+  readonly msPerByte: number;
+}
+
+/** The size of one key's rounds. */
+export class RoundSize {
+  updatesMax = ROUND_UPDATES_MAX;
+  /** Zero after the first loss. */
+  #firstBudgetMs: number;
+  #baseMs = 0;
+  #msPerByte = 0;
+  /** Counts recent losses downward from zero, and wins that used the whole budget upward. */
+  #score = 0;
+
+  constructor(timeoutMs: number) {
+    this.#firstBudgetMs = FIRST_BUDGET_SHARE_OF_TIMEOUT * timeoutMs;
+  }
+
+  /**
+   * The budget is a time, and not a count: hundreds of quick updates are as likely to win as one, and one win clears
+   * them all.
+   */
+  isExhaustedBy(functionsMs: number, bytes: number): boolean {
+    const share = this.#score < 0 ? 1 / (1 - this.#score) : 1 + this.#score;
+    const budgetMs = Math.max(BUDGET_MS_MIN, share * Math.max(this.#firstBudgetMs, this.#baseMs));
+    return functionsMs + bytes * this.#msPerByte > budgetMs;
+  }
+
+  record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte }: RoundReport): void {
+    this.#baseMs = baseMs;
+    const doubled = Math.min(2 * settledUpdates, ROUND_UPDATES_MAX);
+    if (hasLost) {
+      this.#firstBudgetMs = 0;
+      this.#score = Math.min(this.#score, 0) - 1;
+      if (isPipeline) this.#msPerByte = msPerByte;
+      // Whatever has stopped this pipeline midway, such as a wrong prediction, may stop the next one as early.
+      if (isPipeline && settledUpdates > 0) this.updatesMax = doubled;
+    } else if (settledUpdates > 0) {
+      if (this.#score < 0) this.#score = Math.trunc(this.#score / 2);
+      else if (wasCut) this.#score++;
+      // A stall may have inflated the estimate.
+      this.#msPerByte /= 2;
+      this.updatesMax = Math.max(this.updatesMax, doubled);
+    }
+  }
+}
+
+/**
+ * The number of pipelines that a client has in flight. A halt withdraws all later ones, so they would resolve only one
+ * conflict per round trip. A round that gets no slot uses a plain conditional write, which halts nothing.
+ */
+export class PipelineSlots {
+  #used = 0;
+  #limit = Number.POSITIVE_INFINITY;
+
+  get hasFree(): boolean {
+    return this.#used < this.#limit;
+  }
+
+  take(): void {
+    this.#used++;
+  }
+
+  /** Each pipeline that completes earns another, so halts waste no more pipelines than have succeeded. */
+  release(hasCompleted: boolean): void {
+    this.#limit = hasCompleted ? this.#limit + 1 : 1;
+    this.#used--;
+  }
+
+  forgetHalts(): void {
+    this.#limit = Number.POSITIVE_INFINITY;
+  }
+}
