@@ -62,7 +62,17 @@ export type ErrorCode =
 
 type LimitReason = 'STORE_FULL' | 'DISK_FULL' | 'CONNECTIONS_FULL';
 /** What caused an error, where its code has several causes. As stable as the codes. */
-export type ErrorReason = LimitReason | 'UNREACHABLE' | 'NO_QUORUM' | 'CONTENTION' | 'BACKLOG' | 'ABORTED';
+export type ErrorReason =
+  | LimitReason
+  | 'UNREACHABLE'
+  | 'NO_QUORUM'
+  | 'CONTENTION'
+  | 'BACKLOG'
+  | 'ABORTED'
+  | 'CLOSED'
+  | 'TOO_LARGE'
+  | 'NOT_A_NUMBER'
+  | 'INVALID_JSON';
 
 export const LIMIT_REMEDIES: Record<LimitReason, string> = {
   STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
@@ -79,7 +89,7 @@ export class RaftkvError extends Error {
   readonly code: ErrorCode;
   /** What the operator can do about the error; empty if there is nothing to do. */
   readonly remedy: string;
-  /** Set if a limit was reached, or a call ran out of time. An error inherits the reason of its cause. */
+  /** Set if the code has several causes. An error inherits the reason of its cause. */
   declare readonly reason?: ErrorReason;
 
   constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown, reason = reasonOf(cause)) {

@@ -15,6 +15,7 @@ import {
 import type { Command, Commands } from './commands.ts';
 import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
+import { failureError } from './nodes/outcomes.ts';
 import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
 import { checkUnused, isCalledByIteration } from './unused-arguments.ts';
 
@@ -323,5 +324,8 @@ export class TransactionAttempt {
 function parseCounter(key: string, value: Uint8Array | undefined): bigint {
   const [, digits] = /^\s*\+?(\d{1,64})\s*$/.exec(value === undefined ? '0' : Buffer.from(value).toString()) ?? [];
   if (digits !== undefined && BigInt(digits) <= UINT64_MAX) return BigInt(digits);
-  throw new RaftkvError('REQUEST_REFUSED', `incr ${previewValue(key)}: the value is not an unsigned 64-bit number`);
+  throw failureError('REQUEST_REFUSED', {
+    message: `incr ${previewValue(key)}: the value is not an unsigned 64-bit number`,
+    reason: 'NOT_A_NUMBER',
+  });
 }

@@ -1,7 +1,8 @@
 /** Encodes writes for the text protocol, and decodes the items in responses. */
 import type { Clock } from '../base/clock.ts';
-import { previewValue, RaftkvError } from '../base/errors.ts';
+import { previewValue } from '../base/errors.ts';
 import type { Item, SetOptions, UpdateOptions } from './api.ts';
+import { failureError } from './nodes/outcomes.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
 const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 3600;
@@ -105,9 +106,9 @@ export function parseJson(key: string, value: Buffer | string | null | undefined
   try {
     return JSON.parse(text);
   } catch {
-    throw new RaftkvError(
-      'REQUEST_REFUSED',
-      `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
-    );
+    throw failureError('REQUEST_REFUSED', {
+      message: `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
+      reason: 'INVALID_JSON',
+    });
   }
 }

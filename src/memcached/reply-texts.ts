@@ -17,6 +17,9 @@ export const READ_OUT_OF_SERVICE = 'SERVER_ERROR node is out of service';
 export const TOO_MANY_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions';
 export const TOO_MANY_USER_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions for this user';
 export const TOO_MANY_CONNECTIONS = 'ERROR Too many open connections';
+export const NON_NUMERIC = 'CLIENT_ERROR cannot increment or decrement non-numeric value';
+export const OBJECT_TOO_LARGE = 'SERVER_ERROR object too large for cache';
+export const TRANSACTION_TOO_LARGE = 'CLIENT_ERROR the transaction is too large';
 export const OUT_OF_MEMORY = 'SERVER_ERROR out of memory storing object';
 export const WRITE_REFUSED_DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 

@@ -150,7 +150,7 @@ class FailoverSender implements GracefulSender {
     shape = SINGLE_LINE_RESPONSE,
     options = NO_OPTIONS,
   ): Promise<Reply> {
-    if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed'));
+    if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed', 'CLOSED'));
     const { signal } = options;
     if (signal?.aborted && effect === 'once') return Promise.reject(signal.reason);
     const call = new Call(bytes, effect, shape, options);
@@ -189,7 +189,7 @@ class FailoverSender implements GracefulSender {
 
   close(): Promise<void> {
     if (this.#shutdown === null) {
-      this.#calls.failAll('the client was closed');
+      this.#calls.failAll('the client was closed', notDoneError('the client was closed', 'CLOSED'));
       this.#handshake.stop();
       this.#shutdown = new Shutdown(this.#channels, this.#window, this.#settings.clock);
       this.#shutdown.advance();

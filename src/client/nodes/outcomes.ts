@@ -27,7 +27,18 @@ const REMEDIES: Record<ErrorReason, string> = {
   CONTENTION: 'Try again. If it repeats, shorten the transaction, or have all writers of the key take a lock.',
   BACKLOG: 'Make fewer calls at a time, or raise timeoutMs.',
   ABORTED: 'Try again with a new signal.',
+  CLOSED: 'Connect again.',
+  TOO_LARGE: 'Write less data at a time, or raise limits.itemBytesMax on every node.',
+  NOT_A_NUMBER: 'Use another key for the counter, or store a number in this one.',
+  INVALID_JSON: 'Read the item as text, or store it with setJson.',
 };
+
+/** The refusals that are due to the request or its item, rather than to a limit that the cluster has reached. */
+const REFUSAL_REASONS: ReadonlyMap<string, ErrorReason> = new Map([
+  [texts.OBJECT_TOO_LARGE, 'TOO_LARGE'],
+  [texts.TRANSACTION_TOO_LARGE, 'TOO_LARGE'],
+  [texts.NON_NUMERIC, 'NOT_A_NUMBER'],
+]);
 
 /** Creates an error with the remedy for its reason, or with `remedy` if it has none. */
 export function failureError(code: ErrorCode, { message, reason }: Failure, remedy = ''): RaftkvError {
@@ -87,7 +98,7 @@ export function refusedError(line: string, message = describeReply(line)): Raftk
   const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
   return text.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
     ? new RaftkvError('QUOTA_EXCEEDED', text, remedy)
-    : failureError('REQUEST_REFUSED', { message, reason: reasonOfReply(line) });
+    : failureError('REQUEST_REFUSED', { message, reason: reasonOfReply(line) ?? REFUSAL_REASONS.get(line) });
 }
 
 export function unreachableError(message: string, reason?: ErrorReason): RaftkvError {
@@ -103,7 +114,7 @@ export function connectionError({ cause, message, reason }: Failure & { readonly
 /** Unlike other errors with the code NOT_DONE, this one is not worth retrying. */
 export class ClientClosed extends RaftkvError {
   constructor() {
-    super('NOT_DONE', 'nothing was changed: the client is closed', 'Connect again.');
+    super('NOT_DONE', 'nothing was changed: the client is closed', REMEDIES.CLOSED, undefined, 'CLOSED');
   }
 }
 
