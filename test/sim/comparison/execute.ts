@@ -119,7 +119,7 @@ async function runFlow(run: Run, { index, process, stores }: Participant, flow: 
     const startMs = process.nowMs;
     const cancelTimer = process.clock.after(patienceMs, () => fail(`took over ${patienceMs} ms`));
     try {
-      await CALLS[kind]?.({ ...stores, key, other, value, padding, work });
+      await CALLS[kind]?.({ key, other, value, padding, work, ...stores });
     } catch (error) {
       const { code, message } = Object(error);
       if (['REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(code)) refusals[position] = true;

@@ -1,5 +1,6 @@
 /** Decides whether a run is much worse than a reference's run of the same program. */
 import { COMPOSED_CALLS } from './calls.ts';
+import { ELECTION_MS } from './environment.ts';
 import type { FlowOutcome, Outcome, Patience } from './execute.ts';
 import type { Flow, Program } from './program.ts';
 
@@ -29,8 +30,8 @@ export function findRegressions(program: Program, candidate: Outcome, reference?
   if (candidate.failure !== null) return new Map([['failure', candidate.failure]]);
   const { flows, clients, link, syncMs } = program;
   const findings: Findings = new Map();
-  const compare = (name: string, allowance: number, cost: number, referenceCost = 0) => {
-    if (cost > COST_FACTOR_MAX * Math.max(allowance, referenceCost))
+  const compare = (name: string, allowance: number, cost: number, referenceCost = 0, excused = 0) => {
+    if (cost - excused > COST_FACTOR_MAX * Math.max(allowance, referenceCost))
       findings.set(name, `${name}: ${Math.round(cost)} instead of ${Math.round(referenceCost)}`);
   };
   const sumOf = (of: (flow: Flow) => number) => flows.reduce((sum, flow) => sum + flow.kinds.length * of(flow), 0);
@@ -39,17 +40,24 @@ export function findRegressions(program: Program, candidate: Outcome, reference?
   compare('bytes', allowedBytes, candidate.bytes, reference?.bytes);
   // The calls of a burst share the event loop and the link, so any call may have to wait for all of them once.
   const burstMs = sumOf((flow) => flow.burst * (flow.functionMs + bytesOf(flow) / link.bytesPerMs));
-  const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + syncMs + CLUSTER_MS) + burstMs / COST_FACTOR_MAX;
+  const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + syncMs + CLUSTER_MS);
+  const excusedMs = burstMs + standstillMsOf(program);
   for (const [index, flow] of flows.entries()) {
     const [ours, theirs] = [candidate.flows[index] as FlowOutcome, reference?.flows[index]];
     const of = `of flow ${flow.name}`;
-    compare(`mean ms ${of}`, allowedMs, ours.totalMs / ours.calls, theirs && theirs.totalMs / theirs.calls);
-    compare(`slowest ms ${of}`, 2 * allowedMs, ours.slowestMs, theirs?.slowestMs);
+    compare(`mean ms ${of}`, allowedMs, ours.totalMs / ours.calls, theirs && theirs.totalMs / theirs.calls, excusedMs);
+    compare(`slowest ms ${of}`, 2 * allowedMs, ours.slowestMs, theirs?.slowestMs, excusedMs);
     compare(`function runs ${of}`, ours.calls, ours.functionRuns, theirs?.functionRuns);
     const refusal = hasFixedResults(program, flow) && findExtraRefusal(ours, theirs);
     if (refusal) findings.set(`refusals ${of}`, refusal);
   }
   return findings;
+}
+
+/** A call that is only slightly slower than the reference's may be caught by a time in which no client is served. */
+function standstillMsOf({ pause, fault }: Program): number {
+  const isOutage = fault !== null && ['stall', 'lose majority', 'kill all nodes'].includes(fault.kind);
+  return (pause?.forMs ?? 0) + (isOutage ? fault.forMs : 0) + (fault?.kind.startsWith('kill') ? ELECTION_MS : 0);
 }
 
 function hasFixedResults({ clients, writer }: Program, { isShared, kinds }: Flow): boolean {
