@@ -32,12 +32,33 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
  * Runs `work` with a signal that is aborted when any of `signals` is. Unlike `AbortSignal.any`, this retains no memory
  * in a long-lived signal once `work` has ended.
  */
-export async function withAnySignal<Result>(
+export function withAnySignal<Result>(
+  signals: readonly (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  return withCombinedSignal(1, signals, work);
+}
+
+/** Runs `work` with a signal that is aborted once all of `signals` are. */
+export function withEverySignal<Result>(
+  signals: readonly (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  return withCombinedSignal(signals.length, signals, work);
+}
+
+async function withCombinedSignal<Result>(
+  abortsNeeded: number,
   signals: readonly (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const combined = new AbortController();
-  const subscriptions = signals.map((signal) => onAbort(signal, () => combined.abort(signal?.reason)));
+  let abortCount = 0;
+  const subscriptions = signals.map((signal) =>
+    onAbort(signal, () => {
+      if (++abortCount === abortsNeeded) combined.abort(signal?.reason);
+    }),
+  );
   try {
     return await work(combined.signal);
   } finally {

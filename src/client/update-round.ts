@@ -9,6 +9,7 @@
  * Retries are pipelined too, within `round-limits.ts`. Otherwise a client would have to win twice in a row to clear its
  * backlog on a hot key.
  */
+import { withEverySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { digestValue } from '../base/value-digest.ts';
 import { PIPELINING_LEVEL } from '../base/versions.ts';
@@ -105,10 +106,13 @@ export class UpdateRounds {
   async #read(updates: readonly QueuedCall[]): Promise<Items> {
     const items: Items = new Map();
     const read = async (key: string) => {
+      const calls = updates.filter(({ keys }) => keys[0] === key);
+      const signals = calls.map(({ scope }) => scope?.signal);
+      const getItem = (signal?: AbortSignal) => this.#commands.withOptions(signal && { signal }).getItem(key);
       try {
-        items.set(key, await this.#commands.getItem(key));
+        items.set(key, await (signals.includes(undefined) ? getItem() : withEverySignal(signals, getItem)));
       } catch (error) {
-        for (const call of updates) if (call.keys.includes(key)) call.fail(error);
+        for (const call of calls) call.fail(error);
       }
     };
     await Promise.all([...new Set(updates.flatMap(({ keys }) => keys))].map(read));

@@ -1,6 +1,6 @@
 /**
  * Sends the requests that keep locks and ephemeral items alive. They must not wait behind the application's calls, not
- * even behind transactions that check the same lock, so they are unordered and skip the session's queue.
+ * even behind transactions that check the same lock, so they are unordered and skip the connection's queue.
  *
  * Requests that were already sent can still delay them, such as large values or thousands of reads. A slow request is
  * therefore *hedged*: it is repeated on spare connections, and so it must be safe to apply twice. Always using those

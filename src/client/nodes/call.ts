@@ -19,7 +19,7 @@ export interface SendOptions {
   readonly onAttempt?: (count: number, isWrite: boolean, node?: string) => void;
   /** What is left of the client's `timeoutMs`. */
   readonly timeoutMs?: number;
-  /** Lets the request skip the session's queue, unless there are earlier calls for its keys. */
+  /** Lets the request skip the connection's queue, unless there are earlier calls for its keys. */
   readonly isUrgent?: boolean;
   /**
    * Requires a session. If a `guarded` write does not commit, the speculative requests after it have no effect, and
@@ -87,6 +87,10 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   number = 0;
   // Owned by `PendingCalls`.
   skipsQueue = false;
+  deadlineMs: number = Number.POSITIVE_INFINITY;
+  // Of the latest attempt.
+  sentAtMs = 0;
+  bytesAhead = 0;
   readonly #bytes: Buffer;
   readonly #shape: ResponseShape;
   #state: DeliveryState = 'unsent';
@@ -113,6 +117,10 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   /** Which channel the call needs. A read uses `writes` if it must see a pending write. */
   get route(): Channel<Call>['name'] {
     return this.epoch === READ_CONNECTION_EPOCH ? 'reads' : 'writes';
+  }
+
+  get byteLength(): number {
+    return this.#bytes.length;
   }
 
   get isTransaction(): boolean {
@@ -152,8 +160,12 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     return this.changesData && this.isPending && this.mayHaveExecuted;
   }
 
-  startAttempt(channel: Channel<Call>): void {
+  startAttempt(channel: Channel<Call>, nowMs: number): void {
     this.#transition('sent', channel);
+    this.sentAtMs = nowMs;
+    this.bytesAhead = channel.bytesInFlight;
+    channel.bytesInFlight += this.byteLength;
+    channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
     this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }

@@ -40,6 +40,10 @@ export class Channel<Call> {
   hasTransactions = false;
   /** When to request a session again, if none was available. */
   sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
+  /** The size of the calls that have no response yet, including those that have timed out. */
+  bytesInFlight = 0;
+  /** When the last of the calls sent so far times out. */
+  lastDeadlineMs = 0;
   #state: ChannelState = 'dialing';
   #responseCount = 0;
   readonly #waiters: { readonly responseCount: number; resolve(): void }[] = [];

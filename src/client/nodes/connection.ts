@@ -217,6 +217,11 @@ export class Connection<Request> {
     return this.#mayBeDropped;
   }
 
+  /** When the latest response arrived. */
+  get receivedAtMs(): number {
+    return this.#receivedAtMs ?? 0;
+  }
+
   get isInTlsHandshake(): boolean {
     return this.#handshake !== undefined && this.#receivedAtMs === null;
   }
@@ -343,7 +348,7 @@ export class Connection<Request> {
   #hasBeenIdle(): boolean {
     if (this.#hasAnswered && !this.#events.waitsForDisk) return true;
     const { clock, probeDelayMs = PROBE_DELAY_MS } = this.#settings;
-    return clock.monotonicMs() - (this.#receivedAtMs ?? 0) >= probeDelayMs;
+    return clock.monotonicMs() - this.receivedAtMs >= probeDelayMs;
   }
 
   #isReady(): boolean {
@@ -481,7 +486,7 @@ export class Connection<Request> {
       this.#firstPendingIndex = 0;
     }
     if (this.#responsesUntilTimed > 0 && --this.#responsesUntilTimed === 0)
-      this.#events.onResponseTime?.((this.#receivedAtMs ?? 0) - this.#timedSinceMs);
+      this.#events.onResponseTime?.(this.receivedAtMs - this.#timedSinceMs);
     this.#events.onReply?.(request, reply);
   }
 }

@@ -1,10 +1,16 @@
 /**
- * Sends the calls that need an attempt, or starts the connection or handshake that they are waiting for. It never
- * settles a call or fails over, so dispatching cannot trigger further dispatching.
+ * Sends the calls that need an attempt, or starts the connection or handshake that they are waiting for. Calls for
+ * which a connection has no capacity wait in its queue, and `admission.ts` decides when they leave it.
  */
+import type { Clock } from '../../base/clock.ts';
+import type { RaftkvError } from '../../base/errors.ts';
+import { Admission } from './admission.ts';
 import type { Call } from './call.ts';
+import type { Channel } from './channel.ts';
 import type { Channels } from './channels.ts';
+import type { ClientSettings } from './connection.ts';
 import type { Handshake } from './handshake.ts';
+import { notDoneError } from './outcomes.ts';
 import type { PendingCalls } from './pending-calls.ts';
 import type { SessionWindow } from './session-window.ts';
 
@@ -13,25 +19,56 @@ export class Dispatcher {
   readonly #window: SessionWindow<Call>;
   readonly #channels: Channels<Call>;
   readonly #handshake: Handshake;
+  readonly #clock: Clock;
+  readonly #timeoutMs: number;
+  /** These outlast their channels. Otherwise a new connection would get the whole backlog at once. */
+  readonly #admissions: Record<Call['route'], Admission>;
 
-  constructor(calls: PendingCalls, window: SessionWindow<Call>, channels: Channels<Call>, handshake: Handshake) {
+  constructor(
+    calls: PendingCalls,
+    window: SessionWindow<Call>,
+    channels: Channels<Call>,
+    handshake: Handshake,
+    { clock, timeoutMs }: ClientSettings,
+  ) {
     this.#calls = calls;
     this.#window = window;
     this.#channels = channels;
     this.#handshake = handshake;
+    this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
+    this.#admissions = { reads: new Admission(timeoutMs), writes: new Admission(timeoutMs) };
   }
 
-  /** Dispatches the calls whose keys have become free, and then `calls`. */
-  dispatch(calls: Iterable<Call> = []): void {
+  /** Dispatches the calls whose keys have become free, and then `calls`. Each goes after those that are queued. */
+  dispatch(calls?: Iterable<Call>): void {
     for (const call of this.#calls.takeUnblocked()) this.#dispatchOne(call);
-    for (const call of calls) this.#dispatchOne(call);
+    if (calls !== undefined) for (const call of calls) this.#dispatchOne(call);
+    for (;;) {
+      this.#drainQueue(this.#channels.reads);
+      this.#drainQueue(this.#channels.writes);
+      // A rejected call frees its keys.
+      const unblocked = this.#calls.takeUnblocked();
+      if (unblocked.length === 0) return;
+      for (const call of unblocked) this.#dispatchOne(call);
+    }
   }
 
-  /** Sends as many calls from the session's queue as its capacity allows. */
-  fillWindow(): void {
-    const { writes, reasonToLeave } = this.#channels;
-    if (writes?.state !== 'ready' || reasonToLeave !== null) return;
-    for (const call of this.#window.admitQueued()) call.startAttempt(writes);
+  recordResponse(channel: Channel<Call>, call: Call, nowMs: number): void {
+    channel.bytesInFlight -= call.byteLength;
+    if (channel.state !== 'retired') this.#admissions[channel.name].recordResponse(call, nowMs);
+  }
+
+  recordBacklogFailure(call: Call): void {
+    this.#admissions[call.route].recordBacklogFailure(this.#clock.monotonicMs());
+  }
+
+  /** Closing a connection is the only way to take its requests back. Calls that are waiting then open another. */
+  closeIfClogged(channel: Channel<Call>, nowMs: number): void {
+    if (!this.#admissions[channel.name].isClogged(channel, nowMs) || !this.#canSendOn(channel)) return;
+    if (!this.#hasQueue(channel)) return;
+    this.#channels.retire(channel);
+    channel.connection.destroy();
   }
 
   #dispatchOne(call: Call): void {
@@ -41,15 +78,62 @@ export class Dispatcher {
       this.#channels.dial(call.route);
       return;
     }
-    if (channel.state !== 'ready' || !channel.connection.isOpen) return;
+    if (!this.#canSendOn(channel)) return;
     if (this.#handshake.isNeededFor(call, channel)) {
       this.#handshake.start(channel);
-    } else if (call.route === 'reads' || !this.#window.hasSession) {
-      call.startAttempt(channel);
+    } else if (!this.#hasQueue(channel)) {
+      call.startAttempt(channel, this.#clock.monotonicMs());
     } else if (!call.isNumbered) {
       // Only the handshake resends a numbered write, to keep the sequence in order.
-      this.#window.enqueue(call);
-      this.fillWindow();
+      this.#sendOrEnqueue(call, channel);
     }
+  }
+
+  #sendOrEnqueue(call: Call, channel: Channel<Call>): void {
+    const nowMs = this.#clock.monotonicMs();
+    const queue = this.#calls.queues[channel.name];
+    const isOpen = queue.first === undefined && this.#admissions[channel.name].isOpen(channel, nowMs);
+    if (isOpen && this.#fitsWindow(call)) this.#send(call, channel, nowMs);
+    else queue.add(call);
+  }
+
+  #drainQueue(channel: Channel<Call> | null): void {
+    if (channel === null) return;
+    const queue = this.#calls.queues[channel.name];
+    if (queue.first === undefined || !this.#canSendOn(channel)) return;
+    const nowMs = this.#clock.monotonicMs();
+    let error: RaftkvError | undefined;
+    for (let call: Call | undefined = queue.first; call !== undefined; call = queue.first) {
+      const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
+      if (verdict === 'reject') {
+        const why = `${channel.node.label} is busy with this client's earlier calls`;
+        error ??= notDoneError(`the call could not finish within ${this.#timeoutMs} ms; ${why}`, 'BACKLOG');
+        this.recordBacklogFailure(call);
+        this.#calls.fail(call, why, error);
+      } else if (verdict === 'send' && this.#fitsWindow(call)) {
+        queue.delete(call);
+        this.#send(call, channel, nowMs);
+      } else {
+        return;
+      }
+    }
+  }
+
+  #send(call: Call, channel: Channel<Call>, nowMs: number): void {
+    if (channel.name === 'writes') this.#window.add(call);
+    call.startAttempt(channel, nowMs);
+  }
+
+  #fitsWindow(call: Call): boolean {
+    return call.isRead || this.#window.hasCapacity;
+  }
+
+  /** Without a session, a write that was held back could overtake earlier ones on another connection. */
+  #hasQueue(channel: Channel<Call>): boolean {
+    return channel.name === 'reads' || this.#window.hasSession;
+  }
+
+  #canSendOn(channel: Channel<Call>): boolean {
+    return channel.state === 'ready' && channel.connection.isOpen && this.#channels.reasonToLeave === null;
   }
 }

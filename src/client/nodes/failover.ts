@@ -16,7 +16,7 @@
  * - `retry-policy.ts`: which calls may be resent after which failure.
  * - `pending-calls.ts`: ordering, timeouts and results.
  * - `handshake.ts`: opens and resumes the session.
- * - `dispatcher.ts`: sends calls.
+ * - `dispatcher.ts`: sends calls, as fast as `admission.ts` allows.
  * - `shutdown.ts`: ends the session.
  */
 import { onAbort } from '../../base/abort.ts';
@@ -125,7 +125,7 @@ class FailoverSender implements GracefulSender {
       onConnected: (channel) => this.#handleConnected(channel),
       onReply: (channel, request, reply) => {
         if (typeof request === 'string') this.#handleControlReply(channel, request, reply.line);
-        else this.#handleCallReply(channel, request, reply);
+        else this.#handleResponse(channel, request, reply);
         this.#leaveSlowNode();
       },
       hasMoreLines: (request, line) => typeof request !== 'string' && request.hasMoreLines(line),
@@ -140,7 +140,7 @@ class FailoverSender implements GracefulSender {
       onFatalError: (error) => this.#handleFatalError(error),
     });
     this.#handshake = new Handshake(this.#calls, this.#window, settings.clock);
-    this.#dispatcher = new Dispatcher(this.#calls, this.#window, this.#channels, this.#handshake);
+    this.#dispatcher = new Dispatcher(this.#calls, this.#window, this.#channels, this.#handshake, settings);
   }
 
   send(
@@ -152,7 +152,7 @@ class FailoverSender implements GracefulSender {
   ): Promise<Reply> {
     if (this.#shutdown !== null) return Promise.reject(notDoneError('the client is closed', 'CLOSED'));
     const { signal } = options;
-    if (signal?.aborted && effect === 'once') return Promise.reject(signal.reason);
+    if (signal?.aborted) return Promise.reject(signal.reason);
     const call = new Call(bytes, effect, shape, options);
     this.#calls.add(call, keys);
     try {
@@ -244,6 +244,15 @@ class FailoverSender implements GracefulSender {
     else this.#dispatcher.dispatch();
   }
 
+  /** Any response frees capacity, even if its call has been abandoned. */
+  #handleResponse(channel: Channel<Call>, call: Call, reply: Reply): void {
+    const nowMs = channel.connection.receivedAtMs;
+    this.#dispatcher.recordResponse(channel, call, nowMs);
+    this.#handleCallReply(channel, call, reply);
+    this.#dispatcher.dispatch();
+    this.#dispatcher.closeIfClogged(channel, nowMs);
+  }
+
   #handleCallReply(channel: Channel<Call>, call: Call, reply: Reply): void {
     if (call.options.speculation === 'guarded' && isRejectedCommit(reply.line)) {
       // The cluster does not remember this outcome, so a later attempt may still commit.
@@ -296,18 +305,14 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
-    this.#servedAtMs[channel.name] = this.#settings.clock.monotonicMs();
+    this.#servedAtMs[channel.name] = channel.connection.receivedAtMs;
     this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
       this.#channels.selector.recordSuccess();
       this.#calls.resolve(call, reply);
     }
-    if (call.isNumbered) {
-      this.#window.markSettled(call);
-      this.#dispatcher.fillWindow();
-    }
-    this.#dispatcher.dispatch();
+    if (call.isNumbered) this.#window.markSettled(call);
   }
 
   /** Handles an error that every other node would also return. */
@@ -362,12 +367,13 @@ class FailoverSender implements GracefulSender {
 
   #handleCallTimeout(call: Call): void {
     const { message, reason } = this.explainTimeout(call);
+    if (reason === 'BACKLOG') this.#dispatcher.recordBacklogFailure(call);
     this.#calls.fail(call, message, notDoneError(message, reason));
     this.#dispatcher.dispatch();
   }
 
   #handleConnected(channel: Channel<Call>): void {
-    if (channel.name === 'writes') this.#window.clearQueue();
+    this.#calls.queues[channel.name].clear();
     if (channel.name === 'writes' && this.#settings.hasSession) {
       this.#handshake.start(channel);
       return;

@@ -115,6 +115,7 @@ export class Handshake {
    */
   #abandonSession(reason: string): HandshakeResult {
     this.#calls.startWriteEpoch();
+    this.#calls.queues.writes.clear();
     for (const call of this.#window.reset()) if (call.isInDoubt) this.#calls.fail(call, reason);
     // There may be no next session, and without one, a failed guard would not stop the requests after it.
     for (const call of this.#calls) if (call.options.speculation !== undefined) this.#calls.withdraw(call);
@@ -129,7 +130,7 @@ export class Handshake {
     this.#window.closeGaps(lastApplied);
     for (const call of this.#window.values()) {
       if (call.number > lastApplied) call.endAttempt('fenced');
-      call.startAttempt(channel);
+      call.startAttempt(channel, this.#clock.monotonicMs());
     }
     return { kind: 'ready' };
   }

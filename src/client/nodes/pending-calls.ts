@@ -10,11 +10,14 @@ import { KeyOrder, READ_CONNECTION_EPOCH } from './key-order.ts';
 import { notDoneError, outcomeUnknownError } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import { type AttemptFailure, chooseRecovery } from './retry-policy.ts';
+import { SendQueue } from './send-queue.ts';
 import type { SessionWindow } from './session-window.ts';
 
 const NO_CALLS: readonly Call[] = [];
 
 export class PendingCalls {
+  /** The dispatcher fills and drains these. A call that settles leaves its queue. */
+  readonly queues: Record<Call['route'], SendQueue> = { reads: new SendQueue(), writes: new SendQueue() };
   readonly #settings: ClientSettings;
   readonly #window: SessionWindow<Call>;
   readonly #onTimeout: (call: Call) => void;
@@ -46,6 +49,7 @@ export class PendingCalls {
     const { timeoutMs = this.#settings.timeoutMs, isUrgent = false } = call.options;
     const cancelTimeout = this.#settings.clock.after(timeoutMs, () => this.#reportTimeout(call));
     this.#calls.set(call, cancelTimeout);
+    call.deadlineMs = this.#settings.clock.monotonicMs() + timeoutMs;
     call.skipsQueue = isUrgent && !this.#keyOrder.hasCallsFor(keys);
     this.#keyOrder.enter(call, keys, this.#writeEpoch);
   }
@@ -147,6 +151,7 @@ export class PendingCalls {
   #remove(call: Call): void {
     this.#calls.get(call)?.();
     this.#calls.delete(call);
+    this.queues[call.route].delete(call);
     this.#window.forget(call);
     this.#releaseKeys(call);
   }

@@ -1,7 +1,6 @@
 /** A call that can be part of a session. Only `SessionWindow` changes its number. */
 export interface SequencedCall {
   readonly isRead: boolean;
-  readonly skipsQueue?: boolean;
   /** The sequence number of a write, starting at 1; 0 if the call has none. */
   number: number;
 }
@@ -25,10 +24,6 @@ export class SessionWindow<Call extends SequencedCall> {
   #settledUpToSequence = 0;
   /** The numbers above `#settledUpToSequence` that were settled out of order. */
   readonly #settledOutOfOrder = new Set<number>();
-  /** Writes that wait for capacity, and the calls after them. */
-  readonly #queue = new Set<Call>();
-  /** Admitted before `#queue`. */
-  readonly #urgentQueue = new Set<Call>();
 
   get hasSession(): boolean {
     return this.session !== '';
@@ -39,36 +34,8 @@ export class SessionWindow<Call extends SequencedCall> {
     return this.lastSequenceNumber - this.#settledUpToSequence < CACHED_RESPONSES_MAX;
   }
 
-  enqueue(call: Call): void {
-    (call.skipsQueue ? this.#urgentQueue : this.#queue).add(call);
-  }
-
-  clearQueue(): void {
-    this.#queue.clear();
-    this.#urgentQueue.clear();
-  }
-
-  /** Adds queued calls up to the first write that exceeds the capacity. Returns them, to be sent in this order. */
-  admitQueued(): Call[] {
-    const admitted: Call[] = [];
-    if (this.#urgentQueue.size > 0) this.#admitFrom(this.#urgentQueue, admitted);
-    // A read needs no capacity, but must not overtake an urgent write to its key.
-    if (this.#urgentQueue.size === 0) this.#admitFrom(this.#queue, admitted);
-    return admitted;
-  }
-
-  #admitFrom(queue: Set<Call>, admitted: Call[]): void {
-    for (const call of queue) {
-      if (!call.isRead && !this.hasCapacity) break;
-      queue.delete(call);
-      this.add(call);
-      admitted.push(call);
-    }
-  }
-
   /** Removes a call that the application no longer waits for, unless it has a place in the sequence. */
   forget(call: Call): void {
-    (call.skipsQueue ? this.#urgentQueue : this.#queue).delete(call);
     if (call.isRead) this.markSettled(call);
   }
 
@@ -123,7 +90,6 @@ export class SessionWindow<Call extends SequencedCall> {
   reset(): Call[] {
     const calls = [...this.#unsettledCalls];
     for (const call of calls) call.number = 0;
-    this.clearQueue();
     this.#unsettledCalls.clear();
     this.#settledOutOfOrder.clear();
     this.#settledUpToSequence = 0;

@@ -1,0 +1,95 @@
+/**
+ * Decides when a connection may take another call (docs/internals/design/client.md, Overload). A request in the socket
+ * cannot be taken back, so a backlog has to stay in the client.
+ *
+ * - **A call waits if the requests in flight would keep it from finishing in time.** A wrong estimate costs little,
+ *   because the connection is busy meanwhile, and an idle one takes any call.
+ * - **Calls are rejected only after the backlog has made one time out.** An estimate alone never fails a program.
+ */
+import type { Call } from './call.ts';
+import type { Channel } from './channel.ts';
+
+/** A response is late if it has been queued for this long. A longer gap between responses is an outage or a pause. */
+const LATE_SHARE_OF_TIMEOUT = 1 / 8;
+/** Bounds a burst that is sent before any response can be late. Linux buffers no more for a socket by default. */
+const UNCHECKED_BYTES_MAX = 4 * 1024 * 1024;
+/** While requests are queueing, a response may take this much longer than estimated. */
+const SAFETY_FACTOR = 1.5;
+/** In an overload, a call needs time for this many responses, which lets the requests in flight double per round trip. */
+const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
+
+type Verdict = 'send' | 'wait' | 'reject';
+
+export class Admission {
+  readonly #timeoutMs: number;
+  readonly #lateMs: number;
+  /** The latest response: when it came, how long it took, and the bytes in flight up to and including its request. */
+  #respondedAtMs = Number.NEGATIVE_INFINITY;
+  #responseMs = 0;
+  #responseBytes = 0;
+  /** The response time without a queue. */
+  #baseMs = 0;
+  #isLate = false;
+  /** The response times of two requests that were never in flight together, so that one pause cannot inflate both. */
+  #sampleMs = 0;
+  #previousSampleMs = 0;
+  #sampledAtMs = Number.NEGATIVE_INFINITY;
+  #overloadedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+    this.#lateMs = LATE_SHARE_OF_TIMEOUT * timeoutMs;
+  }
+
+  /** Without a sign of a backlog, a burst is sent at once: earlier, lighter traffic says nothing about the capacity. */
+  isOpen({ bytesInFlight }: Channel<Call>, nowMs: number): boolean {
+    if (bytesInFlight === 0) this.#isLate = false;
+    return !this.#isLate && bytesInFlight < UNCHECKED_BYTES_MAX && nowMs >= this.#overloadedUntilMs;
+  }
+
+  judge(call: Call, { bytesInFlight }: Channel<Call>, nowMs: number): Verdict {
+    if (call.skipsQueue) return 'send';
+    const leftMs = call.deadlineMs - nowMs;
+    const isOverloaded = nowMs < this.#overloadedUntilMs;
+    if (isOverloaded && leftMs < this.#neededMs()) return 'reject';
+    if (bytesInFlight === 0) return 'send';
+    const factor = isOverloaded || this.#isLate ? SAFETY_FACTOR : 1;
+    return factor * this.#estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
+  }
+
+  /** Whether new calls would have to wait long for requests that have all timed out. */
+  isClogged({ bytesInFlight, lastDeadlineMs }: Channel<Call>, nowMs: number): boolean {
+    return this.#isLate && nowMs > lastDeadlineMs && this.#estimateMs(bytesInFlight) > this.#lateMs;
+  }
+
+  recordResponse({ sentAtMs, bytesAhead, byteLength }: Call, nowMs: number): void {
+    const responseMs = nowMs - sentAtMs;
+    const showsNoQueue = bytesAhead === 0 || nowMs - this.#respondedAtMs > this.#lateMs;
+    this.#baseMs = showsNoQueue ? responseMs : Math.min(this.#baseMs, responseMs);
+    this.#isLate = responseMs > this.#baseMs + this.#lateMs;
+    this.#respondedAtMs = nowMs;
+    this.#responseMs = responseMs;
+    this.#responseBytes = bytesAhead + byteLength;
+    if (sentAtMs < this.#sampledAtMs) return;
+    this.#previousSampleMs = this.#sampleMs;
+    this.#sampleMs = responseMs;
+    this.#sampledAtMs = nowMs;
+  }
+
+  /** The overload lasts until the backlog has failed no call for a whole timeout. */
+  recordBacklogFailure(nowMs: number): void {
+    this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+  }
+
+  /** Assumes that the time grows with the bytes in flight, as it does once the link or the node is saturated. */
+  #estimateMs(bytes: number): number {
+    return this.#responseBytes === 0 ? Number.POSITIVE_INFINITY : (this.#responseMs * bytes) / this.#responseBytes;
+  }
+
+  /** The upper limit keeps the queue on the connection short, and lets a new call pass however slow responses are. */
+  #neededMs(): number {
+    const responseMs = Math.min(this.#responseMs, this.#sampleMs, this.#previousSampleMs);
+    const halfMs = this.#timeoutMs / 2;
+    return Math.min(RESPONSE_TIMES_NEEDED * responseMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
+  }
+}
