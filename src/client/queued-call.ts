@@ -123,7 +123,7 @@ export class QueuedCall {
 
   /** An update has `timeoutMs` again from its first conflict. */
   recordConflict(): void {
-    if (this.#hasConflicted) return;
+    if (this.#hasConflicted || this.isSettled) return;
     const { clock, timeoutMs } = this.#settings;
     this.#hasConflicted = true;
     if (this.scope) this.scope.trace.contendedKey = this.scope.trace.key;

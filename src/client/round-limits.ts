@@ -6,7 +6,7 @@
 /** The functions of a round run without yielding to the event loop. */
 const ROUND_UPDATES_MAX = 256;
 /** What the first conflict on a key may waste, because nothing has warned of it. */
-const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 32;
+const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 64;
 /** Below this, the timing of an attempt is noise, and a smaller one is no more likely to win. */
 const BUDGET_MS_MIN = 1;
 

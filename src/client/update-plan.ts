@@ -26,13 +26,14 @@ export function planRound(
   round: readonly QueuedCall[],
   items: Items,
   mayPipeline: boolean,
-  isExhaustedBy: (bytes: number) => boolean,
+  isExhaustedBy: (updates: number, bytes: number) => boolean,
 ): Plan {
   const steps: Plan['steps'][number][] = [];
   /** The batch that a key's next call may join; null after any other step. */
   const openBatches = new Map<string, UpdateBatch | null>();
   let isPipeline = false;
   let bytes = 0;
+  let updates = 0;
   const addStep = (step: Plan['steps'][number]) => {
     bytes += sizeOf(steps.at(-1));
     steps.push(step);
@@ -49,7 +50,8 @@ export function planRound(
       if (mayPipeline) addStep(call);
       continue;
     }
-    if (steps.length > 0 && isExhaustedBy(bytes)) return { steps, isPipeline, bytes, wasCut: true };
+    if (updates > 0 && isExhaustedBy(updates, bytes)) return { steps, isPipeline, bytes, wasCut: true };
+    updates++;
     if (!batch || !work.mayShareWrite || !batch.addUpdate(call, work)) {
       const followsStep = openBatches.has(key);
       openBatches.set(key, null);

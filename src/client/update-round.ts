@@ -57,12 +57,16 @@ export class UpdateRounds {
     const startMs = clock.monotonicMs();
     const items = await this.#read(updates);
     const readAtMs = clock.monotonicMs();
-    const isExhaustedBy = (bytes: number) => sizes[0]?.isExhaustedBy(clock.monotonicMs() - readAtMs, bytes) === true;
+    // Includes the next function, which is likely to take as long as the earlier ones.
+    const isExhaustedBy = (count: number, bytes: number) =>
+      sizes[0]?.isExhaustedBy((clock.monotonicMs() - readAtMs) * (1 + 1 / count), bytes) === true;
     const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
     const { isPipeline, wasCut, bytes } = plan;
     const plannedAtMs = clock.monotonicMs();
     if (isPipeline) this.#slots.take();
     const { outcomes, hasLost, wasWithdrawn, firstResponseAtMs } = await this.#write(plan, round);
+    // Being left out must not cost an update the extra time that a conflict gives it.
+    for (const call of wasCut ? updates : []) if (outcomes.get(call.keys[0] ?? '') === 'conflict') call.recordConflict();
     for (const call of updates) call.resumeWaiting();
     const isHalted = isPipeline && (hasLost || wasWithdrawn);
     if (isPipeline) this.#slots.release(!isHalted);

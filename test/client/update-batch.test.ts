@@ -48,6 +48,32 @@ describe('queued updates', () => {
     await fc.assert(property, { numRuns: 100, endOnFailure: true });
   });
 
+  it('are refused near a limit exactly when sequential ones are', async () => {
+    const { store } = await newStore({ itemBytesMax: 1024 });
+    const calls = {
+      append: (length: number) => store.update('k', (text) => `${text}${'x'.repeat(length)}`),
+      resize: (length: number) => store.update('k', () => 'y'.repeat(3 * length)),
+      set: (length: number) => store.set('k', 'z'.repeat(3 * length)),
+      touch: () => store.touch('k', 100),
+      get: () => store.get('k'),
+    };
+    const anyCall = fc.tuple(fc.constantFrom(calls.append, calls.append, ...Object.values(calls)), fc.nat(400));
+    const property = fc.asyncProperty(fc.array(anyCall, { minLength: 4, maxLength: 10 }), async (sequence) => {
+      const run = async (isSequential: boolean) => {
+        await store.set('k', 'x'.repeat(800));
+        const outcomes: Promise<unknown>[] = [];
+        for (const [call, length] of sequence) {
+          outcomes.push(call(length).catch(({ code }) => code));
+          if (isSequential) await outcomes.at(-1);
+        }
+        return Promise.all(outcomes);
+      };
+      expect(await run(false)).toEqual(await run(true));
+    });
+    const appends = [1, 300, 250, 60].map((length): [typeof calls.append, number] => [calls.append, length]);
+    await fc.assert(property, { numRuns: 60, endOnFailure: true, examples: [[appends]] });
+  });
+
   it("share one write, and run in their caller's async context", async () => {
     const { store, writes } = await newStore();
     await store.set('k', '');
@@ -117,7 +143,7 @@ describe('queued updates', () => {
     const [first, second] = await Promise.all([timeOfFailure(slow), timeOfFailure(slow)]);
     expect([first, second]).toEqual([
       ['NOT_DONE', 1100],
-      ['NOT_DONE', 1300],
+      ['NOT_DONE', 1200],
     ]);
   });
 });

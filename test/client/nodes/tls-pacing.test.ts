@@ -36,3 +36,36 @@ it('gets all clients of a process past a frozen node well before the node timeou
   Object.assign(nodes[0] ?? {}, { state: 'frozen' });
   expect(await serveAll()).toBeLessThan(1_000);
 });
+
+it.each([
+  ['a busy startup', 0, 2_000],
+  ['slow handshakes', 400, 0],
+])(
+  'gives up on a frozen node behind one address after the node timeout, despite %s',
+  async (_, handshakeMs, busyMs) => {
+    const node = Object.assign(new ScriptedNode(), { handshakeMs });
+    const { get, touch, incr, step, run, timeOf, sender } = createNetwork([node], { tls: {} });
+    const opening = Promise.all([get(), touch()]);
+    await step(busyMs);
+    await timeOf(opening);
+    node.state = 'frozen';
+    node.disconnect();
+    await run(10);
+    const [counting, dials] = [incr(), node.dials];
+    await run(3_500);
+    expect(node.dials).toBe(dials + 1);
+    node.state = 'up';
+    await timeOf(counting.then(() => sender.close()));
+  },
+);
+
+it('leaves a frozen node early, although the application was busy during the handshake', async () => {
+  const nodes = [new ScriptedNode(), new ScriptedNode()] as const;
+  const { get, step, timeOf, sender } = createNetwork(nodes, { tls: {} });
+  const opening = get();
+  await step(2_000);
+  await timeOf(opening);
+  nodes[0].state = 'frozen';
+  expect(await timeOf(get())).toBeLessThan(1_000);
+  await timeOf(sender.close());
+});

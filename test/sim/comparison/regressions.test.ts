@@ -1,0 +1,75 @@
+import { expect, it } from 'vitest';
+import { outsideMicrotask } from '../seeds.ts';
+import { execute } from './execute.ts';
+import * as library from './library.ts';
+import { GENEROUS } from './margins.ts';
+import type { Flow, Program } from './program.ts';
+
+/** Programs that are too large to be generated, or that few seeds resemble. Each works with 0.5.0 or 0.6.0. */
+
+const flowOf = (flow: Partial<Flow>): Flow => ({
+  ...{ name: 'a', isShared: true, kinds: ['update', 'touch'], steps: 200, burst: flow.steps ?? 200, gapMs: 0 },
+  ...{ keys: 1, startMs: 0, valueBytes: 8, paddingBytesMax: 0, functionMs: 0.01 },
+  ...flow,
+});
+const linkOf = (roundTripMs: number, bytesPerMs = Infinity) => ({ roundTripMs, bytesPerMs, handshakeMs: 0 });
+const every = (everyMs: number, isRegular = true) => ({ everyMs, isRegular });
+
+async function run(flows: readonly Partial<Flow>[], environment: Partial<Program>) {
+  const program: Program = {
+    ...{ seed: 1, clients: 1, timeoutMs: 15_000, isBalanced: false, hasTls: false, isWarm: true, syncMs: 1 },
+    ...{ link: linkOf(2), flows: flows.map(flowOf), limit: null, writer: null, fault: null, pause: null },
+    ...environment,
+  };
+  const outcome = await outsideMicrotask(() => execute(program, library, 0, GENEROUS));
+  expect(outcome.failure).toBeNull();
+  return { bytes: outcome.bytes, ...outcome.flows.at(-1) };
+}
+
+it.each([
+  [['update', 'touch'], 200, 1, 100],
+  [['update', 'touch'], 200, 50, 1_000],
+  [['update'], 200, 1, 100],
+])('%j, %i times with a function of %i ms, wins against a write every %i ms', async (kinds, steps, functionMs, ms) => {
+  const { functionRuns } = await run([{ kinds, steps, functionMs }], { writer: every(ms) });
+  expect(functionRuns).toBeLessThan(3 * steps);
+});
+
+it('large values on a contended key are not sent over and over', async () => {
+  const { bytes } = await run([{ steps: 100, valueBytes: 6_000 }], {
+    writer: every(15, false),
+    link: linkOf(2, 1_000),
+  });
+  expect(bytes).toBeLessThan(8 * 100 * 6_000);
+});
+
+it('a steady service on a contended key recovers from an outage', async () => {
+  const flow = { kinds: ['update', 'getItem'], steps: 400, burst: 1, gapMs: 20, functionMs: 1 };
+  const { slowestMs } = await run([flow], { writer: every(100), fault: { kind: 'stall', atMs: 500, forMs: 2_900 } });
+  expect(slowestMs).toBeLessThan(4_000);
+});
+
+it('quick updates stay pipelined although most attempts lose', async () => {
+  const { slowestMs } = await run([{}], { writer: every(20, false), link: linkOf(20) });
+  expect(slowestMs).toBeLessThan(2_000);
+});
+
+it.each([
+  [500, 500, 100],
+  [200, 67, 20],
+])('conflicts on %i keys do not hold up each other, or an uncontended key', async (keys, everyMs, roundTripMs) => {
+  const kinds = ['update', 'getItem'];
+  const flows = [
+    { kinds, keys, steps: 3 * keys },
+    { kinds, name: 'b', isShared: false, steps: 3 },
+  ];
+  const { slowestMs, bytes } = await run(flows, { writer: every(everyMs, false), link: linkOf(roundTripMs) });
+  expect(slowestMs).toBeLessThan(30 * roundTripMs);
+  expect(bytes).toBeLessThan(3_000 * keys);
+});
+
+it('wrong predictions do not make functions run over and over', async () => {
+  const flow = { kinds: ['update', 'setLarger'], steps: 100, valueBytes: 1_000, paddingBytesMax: 1_000 };
+  const { functionRuns } = await run([flow], { limit: { kind: 'item', bytes: 1_024 } });
+  expect(functionRuns).toBeLessThan(600);
+});
