@@ -83,13 +83,17 @@ export class Admission {
 
   /** Assumes that the time grows with the bytes in flight, as it does once the link or the node is saturated. */
   #estimateMs(bytes: number): number {
-    return this.#responseBytes === 0 ? Number.POSITIVE_INFINITY : (this.#responseMs * bytes) / this.#responseBytes;
+    if (this.#responseBytes === 0) return Number.POSITIVE_INFINITY;
+    return Math.max(Math.min(this.#baseMs, this.#confirmedMs), (this.#responseMs * bytes) / this.#responseBytes);
+  }
+
+  get #confirmedMs(): number {
+    return Math.min(this.#responseMs, this.#sampleMs, this.#previousSampleMs);
   }
 
   /** The upper limit keeps the queue on the connection short, and lets a new call pass however slow responses are. */
   #neededMs(): number {
-    const responseMs = Math.min(this.#responseMs, this.#sampleMs, this.#previousSampleMs);
     const halfMs = this.#timeoutMs / 2;
-    return Math.min(RESPONSE_TIMES_NEEDED * responseMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
+    return Math.min(RESPONSE_TIMES_NEEDED * this.#confirmedMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
   }
 }

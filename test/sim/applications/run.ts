@@ -12,7 +12,7 @@ import { counters } from './workloads/counters.ts';
 import { holds } from './workloads/holds.ts';
 import { locks } from './workloads/locks.ts';
 import { quotas } from './workloads/quotas.ts';
-import { loadScenes, SEEDS_PER_SCRIPTED_RUN, scenes } from './workloads/scenes.ts';
+import { loadScenes, overloadScenes, SEEDS_PER_SCRIPTED_RUN, scenes } from './workloads/scenes.ts';
 import { sessions } from './workloads/sessions.ts';
 import { sharedLists } from './workloads/shared-lists.ts';
 import { sharedOrder } from './workloads/shared-order.ts';
@@ -48,16 +48,23 @@ const WORKLOADS = [
 
 /** Of the runs that play no other scenes. */
 const LOAD_SHARE = 0.18;
+/** Among those. Coprime with the numbers of scripts, so that each gets its turn. */
+const SEEDS_PER_OVERLOAD_RUN = 5;
 
 /** Far longer than any workload's last step, including all its timeouts. */
 const SETTLE_MS_MAX = 120_000;
 
-export function runSeed(seed: number, onTrace: ((line: string) => void) | null = null): RunResult {
+/** `workloads` replaces those that the seed would choose. */
+export function runSeed(
+  seed: number,
+  onTrace: ((line: string) => void) | null = null,
+  workloads?: typeof WORKLOADS,
+): RunResult {
   const startedAt = process.cpuUsage();
   const world = new World(onTrace);
   const stage = new Stage(world, seed);
   const faultCounts = new FaultCounts();
-  withSimulatedPlatform(world, () => stage.cluster.withSettings(() => run(stage, faultCounts)));
+  withSimulatedPlatform(world, () => stage.cluster.withSettings(() => run(stage, faultCounts, workloads)));
   for (const cleanup of stage.cleanups) cleanup();
   const { violation } = world;
   const { elections, entriesCommitted, truncations } = stage.cluster.checks;
@@ -83,13 +90,12 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
 
 function chooseWorkloads({ seed, random }: Stage): typeof WORKLOADS {
   if (seed % SEEDS_PER_SCRIPTED_RUN === 0) return [scenes];
-  if (random.chance(LOAD_SHARE)) return [loadScenes];
+  if (random.chance(LOAD_SHARE)) return [seed % SEEDS_PER_OVERLOAD_RUN === 0 ? overloadScenes() : loadScenes];
   return [...new Set(Array.from({ length: random.pick([1, 1, 1, 2]) }, () => random.pick(WORKLOADS)))];
 }
 
-function run(stage: Stage, faultCounts: FaultCounts): void {
+function run(stage: Stage, faultCounts: FaultCounts, chosen = chooseWorkloads(stage)): void {
   const { world, cluster, random, applications } = stage;
-  const chosen = chooseWorkloads(stage);
   world.trace(() => `workloads: ${chosen.map(({ name }) => name).join(', ')}`);
   const workloads = chosen.map((create): Workload => create(stage));
   const sceneCount = workloads[0]?.sceneCount;

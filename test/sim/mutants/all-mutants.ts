@@ -3,6 +3,7 @@ import { accessMutants } from './access-mutants.ts';
 import { adapterMutants } from './adapter-mutants.ts';
 import { archiveMutants } from './archive-mutants.ts';
 import { authorMutants } from './author-mutants.ts';
+import { backlogMutants } from './backlog-mutants.ts';
 import { callMutants } from './call-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { coordinationMutants } from './coordination-mutants.ts';
@@ -42,6 +43,7 @@ export const allMutants: readonly Mutant[] = [
   ...archiveMutants,
   ...clientMutants,
   ...callMutants,
+  ...backlogMutants,
   ...coordinationMutants,
   ...adapterMutants,
   ...pipeliningMutants,

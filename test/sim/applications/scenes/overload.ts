@@ -49,7 +49,8 @@ async function arrive(s: Scene, store: RaftkvClient, call: Call, perTimeout: num
   return calls;
 }
 
-const failuresOf = (records: readonly CallRecord[]) => records.map(({ outcome }) => outcome).filter((o) => o !== 'done');
+const failuresOf = (records: readonly CallRecord[]) =>
+  records.map(({ outcome }) => outcome).filter((o) => o !== 'done');
 
 async function checkNoFailure(s: Scene, what: string, calls: readonly Promise<CallRecord>[]): Promise<void> {
   s.equal(`the failures ${what}`, [...new Set(failuresOf(await Promise.all(calls)))], []);
@@ -108,7 +109,11 @@ export const overloadScripts: Scripts = {
     ]);
     // The large calls make the response time much longer than the small ones need.
     const burst = [...range(36).map(() => large), ...range(300).map(() => small)];
-    await checkNoFailure(s, 'of a burst', burst.map((call, index) => record(s, call(store, index))));
+    await checkNoFailure(
+      s,
+      'of a burst',
+      burst.map((call, index) => record(s, call(store, index))),
+    );
     await checkNoFailure(s, 'of a short spike', await arrive(s, store, large, 2 * PAGES_PER_TIMEOUT, 0.8));
   },
 
@@ -123,7 +128,12 @@ export const overloadScripts: Scripts = {
     for (const index of range(3)) await increment(store, index);
     const timeouts = s.random.pick([0.8, 0.8, 1.2]);
     s.link.stalledUntilMs = s.app.nowMs + timeouts * TIMEOUT_MS;
-    const records = await Promise.all(await arrive(s, store, increment, 3_000, 0.1).then(async (first) => [...first, ...(await arrive(s, store, increment, 100, timeouts))]));
+    const records = await Promise.all(
+      await arrive(s, store, increment, 3_000, 0.1).then(async (first) => [
+        ...first,
+        ...(await arrive(s, store, increment, 100, timeouts)),
+      ]),
+    );
     const hadTime = records.filter(({ madeAtMs }) => madeAtMs + 0.9 * TIMEOUT_MS > s.link.stalledUntilMs);
     s.equal('the failures after the outage', [...new Set(failuresOf(hadTime))], []);
   },

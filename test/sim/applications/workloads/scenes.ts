@@ -5,6 +5,7 @@ import { itemScripts } from '../scenes/items.ts';
 import { loadScripts } from '../scenes/load.ts';
 import { methodScripts } from '../scenes/methods.ts';
 import { outcomeScripts } from '../scenes/outcomes.ts';
+import { overloadScripts } from '../scenes/overload.ts';
 import { Scene, type Scripts } from '../scenes/scene.ts';
 import { sessionScripts } from '../scenes/sessions.ts';
 import { slowNodeScripts } from '../scenes/slow-nodes.ts';
@@ -45,3 +46,8 @@ export const scenes = (stage: Stage): Workload => playing(stage, 9, SCRIPTS);
 
 /** These need the cluster to themselves. */
 export const loadScenes = (stage: Stage): Workload => playing(stage, 1, listScripts({ load: loadScripts }));
+
+export const overloadScenes =
+  (overload = overloadScripts) =>
+  (stage: Stage): Workload =>
+    playing(stage, 1, listScripts({ overload }));
