@@ -76,14 +76,19 @@ const TOOLS = [
     summary: 'latency while one node is slow, and cases in which nothing should move',
     run: () => import('./slow-node/main.ts'),
   },
+  {
+    name: 'spike',
+    summary: 'what succeeds when calls arrive faster than they are served',
+    run: () => import('./spike.ts'),
+  },
   { name: 'profile', summary: 'CPU time per operation, by phase and function', run: () => import('./profile/main.ts') },
 ];
 
 const USAGE = [
   'Usage: npm run bench -- [--quick] [name...]',
-  '       npm run bench -- applications|page-views|compare|slow-node|profile [options]',
+  '       npm run bench -- applications|page-views|compare|slow-node|spike|profile [options]',
   '',
-  'Runs the named benchmarks, or all but the last five. --quick uses tiny sizes, as a smoke test.',
+  'Runs the named benchmarks, or all but the last six. --quick uses tiny sizes, as a smoke test.',
   '',
   ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');
