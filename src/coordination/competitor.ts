@@ -3,12 +3,13 @@
  * follows the lock and its queue, and writes again only when its turn has come.
  */
 
-import { unlessAborted } from '../base/abort.ts';
+import { pause, unlessAborted } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { internalsOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
 import { type LockState, LockWatch, readLockState } from './lock-watch.ts';
+import { QueuePace } from './queue-pace.ts';
 import type { Stall } from './queue-stalls.ts';
 import * as tickets from './tickets.ts';
 
@@ -31,9 +32,11 @@ export class Competitor {
   readonly #key: string;
   /** Passed on from call to call, so that an aborted call leaves no unused ticket. 0 means no ticket. */
   #ticketNumber = 0;
+  /** Whether the previous ticket missed its turn. The waiter then subscribes, so that polling cannot starve it. */
+  #wasSkipped = false;
   /** This client's request for a longer ticket timeout. */
   #timeoutRequest: { readonly timeoutMs: number; readonly unique: string } | null = null;
-  /** Null while the lock is not known to be contended. */
+  /** Null while the lock is not known to be contended, or its queue is polled. */
   #watch: LockWatch | null = null;
 
   constructor(context: Context, key: string) {
@@ -75,6 +78,7 @@ export class Competitor {
   async #awaitTurn(bid: Bid, hasLostRace: boolean): Promise<tickets.TicketQueue> {
     const { client, clock, stalls } = this.#context;
     const { signal } = bid;
+    const pace = new QueuePace();
     let state: LockState | null = null;
     for (;;) {
       const startMs = clock.monotonicMs();
@@ -96,8 +100,16 @@ export class Competitor {
         }
         remainingMs = Math.max(0, skipTimeMs(stall, ahead) - clock.monotonicMs());
       }
-      this.#watch ??= new LockWatch(this.#context, this.#key);
-      state = await this.#watch.next(state, remainingMs, signal);
+      const pollMs = this.#wasSkipped ? null : pace.nextPollMs(served, ahead, clock.monotonicMs());
+      if (pollMs === null) {
+        this.#watch ??= new LockWatch(this.#context, this.#key);
+        state = await this.#watch.next(state, remainingMs, signal);
+      } else {
+        this.stopWatching();
+        await pause(Math.min(pollMs, remainingMs), signal, clock);
+        signal.throwIfAborted();
+        state = null;
+      }
     }
   }
 
@@ -109,7 +121,8 @@ export class Competitor {
     signal.throwIfAborted();
     tickets.renewQueue(client, this.#key, state.queue).catch(() => {});
     if (this.#hasTicket(state.queue)) return state;
-    const missedMs = this.#ticketNumber === 0 ? 0 : (this.#timeoutRequest?.timeoutMs ?? tickets.TICKET_TIMEOUT_MS);
+    this.#wasSkipped = this.#ticketNumber !== 0;
+    const missedMs = this.#wasSkipped ? (this.#timeoutRequest?.timeoutMs ?? tickets.TICKET_TIMEOUT_MS) : 0;
     // A client that takes the lock in a loop leaves it free half of the time, but wins every race for it.
     const mustWait = hasLostRace || state.isHeld || state.queue.issued > state.queue.served;
     this.hasSeenHolder ||= mustWait;

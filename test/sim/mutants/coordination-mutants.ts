@@ -218,6 +218,14 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
+    name: 'every-waiter-subscribes',
+    fault: 'notifies every waiter of every handover, as 0.6.0 did',
+    file: 'coordination/queue-pace.ts',
+    find: 'ticketsAhead >= POLLING_START_TICKETS_MIN',
+    replace: 'false',
+    applications: true,
+  },
+  {
     name: 'lock-skips-tickets',
     fault: 'lets every waiter race for a free lock, whatever its ticket',
     file: 'coordination/competitor.ts',

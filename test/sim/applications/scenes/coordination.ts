@@ -9,9 +9,9 @@ import {
   lock,
   tryLock,
 } from '../../../../src/coordination/main.ts';
-import { joinQueue } from '../../../../src/coordination/tickets.ts';
+import { advanceQueue, joinQueue, readQueue } from '../../../../src/coordination/tickets.ts';
 import { OwnError } from '../application.ts';
-import { ALL_NODES, outcomeOf, range, type Scene, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
+import { ALL_NODES, collect, outcomeOf, range, type Scene, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
 
 /** What the client's reference and the locks guide promise for locks, elections, ephemeral keys and counters. */
 
@@ -181,6 +181,27 @@ const lockScripts: Scripts = {
     await s.ends('the queue', Promise.all([first, second, use('third', s.other)]), 'done', isDistant ? 1_200 : 500);
     s.equal('the order', order, ['first', 'second', 'third']);
     s.equal('what is left', [...(await s.other.list('')).keys()], []);
+  },
+
+  async 'a waiter far back in a fast queue is not notified of every handover, but is in time for its own'(s) {
+    const [ticketCount, handoverMs] = [80, 30];
+    const [held] = await Promise.all([lock(s.other, 'a', LONG), s.warmUp()]);
+    await Promise.all(range(ticketCount).map(() => joinQueue(s.other, 'a')));
+    const queue = await readQueue(s.other, 'a');
+    let updateCount = 0;
+    const follow: Client['follow'] = async (key, options) => {
+      const mirror = await s.store.follow(key, options);
+      void collect(mirror).then(({ length }) => (updateCount += length));
+      return mirror;
+    };
+    const waiting = lock({ ...s.store, follow }, 'a', LONG);
+    await s.sleep();
+    for (let left = ticketCount; left > 0; left--)
+      await Promise.all([advanceQueue(s.other, 'a', queue, queue.served + 1), s.sleep(handoverMs)]);
+    await held.release();
+    await s.ends('the handover', waiting, 'done', SETTLE_MS);
+    await s.sleep();
+    s.between('the notifications', updateCount, 1, ticketCount / 3);
   },
 
   async 'a loop of tryLock does not starve a waiter'(s) {
