@@ -83,7 +83,9 @@ class WaitingCalls {
         this.#failureController = new AbortController();
       }
       if (!this.#turns.hasWaiters) await this.#cancelAcquisition();
-      this.#turns.leave();
+      if (this.#turns.hasWaiters) this.#turns.leave();
+      // A caller that retries at once keeps its ticket. At the back of a long queue, it would only time out again.
+      else this.#context.clock.endOfIteration(() => this.#turns.leave());
       throw error;
     }
   }

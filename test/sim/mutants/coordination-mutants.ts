@@ -292,6 +292,14 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
+    name: 'retry-loses-ticket',
+    fault: 'sends a caller that retries after a timeout to the back of the queue, as 0.6.0 did',
+    file: 'coordination/lock-waiter.ts',
+    find: 'this.#context.clock.endOfIteration(() => this.#turns.leave());',
+    replace: 'this.#turns.leave();',
+    applications: true,
+  },
+  {
     name: 'stall-forgotten-with-call',
     fault: 'restarts the timeout of abandoned tickets for each call, as 0.6.0 did',
     file: 'coordination/lock-waiter.ts',

@@ -275,10 +275,22 @@ const lockScripts: Scripts = {
     }
   },
 
+  async 'a caller that retries as soon as it has timed out keeps its place'(s) {
+    const [held] = await Promise.all([lock(s.other, 'a', LONG), s.warmUp()]);
+    const order: string[] = [];
+    const use = (signal?: AbortSignal) => lock(s.client, 'a', { ...LONG, signal }, () => order.push('first'));
+    const first = use(timeoutSignal(s, 3 * SETTLE_MS)).catch(() => use());
+    await s.sleep();
+    const second = lock(s.connectOther(), 'a', LONG, () => order.push('second'));
+    await s.sleep(3 * SETTLE_MS);
+    await Promise.all([held.release(), first, second]);
+    s.equal('the order', order, ['first', 'second']);
+  },
+
   async 'callers with a short timeout get past many abandoned tickets'(s) {
     await Promise.all([s.warmUp(), ...range(60).map(() => joinQueue(s.other, 'a'))]);
     const use = () => outcomeOf(lock(s.client, 'a', { ...LONG, signal: timeoutSignal(s, 300) }, () => {}));
-    await use().then(use);
+    for (const _ of range(2)) await use().then(() => s.sleep(10));
     s.equal('the third call', await use(), 'done');
   },
 
