@@ -23,7 +23,12 @@ export type Signatures<Methods> = {
 
 /** Warns once about an argument or option that the function `name` does not use. */
 export function checkUnused(name: string, signature: Signature, args: ArrayLike<unknown>): void {
-  if (args.length <= validatedCountOf(signature) || isCalledByIteration(args)) return;
+  // Small enough for V8 to inline, so that a correct call does not allocate `arguments`.
+  if (args.length > validatedCountOf(signature)) warnAboutUnused(name, signature, args);
+}
+
+function warnAboutUnused(name: string, signature: Signature, args: ArrayLike<unknown>): void {
+  if (isCalledByIteration(args)) return;
   for (let index = validatedCountOf(signature); index < args.length; index++) {
     const value = args[index];
     if (value === undefined || value === null || (signature === 'listener' && mayBeEventData(value))) continue;
@@ -49,7 +54,8 @@ export function checkMethods<Methods extends object>(
     const method: unknown = Reflect.get(methods, name);
     if (typeof method !== 'function') continue;
     const validatedCount = validatedCountOf(signature);
-    const check = (...args: unknown[]) => checkUnused(`${owner}.${name}`, signature, args);
+    const fullName = `${owner}.${name}`;
+    const check = (...args: unknown[]) => warnAboutUnused(fullName, signature, args);
     // V8 does not allocate `arguments` if it is only counted and forwarded.
     const checked = function (this: unknown): unknown {
       if (arguments.length > validatedCount) Reflect.apply(check, undefined, arguments);
