@@ -7,6 +7,7 @@
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client } from '../client/api.ts';
+import { failureError } from '../client/nodes/outcomes.ts';
 import { getWithOptions, incrIfValid } from '../client/wrappers.ts';
 import { signalOptionOf } from './call-options.ts';
 
@@ -68,7 +69,11 @@ function addToText(key: string, text: string | null, by: bigint): string {
 /** Trailing spaces are not a suffix: the server pads a number that gets shorter. */
 function parseCounterText(key: string, text: string | null): { readonly total: bigint; readonly suffix: string } {
   const [, digits, suffix = ''] = /^(-?\d+)(?: (.*))?$/.exec(text?.trimEnd() ?? '0') ?? [];
-  if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${previewValue(key)} is not a counter`);
+  if (digits === undefined)
+    throw failureError('REQUEST_REFUSED', {
+      message: `the item ${previewValue(key)} is not a counter`,
+      reason: 'NOT_A_NUMBER',
+    });
   const total = BigInt(digits);
   const isTwosComplement = suffix === '' && total === BigInt.asUintN(64, total);
   return { total: isTwosComplement ? BigInt.asIntN(64, total) : total, suffix };

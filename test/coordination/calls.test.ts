@@ -86,3 +86,9 @@ it('an aborted hold leaves no item', async () => {
   await expect(holding).rejects.toBe('late');
   await expect.poll(() => store.get('service'), { timeout: 60_000 }).toBeNull();
 });
+
+it('a counter gives a reason for refusing text', async () => {
+  const { store } = await newStore();
+  await store.set('name', 'ada');
+  await expect(counter(store, 'name').add()).rejects.toMatchObject({ code: 'REQUEST_REFUSED', reason: 'NOT_A_NUMBER' });
+});
