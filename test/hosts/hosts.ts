@@ -1,9 +1,9 @@
 import { type ChildProcessWithoutNullStreams, execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { NAMESPACES } from '../support/namespaces.ts';
+import { outputOf } from './output.ts';
 
 /**
  * Debian hosts with systemd, sshd and sudo, as systemd-nspawn containers on a private network that has no way out.
@@ -121,12 +121,4 @@ export class Hosts {
       await setTimeout(BOOT_POLL_MS);
     }
   }
-}
-
-async function outputOf(child: ChildProcessWithoutNullStreams): Promise<string> {
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk));
-  const [code] = await once(child, 'close');
-  if (code !== 0) throw new Error(`exited with ${code}:\n${output}`, { cause: child.spawnargs.at(-1) });
-  return output;
 }

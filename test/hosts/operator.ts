@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { afterAll, afterEach, beforeAll, beforeEach, expect, inject } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, inject } from 'vitest';
 import { readVersion } from '../../src/base/package.ts';
 import { until } from '../support/cluster.ts';
 import { Hosts } from './hosts.ts';
+import { markedBlocks, runAsStory } from './story.ts';
 
 /** An operator on the host `laptop`, who follows the guides, and the application on `app-1`. */
 
@@ -46,29 +47,14 @@ export function useHosts(names: readonly string[]): void {
   beforeEach(({ onTestFailed }) => onTestFailed(() => hosts.printJournals()));
 }
 
-/** Makes the suite's tests the steps of one story: a failed step skips the rest, and so does a failed call. */
+/** Makes the suite's tests the steps of one story, in which no call of the application may fail. */
 export function runAsSteps(): void {
-  let hasFailed = false;
-  beforeEach(({ skip, onTestFailed }) => {
-    skip(hasFailed, 'an earlier step failed');
-    onTestFailed(() => {
-      hasFailed = true;
-    });
-  });
-  afterEach(async ({ task }) => {
-    if (hasFailed || task.result?.state === 'fail' || nextReport === undefined) return;
-    expect((await nextReport()).failures).toEqual([]);
+  runAsStory(async () => {
+    if (nextReport !== undefined) expect((await nextReport()).failures).toEqual([]);
   });
 }
 
-/** Returns the code blocks marked `production` in one section of a guide. */
-export function blocksOf(page: string, heading: string): string[] {
-  const sections = readFileSync(join(import.meta.dirname, `../../docs/guides/${page}.md`), 'utf8').split(/^#+ /m);
-  const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? '';
-  const blocks = Array.from(section.matchAll(/^```\w+ production\n([\s\S]*?)\n```$/gm), ([, body = '']) => body);
-  expect(blocks, `${page}: ${heading}`).not.toEqual([]);
-  return blocks;
-}
+export const blocksOf = (page: string, heading: string) => markedBlocks('production', page, heading);
 
 /** The trap stops background jobs, which would otherwise keep a failed script's output open. */
 export const operate = (script = 'false') =>
