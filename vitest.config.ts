@@ -14,8 +14,8 @@ if (process.env['TMPDIR']) process.env['TMPDIR'] = realpathSync(process.env['TMP
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
 
-/** Tests that boot Debian hosts, which `npm run test:hosts` prepares. */
-const HOSTS = 'test/hosts/**';
+/** Tests that boot machines, which `npm run test:hosts` and `npm run test:kubernetes` prepare. */
+const HOSTS = 'test/{hosts,kubernetes}/**';
 
 /** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
 const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
