@@ -1,10 +1,10 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
+import { devNull, tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -13,8 +13,8 @@ import { loadConfig, readEnvironment } from '../src/config/load.ts';
 import { newAuthority } from './support/certificates.ts';
 
 /**
- * Checks that the files in `deploy` agree with each other and with the configuration (names, ports, probes, variables
- * and memory), and that Kubernetes and systemd recognize all of their fields.
+ * Quick checks of the files in `deploy`. `npm run test:hosts` and `npm run test:kubernetes` run them on real systemd,
+ * Kubernetes and Docker Engine.
  */
 const root = resolve(import.meta.dirname, '..');
 const deploy = join(root, 'deploy');
@@ -22,8 +22,6 @@ const readText = (path: string) => readFileSync(join(deploy, path), 'utf8');
 
 const UNIT = 'systemd/raftkv@.service';
 const TLS_PATCH = 'kubernetes/tls/statefulset.yaml';
-const PORTS = { clientPort: 11211, peerPort: 12211, adminPort: 13211 };
-const PROBE_PORT = 14211;
 
 it.each(['docker/Dockerfile', 'docker/health.js', 'docker/compose.yaml', UNIT, TLS_PATCH])(
   '%s sets only variables that exist',
@@ -90,88 +88,38 @@ describe('the image', () => {
     expect(readFileSync(join(root, '.ci/run'), 'utf8')).toMatch(new RegExp(`^NODE_MAJORS=.*\\b${major}\\b`, 'm'));
   });
 
-  it('runs as each node of the compose file', () => {
-    const { config } = loadConfig({ file: join(deploy, 'docker/cluster.json'), environment: {} });
+  it('has a temporary directory, and flush_all disabled, in each node of the compose file', () => {
     const { services } = parse(readText('docker/compose.yaml'), { merge: true });
-    expect(Object.keys(services)).toEqual(config.nodes.map(({ host }) => host));
-    for (const { id, host, listenHost, clientPort, peerPort, adminPort } of config.nodes) {
-      expect({ listenHost, clientPort, peerPort, adminPort }).toEqual({ listenHost: '0.0.0.0', ...PORTS });
-      expect(services[host]).toMatchObject({
-        hostname: host,
-        volumes: expect.arrayContaining(['/tmp']),
-        environment: { RAFTKV_ID: `${id}`, RAFTKV_FLUSH_ENABLED: 'false' },
-        ports: [`127.0.0.1:${clientPort + id - 1}:${clientPort}`],
-        healthcheck: { test: ['CMD', 'node', '/opt/raftkv/health.js', '/readyz'] },
-      });
-    }
+    const node = { volumes: expect.arrayContaining(['/tmp']), environment: { RAFTKV_FLUSH_ENABLED: 'false' } };
+    expect(Object.values(services)).toMatchObject([node, node, node]);
   });
 });
 
+/** Old versions of kubectl, which cannot build these overlays, report no Kustomize version. */
+const hasKustomize = String(spawnSync('kubectl', ['version', '--client', `--kubeconfig=${devNull}`]).stdout).includes(
+  'Kustomize',
+);
+if (!hasKustomize) console.warn('skipped: building the Kubernetes overlays (there is no recent kubectl)');
+
 describe('the manifests for Kubernetes', () => {
-  const { config, warnings } = loadConfig({ file: join(deploy, 'kubernetes/base/cluster.json'), environment: {} });
+  const { config } = loadConfig({ file: join(deploy, 'kubernetes/base/cluster.json'), environment: {} });
   const text = readText('kubernetes/base/raftkv.yaml');
   const manifests = parseAllDocuments(text).map((document) => document.toJS());
-  const find = (kind: string, name = 'raftkv') =>
-    manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
+  const find = (kind: string) => manifests.find((manifest) => manifest.kind === kind);
 
-  it('give each pod the name and the ports from cluster.json', () => {
-    expect(warnings).toEqual([]);
-    const nodes = config.nodes.map(({ id }) => ({
-      id,
-      host: `raftkv-${id}.raftkv-nodes`,
-      listenHost: '0.0.0.0',
-      ...PORTS,
-      probePort: PROBE_PORT,
-    }));
-    expect(config.nodes).toEqual(nodes);
-    const ports = Object.entries({ ...PORTS, probePort: PROBE_PORT }).map(([field, port]) => {
-      return { name: field.replace('Port', ''), port };
-    });
-    expect(find('StatefulSet').spec).toMatchObject({
-      replicas: nodes.length,
-      ordinals: { start: 1 },
-      serviceName: 'raftkv-nodes',
-      podManagementPolicy: 'Parallel',
-      template: {
-        spec: {
-          enableServiceLinks: false,
-          containers: [
-            {
-              args: ['node', '--id-from-hostname'],
-              ports: ports.map(({ name, port }) => ({ name, containerPort: port })),
-              livenessProbe: { httpGet: { path: '/livez', port: 'probe' } },
-              readinessProbe: { httpGet: { path: '/readyz', port: 'probe' } },
-            },
-          ],
-        },
-      },
-    });
-    expect(find('Service', 'raftkv-nodes').spec).toMatchObject({
-      clusterIP: 'None',
-      publishNotReadyAddresses: true,
-      ports: ports.map(({ name, port }) => ({ name, port, targetPort: name })),
-    });
-    expect(find('Service').spec.ports).toEqual([{ name: 'client', port: PORTS.clientPort, targetPort: 'client' }]);
-  });
-
-  it('have only fields that Kubernetes knows, of the right types', () => {
-    const patch = parse(readText(TLS_PATCH));
-    expect(typeProblems([...manifests.map(typed('Whole')), typed('Part')(patch)])).toBe('');
+  it.skipIf(!hasKustomize)('build with every overlay, and have only fields that Kubernetes knows', () => {
+    const built = readdirSync(join(deploy, 'kubernetes')).flatMap((overlay) =>
+      parseAllDocuments(
+        execFileSync('kubectl', ['kustomize', join(deploy, 'kubernetes', overlay)], { encoding: 'utf8' }),
+      ),
+    );
+    expect(typeProblems(built.map((document) => typed(document.toJS())))).toBe('');
   });
 
   it('give commands in a pod a writable temporary directory', () => {
     const { containers, volumes } = find('StatefulSet').spec.template.spec;
     expect(containers[0].volumeMounts).toContainEqual({ name: 'tmp', mountPath: '/tmp' });
     expect(volumes).toContainEqual({ name: 'tmp', emptyDir: {} });
-  });
-
-  it('have a restore variant that starts no node, and whose pod no probe can restart or hold up', () => {
-    const [node] = find('StatefulSet').spec.template.spec.containers;
-    const { replicas, template } = parse(readText('kubernetes/restore/statefulset.yaml')).spec;
-    const [idle] = template.spec.containers;
-    expect([replicas, idle.name, ...idle.command, ...idle.args]).toEqual([1, node.name, 'sleep', 'infinity']);
-    for (const field of Object.keys(node).filter((name) => /Probe$|^lifecycle$/.test(name)))
-      expect(idle[field], field).toBeNull();
   });
 
   it('keep the released volume claims, because Kubernetes rejects an update that changes them', () => {
@@ -183,13 +131,8 @@ describe('the manifests for Kubernetes', () => {
     expect(archiver.spec.volumeClaimTemplates).toEqual(claims('archive', '30Gi'));
   });
 
-  it('select the pods of the StatefulSet', () => {
-    const { template } = find('StatefulSet').spec;
-    const { labels } = template.metadata;
-    expect(find('StatefulSet').spec.selector).toEqual({ matchLabels: labels });
-    expect(find('PodDisruptionBudget').spec.selector).toEqual({ matchLabels: labels });
-    expect(find('NetworkPolicy').spec.podSelector).toEqual({ matchLabels: labels });
-    for (const name of ['raftkv', 'raftkv-nodes']) expect(find('Service', name).spec.selector).toEqual(labels);
+  it('apply the network policy to the pods of the StatefulSet', () => {
+    expect(find('NetworkPolicy').spec.podSelector).toEqual(find('StatefulSet').spec.selector);
   });
 
   it('give a node the memory that a full store needs', () => {
@@ -197,36 +140,15 @@ describe('the manifests for Kubernetes', () => {
     const neededMib = (1.5 * config.limits.storeBytesMax) / 1024 ** 2 + 768;
     for (const [, mib] of text.matchAll(/memory: (\d+)Mi/g)) expect(Number(mib)).toBeGreaterThanOrEqual(neededMib);
   });
-
-  it('have a TLS variant whose variables and mounts match', () => {
-    const { containers, volumes } = parse(readText(TLS_PATCH)).spec.template.spec;
-    const [{ env, volumeMounts }] = containers;
-    const environment = Object.fromEntries(env.map(({ name, value }: Record<string, string>) => [name, value]));
-    const { tls } = loadConfig({ file: join(deploy, 'kubernetes/base/cluster.json'), environment }).config;
-    const folder = volumeMounts[0].mountPath;
-    expect(tls).toMatchObject({
-      ca: `${folder}/ca.crt`,
-      cert: `${folder}/node-{id}.crt`,
-      key: `${folder}/node-{id}.key`,
-    });
-    expect(volumeMounts[0].name).toBe(volumes[0].name);
-  });
 });
 
 const KUBERNETES_TYPES = dirname(fileURLToPath(import.meta.resolve('kubernetes-types/package.json')));
-/** A partial manifest may omit fields that a complete one requires. */
-const DECLARATIONS = `
-type Whole<T> = T;
-type Part<T> = T extends object ? { [K in keyof T]?: Part<T[K]> } : T;
-`;
 
 /** Renders the manifest as a TypeScript constant, typed by the Kubernetes schemas. */
-function typed(extent: 'Whole' | 'Part') {
-  return (manifest: { apiVersion: string; kind: string }): string => {
-    const group = /^(?:([a-z]+)[\w.]*\/)?v1$/.exec(manifest.apiVersion)?.[1] ?? 'core';
-    const type = `import(${JSON.stringify(join(KUBERNETES_TYPES, group, 'v1.d.ts'))}).${manifest.kind}`;
-    return `void ((_: ${extent}<${type}>) => {})(${JSON.stringify(manifest, null, 1)});`;
-  };
+function typed(manifest: { apiVersion: string; kind: string }): string {
+  const group = /^(?:([a-z]+)[\w.]*\/)?v1$/.exec(manifest.apiVersion)?.[1] ?? 'core';
+  const type = `import(${JSON.stringify(join(KUBERNETES_TYPES, group, 'v1.d.ts'))}).${manifest.kind}`;
+  return `void ((_: ${type}) => {})(${JSON.stringify(manifest, null, 1)});`;
 }
 
 /** Returns the compiler's diagnostics for a program. Unknown fields in literals are errors. */
@@ -234,7 +156,7 @@ function typeProblems(program: readonly string[]): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-manifests-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'manifests.ts');
-  writeFileSync(file, DECLARATIONS + program.join('\n'));
+  writeFileSync(file, program.join('\n'));
   const options = ['--noEmit', '--strict', '--ignoreConfig', '--types', ''];
   return spawnSync(join(root, 'node_modules/.bin/tsc'), [...options, file], { encoding: 'utf8' }).stdout;
 }

@@ -5,14 +5,13 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { loadConfig } from '../../src/config/load.ts';
 import { until } from '../support/cluster.ts';
-import { startKeyedLoad } from '../support/load.ts';
 import { type NameAnswer, startNameServer } from '../support/name-server.ts';
 
 /**
  * Runs the Kubernetes configuration as pods: `pods-world.ts SCENARIO FOLDER`, in private network, mount and pid
  * namespaces. Prints the scenario's measurements as JSON.
  *
- *   10.77.0.1 name server, clients ── bridge ──┬── pod raftkv-1: own address, host name and resolv.conf
+ *   10.77.0.1 name server ─────────── bridge ──┬── pod raftkv-1: own address, host name and resolv.conf
  *                                              ├── pod raftkv-2
  *                                              └── pod raftkv-3
  */
@@ -28,7 +27,6 @@ const SLOW_ANSWER_MS = 6_000;
 const DNS_PORT = 53;
 const { nodes } = loadConfig({ file: CONFIG, environment: {} }).config;
 const IDS = nodes.map(({ id }) => id);
-const CLIENTS = 6;
 
 const ip = (...args: string[]) => execFileSync('ip', args);
 
@@ -122,48 +120,6 @@ async function isGood(id: number, probe: '/livez' | '/readyz'): Promise<true | u
 
 const sleep = (delayMs: number) => new Promise((done) => setTimeout(done, delayMs));
 
-/** DNS records appear some time after their pods, including after each restart. */
-const NAME_DELAY_MS = 1_500;
-
-async function rollingRestart() {
-  for (const id of IDS) startPod(id);
-  await sleep(NAME_DELAY_MS);
-  for (const id of IDS) publish(id);
-  const formedMs = await ready(...IDS);
-
-  const behindService = new Set(IDS);
-  const service = {
-    running: () => [...behindService],
-    node: (id: number) => ({ host: podOf(id).address, clientPort: 11211 }),
-  };
-  const { load, stored } = startKeyedLoad(service, 'pods', { clients: CLIENTS, pauseMs: 2, requestsPerConnection: 20 });
-  const restartsMs: number[] = [];
-  await load.progress(200);
-  for (const id of [...IDS].reverse()) {
-    // Like `preStop`: move the clients to other nodes before the node stops.
-    behindService.delete(id);
-    await load.avoid(id);
-    await stopPod(id, 'SIGTERM');
-    startPod(id);
-    await sleep(NAME_DELAY_MS);
-    publish(id);
-    restartsMs.push(await ready(id));
-    behindService.add(id);
-    await load.avoid();
-    await load.progress(200);
-  }
-  await load.stop();
-  const { errors, acknowledged } = load;
-  return {
-    formedMs,
-    restartsMs,
-    errors,
-    unknown: load.unknown(),
-    acknowledged: acknowledged.length,
-    stored: stored.size,
-  };
-}
-
 /** Long enough for node 3 to look up node 1 several times. */
 const HANGING_MS = 3_000;
 
@@ -208,7 +164,6 @@ interface Scenario {
 }
 
 const SCENARIOS: Record<string, Scenario> = {
-  'rolling restart': { nameServers: [NAME_SERVER], run: rollingRestart },
   'hanging name': { nameServers: [NAME_SERVER], resolverTimeoutSeconds: 30, run: hangingName },
   'dead first name server': { nameServers: [DEAD_NAME_SERVER, NAME_SERVER], run: formAndReconnect },
   'slow first name server': { nameServers: [SLOW_NAME_SERVER, NAME_SERVER], run: formAndReconnect },

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { findUnshareOptions, scenarioRunner } from '../support/namespaces.ts';
 
 /**
- * Runs the Kubernetes configuration as three pods with their own addresses, host names and name servers
+ * Tests name servers that hang, are slow or are dead, with three pods that have their own addresses and host names
  * (pods-world.ts). Everything a scenario starts or creates disappears with its namespaces.
  */
 const UNSHARE = findUnshareOptions(['ip', 'link', 'add', 'pods', 'type', 'bridge']);
@@ -16,11 +16,6 @@ const SCENARIO_MS_MAX = 300_000;
 const run = scenarioRunner(UNSHARE, WORLD, SCENARIO_MS_MAX);
 
 describe.skipIf(UNSHARE === undefined)('three pods', () => {
-  it('find each other once their DNS records appear, and fail no request while they restart at new addresses', async () => {
-    const { errors, unknown, acknowledged, stored } = await run('rolling restart');
-    expect({ errors, unknown, stored }).toEqual({ errors: [], unknown: 0, stored: acknowledged });
-  });
-
   it('regain a quorum after a restart without waiting for the hanging DNS lookup of a dead pod', async () => {
     // In this scenario, the system resolver waits 30 s per attempt, and makes two.
     expect((await run('hanging name')).quorumMs).toBeLessThan(30_000);

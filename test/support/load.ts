@@ -139,7 +139,7 @@ export function startLoad(cluster: Servers, options: LoadOptions): Load {
   };
 }
 
-interface KeyedLoadOptions extends Pick<LoadOptions, 'clients' | 'requestsPerConnection'> {
+interface KeyedLoadOptions extends Pick<LoadOptions, 'clients'> {
   readonly pauseMs?: number;
 }
 
