@@ -20,7 +20,7 @@ const OPTIONS = { flags: 3, ttlSeconds: 60 };
 const LIKE_A_COMMAND = 'ü\r\ndelete a\r\n';
 const AMOUNTS = [5, -5, -500, 2n ** 64n - 1n];
 /** Null is a missing item. */
-const INITIAL_VALUES = [null, '', 'text', '100', '7  ', `${2n ** 64n - 1n}`];
+const INITIAL_VALUES = [null, '', 'text', '100', '7  ', '7'.padEnd(65), `${2n ** 64n - 1n}`];
 
 const IN_TRANSACTION: WritesOf<TransactionContext> = {
   set: [

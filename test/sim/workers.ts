@@ -33,7 +33,9 @@ function runUntilItEnds(
   report: (result: RunResult) => void,
 ): Promise<number | null> {
   return new Promise((resolve, reject) => {
-    const worker: ChildProcess = fork(path, [kind, ...libraries], { execArgv: ['--enable-source-maps'] });
+    const worker: ChildProcess = fork(path, [kind, ...libraries], {
+      execArgv: ['--enable-source-maps', '--min-semi-space-size=32'],
+    });
     let seed: number | null = first;
     let watchdog: NodeJS.Timeout | undefined;
     const give = () => {

@@ -95,12 +95,11 @@ export class Application {
     return new Promise((resolve) => void this.process.post(ms, resolve, true));
   }
 
-  /** Simulates a synchronous function that takes `ms`: the process neither sends nor receives for that much longer. */
+  /** Simulates a synchronous function that takes `ms`. */
   compute(ms: number): void {
     if (ms === 0) return;
-    const { link } = this.process;
-    link.stalledUntilMs = Math.max(link.stalledUntilMs, this.nowMs) + ms;
-    this.#stage.disturbances.add({ kind: 'frozen', user: this.name, fromMs: this.nowMs, untilMs: link.stalledUntilMs });
+    this.process.spend(ms);
+    this.#stage.disturbances.add({ kind: 'frozen', user: this.name, fromMs: this.nowMs, untilMs: this.process.nowMs });
   }
 
   /** Starts a task, which the run waits for. */

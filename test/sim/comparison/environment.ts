@@ -5,7 +5,7 @@ import type { Random } from '../../support/random.ts';
 import type { SimProcess } from '../applications/process.ts';
 import type { NodeSocket } from '../socket.ts';
 import type { World } from '../world.ts';
-import type { Flow, Program } from './program.ts';
+import { extraRoundTripMsOf, type Flow, type Program } from './program.ts';
 import { LOGIN, type Service, startService } from './service.ts';
 
 /** From the failure of a leader, or the start of the nodes, until a leader serves. */
@@ -71,9 +71,10 @@ export function startWriter(world: World, service: Service, { writer, flows }: P
 export function injectFault(
   world: World,
   { nodes, replica }: Service,
-  { kind, forMs }: NonNullable<Program['fault']>,
+  fault: NonNullable<Program['fault']>,
   processes: readonly SimProcess[],
 ): void {
+  const { kind, forMs } = fault;
   const [socket] = processes[0]?.sockets ?? [];
   const node = nodes.find(({ id }) => id === socket?.nodeId) ?? nodes[0];
   switch (kind) {
@@ -81,7 +82,8 @@ export function injectFault(
       for (const { link } of processes) link.stalledUntilMs = world.nowMs + forMs;
       break;
     case 'slow node':
-      for (const { link } of processes) link.extraRoundTripMs = (id) => (id === node?.id ? forMs / 10 : 0);
+      for (const { link } of processes)
+        link.extraRoundTripMs = (id) => (id === node?.id ? extraRoundTripMsOf(fault) : 0);
       break;
     case 'freeze node':
       node?.process.pause();

@@ -2,7 +2,7 @@
 import { COMPOSED_CALLS } from './calls.ts';
 import { ELECTION_MS } from './environment.ts';
 import type { FlowOutcome, Outcome, Patience } from './execute.ts';
-import type { Flow, Program } from './program.ts';
+import { extraRoundTripMsOf, type Flow, type Program } from './program.ts';
 
 /** A reference must finish within these limits. The one on events leaves out the programs that are slow to simulate. */
 export const COMFORTABLE: Patience = { timeouts: 1 / 2, events: 25_000 };
@@ -28,7 +28,7 @@ export type Findings = Map<string, string>;
  */
 export function findRegressions(program: Program, candidate: Outcome, reference?: Outcome): Findings {
   if (candidate.failure !== null) return new Map([['failure', candidate.failure]]);
-  const { flows, clients, link, syncMs } = program;
+  const { flows, clients, link, syncMs, fault } = program;
   const findings: Findings = new Map();
   const compare = (name: string, allowance: number, cost: number, referenceCost = 0, excused = 0) => {
     if (cost - excused > COST_FACTOR_MAX * Math.max(allowance, referenceCost))
@@ -40,7 +40,8 @@ export function findRegressions(program: Program, candidate: Outcome, reference?
   compare('bytes', allowedBytes, candidate.bytes, reference?.bytes);
   // The calls of a burst share the event loop and the link, so any call may have to wait for all of them once.
   const burstMs = sumOf((flow) => flow.burst * (flow.functionMs + bytesOf(flow) / link.bytesPerMs));
-  const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + syncMs + CLUSTER_MS);
+  // A node that turns slow magnifies a few extra round trips, if the reference has finished by then.
+  const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + extraRoundTripMsOf(fault) + syncMs + CLUSTER_MS);
   const excusedMs = burstMs + standstillMsOf(program);
   for (const [index, flow] of flows.entries()) {
     const [ours, theirs] = [candidate.flows[index] as FlowOutcome, reference?.flows[index]];

@@ -58,6 +58,8 @@ export interface Program {
   readonly pause: Interval | null;
 }
 
+export const extraRoundTripMsOf = (fault: Program['fault']) => (fault?.kind === 'slow node' ? fault.forMs / 10 : 0);
+
 /** These bound the time that it takes to simulate a program. */
 const FLOW_CALLS_MAX = 900;
 const FLOW_BYTES_MAX = 2_000_000;
