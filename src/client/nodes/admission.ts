@@ -17,6 +17,8 @@ const UNCHECKED_BYTES_MAX = 4 * 1024 * 1024;
 const SAFETY_FACTOR = 1.5;
 /** In an overload, a call needs time for this many responses, which lets the requests in flight double per round trip. */
 const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
+/** A response with little ahead of it can overstate the rate, because that little may already have been served. */
+const GROWTH_FACTOR_MAX = 4;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
@@ -53,6 +55,7 @@ export class Admission {
     const isOverloaded = nowMs < this.#overloadedUntilMs;
     if (isOverloaded && leftMs < this.#neededMs()) return 'reject';
     if (bytesInFlight === 0) return 'send';
+    if (isOverloaded && bytesInFlight > GROWTH_FACTOR_MAX * this.#responseBytes) return 'wait';
     const factor = isOverloaded || this.#isLate ? SAFETY_FACTOR : 1;
     return factor * this.#estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
   }
