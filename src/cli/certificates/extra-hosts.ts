@@ -19,9 +19,20 @@ export function readExtraHosts(directory: string): string[] {
   return withTlsFileError(file, () => (readFileSync(file, 'utf8').match(/\S+/g) ?? []).map(parseHostPattern));
 }
 
-/** Replaces the stored names if `given` is defined. Returns the names that now apply. */
+/** Adds `given` to the stored names. Returns the names that now apply. */
 export async function updateExtraHosts(directory: string, given?: readonly string[]): Promise<readonly string[]> {
-  if (given === undefined) return readExtraHosts(directory);
-  await replaceFiles([{ path: join(directory, FILE_NAME), content: `${given.join('\n')}\n`, mode: FILE_MODE }]);
-  return given;
+  const stored = readExtraHosts(directory);
+  if (given === undefined) return stored;
+  const names = [...new Set([...stored, ...given])];
+  await replaceFiles([{ path: join(directory, FILE_NAME), content: `${names.join('\n')}\n`, mode: FILE_MODE }]);
+  return names;
+}
+
+/** Returns lines that list the stored names, or '' if there are none. */
+export function describeExtraHosts(directory: string): string {
+  const names = readExtraHosts(directory);
+  if (names.length === 0) return '';
+  return `Extra hosts: ${names.join(', ')}
+To remove one, delete its line from ${join(directory, FILE_NAME)}, and renew the certificates.
+`;
 }

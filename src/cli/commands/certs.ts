@@ -19,7 +19,7 @@ import {
   readCa,
   validityPeriodOf,
 } from '../certificates/certificate-files.ts';
-import { updateExtraHosts } from '../certificates/extra-hosts.ts';
+import { describeExtraHosts, updateExtraHosts } from '../certificates/extra-hosts.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
 import { print } from '../terminal/output.ts';
@@ -67,7 +67,7 @@ async function renew(config: Config, directory: string, options: CertsOptions): 
     pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
   await replaceFiles(pairs.flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
   print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
-Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
+${describeExtraHosts(directory)}Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
 }
 
@@ -107,8 +107,8 @@ Then restart the nodes one at a time, because established connections are not ch
 }
 
 function summarizeCreated(directory: string, names: readonly string[], { days }: CertsOptions): string {
-  return `Created ${names.length} certificates in ${directory}, good for ${days} days,
-that of the authority for ${CA_LIFETIME_FACTOR * days}. Keep ca.key off the nodes: anyone who has it can issue more.`;
+  return `Created ${names.length} certificates in ${directory}, good for ${days} days (the CA for ${CA_LIFETIME_FACTOR * days}).
+${describeExtraHosts(directory)}Keep ca.key off the nodes: anyone who has it can issue more.`;
 }
 
 function describeNextSteps(directory: string, names: readonly string[], options: CertsOptions): string {

@@ -60,11 +60,12 @@ describe('raftkv certs', () => {
       expect(Math.round(daysLeft)).toBe(name === 'ca' ? 900 : 90);
     }
     if (platformHas('file modes')) expect(statSync(out).mode & 0o777).toBe(0o700);
+    expect(printed).toContain('90 days (the CA for 900)');
     expect(new Set(names.map((name) => certificate(name).serialNumber)).size).toBe(names.length);
   });
 
-  it('keeps extra hosts for renewed and added certificates, until others are given', async () => {
-    vi.spyOn(process.stdout, 'write').mockReturnValue(true);
+  it('keeps extra hosts for renewed and added certificates, until they are removed from the file', async () => {
+    const write = vi.spyOn(process.stdout, 'write').mockReturnValue(true);
     const options = { config: file, out: join(folder, 'extra'), days: 90 };
     const path = (name: string) => join(options.out, name);
     const namesOfNode2 = () =>
@@ -79,7 +80,11 @@ describe('raftkv certs', () => {
     for (const name of ['node-2.crt', 'node-2.key']) rmSync(path(name));
     await certsCommand({ ...options, missing: true });
     expect(namesOfNode2()).toEqual(['kv', 'kv-2.shop']);
-    await certsCommand({ ...options, renew: true, extraHosts: ['kv'] });
+    await certsCommand({ ...options, renew: true, extraHosts: ['kv', 'kv-1.shop'] });
+    expect(namesOfNode2()).toEqual(['kv', 'kv-1.shop', 'kv-2.shop']);
+    expect(write.mock.lastCall?.[0]).toContain('Extra hosts: kv, kv-{id}.shop, kv-1.shop\n');
+    writeFileSync(path('extra-hosts.txt'), 'kv\n');
+    await certsCommand({ ...options, renew: true });
     expect(namesOfNode2()).toEqual(['kv']);
 
     writeFileSync(path('extra-hosts.txt'), 'kv-{id}:11211\n');
