@@ -11,10 +11,12 @@ import {
   checkClient,
   checkFunction,
   checkOptions,
+  describeType,
   type OptionRules,
   SECONDS_RULE,
   SIGNAL_RULE,
   TEXT_RULE,
+  warnOnce,
 } from '../client/arguments.ts';
 import { diagnoseAbort, runInScope } from '../client/calls.ts';
 import { checkUnused } from '../client/unused-arguments.ts';
@@ -111,9 +113,15 @@ async function callLock(
   args: LockArguments,
 ): Promise<unknown> {
   const [client, key, options, work] = args;
-  checkUnused(operation, typeof work === 'function' ? 4 : 3, args);
+  checkUnused(operation, 4, args);
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
+  // Released versions accept any fourth argument. Even `undefined` gets a warning, because it may be a misspelled method.
+  if (args.length > 3 && typeof work !== 'function')
+    warnOnce(
+      `${operation} ignores argument 4`,
+      () => `(${describeType(work)}): work must be a function. Without one, the lock is held until you call release()`,
+    );
   const { ttlSeconds, value, signal } = options;
   const held = await runInScope(operation, key, clientPrefixOf(client), (scope) => {
     const taking = take(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace });

@@ -50,8 +50,8 @@ describe('one argument too many causes one warning', () => {
       {
         1: 'connect keyPart startNode startCluster default',
         2: 'keyvStore rateLimitStore sessionStore counter',
-        3: 'lock tryLock currentLeader',
-        4: 'lead hold',
+        3: 'currentLeader',
+        4: 'lock tryLock lead hold',
       },
     );
   });
@@ -123,6 +123,21 @@ describe('options that have no effect', () => {
     await call(store.set, 'a', 'x', new Date());
     expect(warnings).toEqual([expect.stringContaining('Date')]);
   });
+});
+
+it.each(['lock', 'tryLock'] as const)('%s warns that the lock stays held if work is not a function', async (name) => {
+  const method = name === 'lock' ? library.lock : library.tryLock;
+  const take = (...work: unknown[]) => call(method, store, 'a', { ttlSeconds: 600 }, ...work);
+  await take(() => {});
+  await (await take()).release();
+  expect(warnings).toEqual([]);
+  for (const work of [Promise.resolve(), undefined, null]) {
+    warnings = recordWarnings();
+    const held = await take(work);
+    expect(warnings).toEqual([expect.stringMatching(`${name} ignores argument 4 .*must be a function.*held until`)]);
+    expect(await store.get('a')).not.toBeNull();
+    await held.release();
+  }
 });
 
 it('lets methods be callbacks and listeners without a warning', async (context) => {
