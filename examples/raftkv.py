@@ -103,7 +103,7 @@ class Store:
 
     @contextmanager
     def lock(self, key, *, ttl, value='', wait=math.inf):
-        """Holds and renews the lock during a `with` block. Raises TimeoutError after waiting for `wait` seconds."""
+        """Holds and renews the lock during a `with` block. Raises TimeoutError if it is still taken after `wait` seconds."""
         lock = self._acquire(key, ttl, value, time.monotonic() + wait)
         try:
             threading.Thread(target=lock._keep_renewing, daemon=True).start()
@@ -114,45 +114,60 @@ class Store:
     def _acquire(self, key, ttl, label, deadline):
         random_id = str(uuid.uuid4())
         value = f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')
-        # Polling would rarely find a busy lock free, because other waiters are notified at once.
-        with closing(self._snapshots(key, deadline)) as snapshots:
-            for items in snapshots:
+        with closing(self._lock_states(key, deadline)) as states:
+            for item in states:
                 lock = None
-                if key not in items:
+                if item is None:
                     sent_at = time.monotonic()
                     response = _expect(self._add(key, value, ttl), 204, 412)
                     if response.status == 204:
                         lock = Lock(self, key, response.cas, ttl, sent_at)
-                elif items[key].value == value:
+                elif item.value == value:
                     # An earlier request took the lock at an unknown time, and its response was lost.
-                    lock = Lock(self, key, items[key].cas, ttl, -math.inf)
+                    lock = Lock(self, key, item.cas, ttl, -math.inf)
                 if lock and (lock.is_held() or lock._renew()):
                     return lock
+
+    def _lock_states(self, key, deadline):
+        """Yields the lock's Item, or None if it is free, at least once."""
+        while True:
+            # Unlike a stream, a read raises RaftkvError during an outage, which must not look like contention.
+            item = self.get(key)
+            yield item
+            if item is None:
+                # Even after the deadline, read who has won: it may be our own request, whose response was lost.
+                continue
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f'timed out waiting for the lock {key!r}')
+            # Polling would rarely find a busy lock free, because other waiters are notified at once.
+            with closing(self._snapshots(key, deadline)) as snapshots:
+                for items in snapshots:
+                    yield items.get(key)
 
     def follow(self, prefix):
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages."""
         previous = None
-        for items in self._snapshots(prefix, math.inf):
-            if items != previous:
-                previous = dict(items)
-                yield dict(items)
+        while True:
+            for items in self._snapshots(prefix, math.inf):
+                if items != previous:
+                    previous = dict(items)
+                    yield dict(items)
 
     def _snapshots(self, prefix, deadline):
+        """Streams from one node, until it fails or the deadline passes."""
         headers = {**self._headers, 'Accept': 'text/event-stream'}
-        while time.monotonic() < deadline:
-            node = self._node
-            try:
-                with closing(self._connect(node)) as connection:
-                    socket = connection.sock
-                    connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
-                    with connection.getresponse() as stream:
-                        if 400 <= stream.status < 500:
-                            raise _error(stream.read())
-                        yield from _parse_events(_read_lines(stream, socket, deadline))
-            except NETWORK_ERRORS as error:
-                _raise_if_tls_refused(error)
-            self._fail_over(node)
-        raise TimeoutError(f'timed out waiting for {prefix!r}')
+        node = self._node
+        try:
+            with closing(self._connect(node)) as connection:
+                socket = connection.sock
+                connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
+                with connection.getresponse() as stream:
+                    if 400 <= stream.status < 500:
+                        raise _error(stream.read())
+                    yield from _parse_events(_read_lines(stream, socket, deadline))
+        except NETWORK_ERRORS as error:
+            _raise_if_tls_refused(error)
+        self._fail_over(node)
 
     def _add(self, key, value, ttl):
         return self._send('PUT', f'{_path(key)}?ttl={ttl}', value.encode(), {'If-None-Match': '*'})

@@ -124,7 +124,7 @@ def lose_first_response(connection, *request, **options):
 HTTPConnection.request = lose_first_response
 store.sum('once')
 store.transact(['once'], lambda _: [{'op': 'incr', 'key': 'once', 'by': 10}])
-with store.lock('lock:once', ttl=600, wait=${TIMEOUT_SECONDS}) as held:
+with store.lock('lock:once', ttl=600, wait=0) as held:
     held.commit([{'op': 'incr', 'key': 'once', 'by': 100}])
 try:
     store.commit([{'op': 'add', 'key': 'once', 'value': '0'}])
