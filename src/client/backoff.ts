@@ -56,6 +56,7 @@ export class ConflictBackoff {
 
 /** `key` is undefined for an update, whose errors start with its key. */
 export function conflictTimeoutError(timeoutMs: number, key?: string): RaftkvError {
+  const call = key === undefined ? 'this or an earlier update' : 'the transaction';
   const target = key === undefined ? 'its key' : previewValue(key);
-  return notDoneError(`the transaction conflicted with other writes to ${target} for ${timeoutMs} ms`, 'CONTENTION');
+  return notDoneError(`${call} conflicted with other writes to ${target} for ${timeoutMs} ms`, 'CONTENTION');
 }

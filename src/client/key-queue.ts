@@ -43,6 +43,8 @@ interface Lane {
 
 /** Limits the work that a failed guard wastes. */
 const ROUND_CALLS_MAX = 4096;
+/** After this many, an update is sent without a guard, which makes a refusal final. */
+const GUARDED_REFUSALS_MAX = 2;
 
 export class KeyQueue {
   readonly #sender: GracefulSender;
@@ -99,7 +101,7 @@ export class KeyQueue {
       };
       const call = this.#add(
         [key],
-        { kind: 'update', key, change, options, mayShareWrite: true, mayUseGuard: true },
+        { kind: 'update', key, change, options, mayShareWrite: true, guardsLeft: GUARDED_REFUSALS_MAX },
         reject,
       );
       call.scope = scope;
@@ -186,7 +188,9 @@ export class KeyQueue {
     const lanes = [...keys].flatMap((key) => this.#lanes.get(key) ?? []);
     for (const lane of lanes) lane.isInRound = true;
     const sizes = lanes.map(({ roundSize }) => roundSize);
-    for (const [key, outcome] of await this.#rounds.run(round, sizes))
+    const ends = new Map(lanes.map((lane) => [lane, lane.last]));
+    const backlogOf = (key: string) => unsettledCalls(this.#lanes.get(key), ends);
+    for (const [key, outcome] of await this.#rounds.run(round, sizes, backlogOf))
       void this.#backOff(key, outcome, clock.monotonicMs() - startMs);
     for (const lane of lanes) lane.isInRound = false;
     this.#advance(keys);
@@ -197,12 +201,19 @@ export class KeyQueue {
     if (lane === undefined) return;
     lane.backoff ??= new ConflictBackoff(this.#settings);
     const delayMs = outcome === 'conflict' ? lane.backoff.recordConflict(attemptMs) : lane.backoff.recordCommit();
-    if (delayMs === 0) return;
+    // A cooldown after each part of a round would make the calls pay many times for one conflict.
+    if (delayMs === 0 || outcome === 'unfinished') return;
     lane.isPaused = true;
     await pause(delayMs, this.#closedSignal, this.#settings.clock);
     lane.isPaused = false;
     this.#advance([key]);
   }
+}
+
+function* unsettledCalls(lane: Lane | undefined, ends: ReadonlyMap<Lane, Link>): Generator<QueuedCall> {
+  const end = lane && ends.get(lane)?.next;
+  for (let link = lane?.first; link !== undefined && link !== end; link = link.next)
+    if (!link.call.isSettled) yield link.call;
 }
 
 function skipSettled(first: Link | undefined): Link | undefined {

@@ -33,8 +33,8 @@ export interface Update {
   readonly options: UpdateOptions;
   /** False after a shared write was refused, to find out whose value was the cause. */
   mayShareWrite: boolean;
-  /** False after its guarded write was refused, which a node may do without checking the guard. */
-  mayUseGuard: boolean;
+  /** How many more of its guarded writes may be refused, which a node may do without checking the guard. */
+  guardsLeft: number;
   /** A write to the same key that a node has refused while this update was waiting. */
   refusal?: { readonly write: Write; readonly error: RaftkvError };
 }
@@ -83,6 +83,10 @@ export class QueuedCall {
 
   get isSettled(): boolean {
     return this.#state === 'settled';
+  }
+
+  get isRunning(): boolean {
+    return this.#state === 'running';
   }
 
   timeoutError(): RaftkvError {

@@ -1,5 +1,5 @@
 /**
- * Limits what rounds of updates put at risk (docs/internals/design/client.md, Losing makes an attempt smaller). Without
+ * Limits what rounds of updates put at risk (docs/internals/design/client.md, Rounds shrink after conflicts). Without
  * these limits, a longer backlog makes a conflict more likely, and each conflict makes the backlog longer.
  */
 
@@ -7,10 +7,18 @@
 const ROUND_UPDATES_MAX = 256;
 /** What the first conflict on a key may waste, because nothing has warned of it. */
 const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 64;
+/**
+ * The budget after a first loss is half of this. Against a steady writer, less would win sooner. But clients that
+ * compete as equals lose often too, and would then spend the key's time on round trips. That matters most for updates
+ * that share one write.
+ */
+const BUDGET_IN_BASE_TIMES = { pipeline: 3, sharedWrite: 24 } as const;
 /** Below this, the timing of an attempt is noise, and a smaller one is no more likely to win. */
 const BUDGET_MS_MIN = 1;
 
-export interface RoundReport {
+export type RoundKind = keyof typeof BUDGET_IN_BASE_TIMES;
+
+interface RoundReport {
   /** Whether a write has conflicted, or has halted its pipeline. */
   readonly hasLost: boolean;
   /** Whether the time budget left calls out. */
@@ -41,9 +49,12 @@ export class RoundSize {
    * The budget is a time, and not a count: hundreds of quick updates are as likely to win as one, and one win clears
    * them all.
    */
-  isExhaustedBy(functionsMs: number, bytes: number): boolean {
+  isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind): boolean {
     const share = this.#score < 0 ? 1 / (1 - this.#score) : 1 + this.#score;
-    const budgetMs = Math.max(BUDGET_MS_MIN, share * Math.max(this.#firstBudgetMs, this.#baseMs));
+    const budgetMs = Math.max(
+      BUDGET_MS_MIN,
+      share * Math.max(this.#firstBudgetMs, BUDGET_IN_BASE_TIMES[kind] * this.#baseMs),
+    );
     return functionsMs + bytes * this.#msPerByte > budgetMs;
   }
 

@@ -89,46 +89,60 @@ export class UpdateBatch {
     for (const { call } of this.#members) if (call.work.kind === 'update') call.recordConflict();
   }
 
-  /**
-   * Calls that may not be the cause stay in the queue, unless later calls may have taken effect.
-   * @param round whose later updates may be refused for the same reason
-   */
-  onFailed(error: unknown, isGuarded: boolean, round: readonly QueuedCall[]): void {
-    const isShared = this.#members.filter(({ call }) => call.work.kind === 'update').length > 1;
-    for (const { call, hasWritten } of this.#members) {
-      const { work } = call;
-      // A refusal is final only for an unshared, unguarded write, whose value cannot come from a wrong prediction.
-      if (isRefusal(error) && (isShared || isGuarded)) {
-        if (work.kind !== 'update') continue;
-        work.mayShareWrite = false;
-        if (!isShared) work.mayUseGuard = false;
-      } else if (hasWritten) {
-        call.fail(error);
-      } else if (isGuarded) {
-        // The call may have seen a value that was never stored, but cannot run again after later calls.
-        call.fail(notDoneError('the value that the call has read could not be confirmed', reasonOf(error)));
-      }
+  /** @param backlog the calls on this key that were made before the round began */
+  onFailed(error: unknown, isGuarded: boolean, backlog: Iterable<QueuedCall>): void {
+    if (isRefusal(error)) {
+      this.#onRefused(error, isGuarded, backlog);
+      return;
     }
-    if (isRefusal(error) && !isShared && !isGuarded && this.write)
-      this.#shareRefusal(round, { write: this.write, error });
+    const reason = reasonOf(error);
+    const lastWriter = this.#members.findLastIndex(({ hasWritten }) => hasWritten);
+    for (const [index, { call, hasWritten }] of this.#members.entries()) {
+      // The call may have seen a value that was never stored, but cannot run again after later calls. A read may,
+      // unless its connection was working.
+      const isOvertaken =
+        call.work.kind === 'update' ? isGuarded || index < lastWriter : isGuarded && reason === 'BACKLOG';
+      if (hasWritten) call.fail(error);
+      else if (isOvertaken) call.fail(notDoneError('the value that the call has read could not be confirmed', reason));
+    }
+  }
+
+  /** A refusal is final only for an unshared, unguarded write, whose value cannot come from a wrong prediction. */
+  #onRefused(error: RaftkvError, isGuarded: boolean, backlog: Iterable<QueuedCall>): void {
+    const { write } = this;
+    const isShared = this.#members.filter(({ call }) => call.work.kind === 'update').length > 1;
+    const isFinal = !isShared && !isGuarded;
+    // These limits refuse a size, wherever the value came from.
+    const isAboutSize = error.code === 'QUOTA_EXCEEDED' || error.reason === 'TOO_LARGE';
+    const refusal = write && (isFinal || isAboutSize) ? { write, error } : undefined;
+    for (const { call } of this.#members) {
+      const { work } = call;
+      if (work.kind !== 'update') continue;
+      work.mayShareWrite = false;
+      if (isFinal) call.fail(error);
+      // A shared refusal normally settles the update in the next round, so it gets one more guarded attempt.
+      else if (!isShared) work.guardsLeft = refusal ? work.guardsLeft - 1 : 0;
+    }
+    if (refusal) this.#shareRefusal(backlog, refusal, isFinal);
   }
 
   /**
-   * Spares the later updates from sending what has just been refused. At a full quota, each would otherwise take a
+   * Spares the waiting updates from sending what has just been refused. At a full quota, each would otherwise take a
    * round to fail, and the calls between them would time out.
    */
-  #shareRefusal(round: readonly QueuedCall[], refusal: Refusal): void {
+  #shareRefusal(backlog: Iterable<QueuedCall>, refusal: Refusal, isFinal: boolean): void {
     // Until another write can succeed, the item is the one that was read, and needs no guard to confirm it.
-    let isUnchanged = true;
-    for (const call of round.filter(({ isSettled, keys }) => !isSettled && keys.includes(this.key))) {
+    let isUnchanged = isFinal;
+    for (const call of backlog) {
       const { work } = call;
-      if (work.kind === 'request' && work.effect === 'once') {
+      if (work.kind === 'placeholder' || (work.kind === 'request' && work.effect === 'once')) {
         // A transaction may free space on its other keys.
         if (call.keys.length > 1) return;
         isUnchanged &&= refusesAnySize(refusal.error);
       }
       if (work.kind !== 'update') continue;
       work.refusal = refusal;
+      isUnchanged &&= call.isRunning;
       if (!isUnchanged) continue;
       const batch = new UpdateBatch(this.key, this.item);
       batch.addUpdate(call, work);

@@ -2,6 +2,7 @@
 import type { Item } from './api.ts';
 import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall } from './queued-call.ts';
+import type { RoundKind } from './round-limits.ts';
 import { UpdateBatch } from './update-batch.ts';
 
 export type Items = Map<string, Item | null>;
@@ -26,7 +27,7 @@ export function planRound(
   round: readonly QueuedCall[],
   items: Items,
   mayPipeline: boolean,
-  isExhaustedBy: (updates: number, bytes: number) => boolean,
+  isExhaustedBy: (updates: number, bytes: number, kind: RoundKind) => boolean,
 ): Plan {
   const steps: Plan['steps'][number][] = [];
   /** The batch that a key's next call may join; null after any other step. */
@@ -50,7 +51,8 @@ export function planRound(
       if (mayPipeline) addStep(call);
       continue;
     }
-    if (updates > 0 && isExhaustedBy(updates, bytes)) return { steps, isPipeline, bytes, wasCut: true };
+    const kind = isPipeline || batch === null ? 'pipeline' : 'sharedWrite';
+    if (updates > 0 && isExhaustedBy(updates, bytes, kind)) return { steps, isPipeline, bytes, wasCut: true };
     updates++;
     if (!batch || !work.mayShareWrite || !batch.addUpdate(call, work)) {
       const followsStep = openBatches.has(key);

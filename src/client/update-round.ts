@@ -18,11 +18,15 @@ import { storeCommand } from './items.ts';
 import { WITHDRAWN } from './nodes/call.ts';
 import type { GracefulSender } from './nodes/failover.ts';
 import type { QueuedCall } from './queued-call.ts';
-import type { PipelineSlots, RoundSize } from './round-limits.ts';
+import type { PipelineSlots, RoundKind, RoundSize } from './round-limits.ts';
 import { UpdateBatch } from './update-batch.ts';
 import { type Items, type Plan, planRound } from './update-plan.ts';
 
-export type WriteOutcome = 'committed' | 'conflict';
+/** `unfinished` is a commit after which calls remain that the round's budget has left out. */
+export type WriteOutcome = 'committed' | 'unfinished' | 'conflict';
+
+/** The unsettled calls on a key that were made before the round began, whether or not they are part of it. */
+type BacklogOf = (key: string) => Iterable<QueuedCall>;
 
 interface WriteReport {
   /** The outcome of each key's last write. */
@@ -50,7 +54,11 @@ export class UpdateRounds {
    * Returns the outcome of each key's last write, and never rejects. Calls that stay unsettled have had no effect.
    * @param sizes one for each key. The first limits this round, and all learn from it.
    */
-  async run(round: readonly QueuedCall[], sizes: readonly RoundSize[]): Promise<Map<string, WriteOutcome>> {
+  async run(
+    round: readonly QueuedCall[],
+    sizes: readonly RoundSize[],
+    backlogOf: BacklogOf,
+  ): Promise<Map<string, WriteOutcome>> {
     const clock = this.#clock;
     const updates = round.filter(({ work }) => work.kind === 'update');
     for (const call of updates) call.startRunning();
@@ -58,15 +66,16 @@ export class UpdateRounds {
     const items = await this.#read(updates);
     const readAtMs = clock.monotonicMs();
     // Includes the next function, which is likely to take as long as the earlier ones.
-    const isExhaustedBy = (count: number, bytes: number) =>
-      sizes[0]?.isExhaustedBy((clock.monotonicMs() - readAtMs) * (1 + 1 / count), bytes) === true;
+    const isExhaustedBy = (count: number, bytes: number, kind: RoundKind) =>
+      sizes[0]?.isExhaustedBy((clock.monotonicMs() - readAtMs) * (1 + 1 / count), bytes, kind) === true;
     const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
     const { isPipeline, wasCut, bytes } = plan;
     const plannedAtMs = clock.monotonicMs();
     if (isPipeline) this.#slots.take();
-    const { outcomes, hasLost, wasWithdrawn, firstResponseAtMs } = await this.#write(plan, round);
+    const { outcomes, hasLost, wasWithdrawn, firstResponseAtMs } = await this.#write(plan, backlogOf);
     // Being left out must not cost an update the extra time that a conflict gives it.
-    for (const call of wasCut ? updates : []) if (outcomes.get(call.keys[0] ?? '') === 'conflict') call.recordConflict();
+    for (const call of wasCut ? updates : [])
+      if (outcomes.get(call.keys[0] ?? '') === 'conflict') call.recordConflict();
     for (const call of updates) call.resumeWaiting();
     const isHalted = isPipeline && (hasLost || wasWithdrawn);
     if (isPipeline) this.#slots.release(!isHalted);
@@ -81,23 +90,24 @@ export class UpdateRounds {
 
   #mayPipeline(updates: readonly QueuedCall[]): boolean {
     const { level, hasSession } = this.#sender;
-    const mayUseGuards = updates.every(({ work }) => work.kind !== 'update' || work.mayUseGuard);
+    const mayUseGuards = updates.every(({ work }) => work.kind !== 'update' || work.guardsLeft > 0);
     return level >= PIPELINING_LEVEL && hasSession && mayUseGuards && this.#slots.hasFree;
   }
 
-  async #write({ steps, isPipeline }: Plan, round: readonly QueuedCall[]): Promise<WriteReport> {
+  async #write({ steps, isPipeline, wasCut }: Plan, backlogOf: BacklogOf): Promise<WriteReport> {
     const report: WriteReport = { outcomes: new Map(), hasLost: false, wasWithdrawn: false, firstResponseAtMs: 0 };
+    const success = wasCut ? 'unfinished' : 'committed';
     const commit = async (batch: UpdateBatch) => {
       try {
         const isCommitted = await (isPipeline ? this.#writeGuarded(batch) : this.#writeIfUnchanged(batch));
-        report.outcomes.set(batch.key, isCommitted ? 'committed' : 'conflict');
+        report.outcomes.set(batch.key, isCommitted ? success : 'conflict');
         report.hasLost ||= !isCommitted;
         if (isCommitted) batch.onCommitted();
         else batch.onConflict();
       } catch (error) {
         report.wasWithdrawn ||= error === WITHDRAWN;
         report.hasLost ||= error !== WITHDRAWN && isPipeline;
-        if (error !== WITHDRAWN) batch.onFailed(error, isPipeline, round);
+        if (error !== WITHDRAWN) batch.onFailed(error, isPipeline, backlogOf(batch.key));
       }
       report.firstResponseAtMs ||= this.#clock.monotonicMs();
     };

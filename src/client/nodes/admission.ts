@@ -4,7 +4,7 @@
  *
  * - **A call waits if the requests in flight would keep it from finishing in time.** A wrong estimate costs little,
  *   because the connection is busy meanwhile, and an idle one takes any call.
- * - **Calls are rejected only after the backlog has made one time out.** An estimate alone never fails a program.
+ * - **Calls are rejected only after the backlog has made one time out.** An estimate alone rejects nothing.
  */
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';

@@ -165,7 +165,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     this.sentAtMs = nowMs;
     this.bytesAhead = channel.bytesInFlight;
     channel.bytesInFlight += this.byteLength;
-    channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
+    if (!this.skipsQueue) channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
     this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }

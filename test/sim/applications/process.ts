@@ -38,6 +38,7 @@ export class SimProcess extends Incarnation {
   #busyUntilMs = 0;
   /** The callbacks that became due while the process was busy. */
   readonly #overdue: (() => void)[] = [];
+  #isResuming = false;
   #balancedCount = 0;
 
   constructor(world: World, id: number, random: Random, nodes: readonly Reachable[]) {
@@ -56,7 +57,15 @@ export class SimProcess extends Incarnation {
     this.#busyUntilMs = this.nowMs + ms;
   }
 
+  override resume(): void {
+    this.#isResuming = true;
+    super.resume();
+    this.#isResuming = false;
+  }
+
   override post(delayMs: number, callback: () => void, isTimer = false): Event {
+    // The callbacks that a pause has held back already wait for the process to be free.
+    if (this.#isResuming) return super.post(delayMs, callback, isTimer);
     const runWhenFree = () => {
       if (this.#overdue.length === 0 && this.#busyUntilMs <= this.world.nowMs) callback();
       else if (this.#overdue.push(() => event.run && callback()) === 1) this.#catchUp();

@@ -29,10 +29,15 @@ async function run(flows: readonly Partial<Flow>[], environment: Partial<Program
 it.each([
   [['update', 'touch'], 200, 1, 100],
   [['update', 'touch'], 200, 50, 1_000],
-  [['update'], 200, 1, 100],
+  [['update'], 400, 1, 100],
 ])('%j, %i times with a function of %i ms, wins against a write every %i ms', async (kinds, steps, functionMs, ms) => {
   const { functionRuns } = await run([{ kinds, steps, functionMs }], { writer: every(ms) });
   expect(functionRuns).toBeLessThan(3 * steps);
+});
+
+it('clients that compete with slow updates keep sharing writes', async () => {
+  const { slowestMs } = await run([{ kinds: ['update'], steps: 100, functionMs: 1 }], { clients: 8 });
+  expect(slowestMs).toBeLessThan(2_000);
 });
 
 it('large values on a contended key are not sent over and over', async () => {
@@ -40,7 +45,7 @@ it('large values on a contended key are not sent over and over', async () => {
     writer: every(15, false),
     link: linkOf(2, 1_000),
   });
-  expect(bytes).toBeLessThan(8 * 100 * 6_000);
+  expect(bytes).toBeLessThan(10 * 100 * 6_000);
 });
 
 it('a steady service on a contended key recovers from an outage', async () => {

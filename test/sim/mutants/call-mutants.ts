@@ -140,8 +140,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'runs an update again although its write may have taken effect',
     file: 'client/update-batch.ts',
     within: 'onFailed',
-    find: 'else if (hasWritten)',
-    replace: "else if (hasWritten && Object(error).code !== 'OUTCOME_UNKNOWN')",
+    find: 'if (hasWritten)',
+    replace: "if (hasWritten && Object(error).code !== 'OUTCOME_UNKNOWN')",
     applications: true,
   },
   {

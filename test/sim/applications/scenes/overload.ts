@@ -97,6 +97,7 @@ export const overloadScripts: Scripts = {
   async 'service returns soon after a burst that was sent before any response was late'(s) {
     const store = await connectSlowly(s, 20);
     const call = s.random.pick([getPage, setPage]);
+    if (s.random.chance(0.5)) await lock(store, 'lock', { ttlSeconds: 3 });
     for (const index of range(5 * PAGES_PER_TIMEOUT)) void record(s, call(store, index));
     await checkRecovery(s, store, call);
   },
