@@ -20,7 +20,7 @@ describe('with TLS and passwords, an operator', () => {
   it('secures a running cluster, which keeps its data', async () => {
     await cluster.follow('Kubernetes');
     await cluster.raftkv('cli set marker before');
-    await cluster.run(`mkdir somewhere-safe\n${certificates}`);
+    await cluster.run(certificates);
     await cluster.configure({ authFile: '/etc/raftkv-tls/users.txt' });
     await cluster.run(`${passwords}\n${installation}`);
     expect(await cluster.raftkv('cli get marker')).toBe('before');
@@ -56,6 +56,7 @@ describe('with TLS and passwords, an operator', () => {
     await cluster.run(restore?.replace('deploy/kubernetes/base', ARCHIVER));
     await cluster.run('kubectl rollout status statefulset/raftkv');
     expect(await cluster.raftkv('cli get marker')).toBe('archived');
+    await cluster.raftkv('status --wait');
     await cluster.raftkv('check');
     await (await startApplication(clients, connection)).stop();
   });
