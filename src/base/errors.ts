@@ -94,7 +94,12 @@ export class RaftkvError extends Error {
 
   constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown, reason = reasonOf(cause)) {
     // Messages quote keys, paths and replies, and applications log them as they are.
-    super(printableLines(message ?? ''), cause === undefined ? undefined : { cause });
+    const text = printableLines(message ?? '');
+    // A stack trace costs more than a call, so rejecting the excess of an overload would leave no time for the rest.
+    const { stackTraceLimit } = Error;
+    if (reason === 'BACKLOG') Reflect.set(Error, 'stackTraceLimit', 0);
+    super(text, cause === undefined ? undefined : { cause });
+    if (reason === 'BACKLOG') Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
     this.name = 'RaftkvError';
     this.code = code;
     this.remedy = remedy;

@@ -22,5 +22,7 @@ export function printable(text: string): string {
 
 /** Applies `printable` to each line, preserving the line breaks. */
 export function printableLines(text: string): string {
+  // Much quicker to rule out than the Unicode classes.
+  if (!/[^ -~]/.test(text)) return text;
   return text.split(/\r?\n/).map(printable).join('\n');
 }

@@ -32,6 +32,8 @@ export class Admission {
   /** The response time without a queue. */
   #baseMs = 0;
   #isLate = false;
+  /** Whether any response has been late since the queue was last empty. */
+  #wasLate = false;
   /** The response times of two requests that were never in flight together, so that one pause cannot inflate both. */
   #sampleMs = 0;
   #previousSampleMs = 0;
@@ -43,9 +45,13 @@ export class Admission {
     this.#lateMs = LATE_SHARE_OF_TIMEOUT * timeoutMs;
   }
 
-  /** Without a sign of a backlog, a burst is sent at once: earlier, lighter traffic says nothing about the capacity. */
+  /**
+   * For a call that finds the queue empty. Without a sign of a backlog, a burst is sent at once: earlier, lighter
+   * traffic says nothing about the capacity.
+   */
   isOpen({ bytesInFlight }: Channel<Call>, nowMs: number): boolean {
     if (bytesInFlight === 0) this.#isLate = false;
+    this.#wasLate = this.#isLate;
     return !this.#isLate && bytesInFlight < UNCHECKED_BYTES_MAX && nowMs >= this.#overloadedUntilMs;
   }
 
@@ -56,7 +62,7 @@ export class Admission {
     if (isOverloaded && leftMs < this.#neededMs()) return 'reject';
     if (bytesInFlight === 0) return 'send';
     if (isOverloaded && bytesInFlight > GROWTH_FACTOR_MAX * this.#responseBytes) return 'wait';
-    const factor = isOverloaded || this.#isLate ? SAFETY_FACTOR : 1;
+    const factor = isOverloaded || this.#wasLate ? SAFETY_FACTOR : 1;
     return factor * this.#estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
   }
 
@@ -70,6 +76,7 @@ export class Admission {
     const showsNoQueue = bytesAhead === 0 || nowMs - this.#respondedAtMs > this.#lateMs;
     this.#baseMs = showsNoQueue ? responseMs : Math.min(this.#baseMs, responseMs);
     this.#isLate = responseMs > this.#baseMs + this.#lateMs;
+    this.#wasLate ||= this.#isLate;
     this.#respondedAtMs = nowMs;
     this.#responseMs = responseMs;
     this.#responseBytes = bytesAhead + byteLength;
