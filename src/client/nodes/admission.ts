@@ -9,7 +9,7 @@
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
 
-/** A response is late if it has been queued for this long. A longer gap between responses is an outage or a pause. */
+/** A response is late if it has been queued for this long. */
 const LATE_SHARE_OF_TIMEOUT = 1 / 8;
 /** Bounds a burst that is sent before any response can be late. Linux buffers no more for a socket by default. */
 const UNCHECKED_BYTES_MAX = 4 * 1024 * 1024;
@@ -17,8 +17,11 @@ const UNCHECKED_BYTES_MAX = 4 * 1024 * 1024;
 const SAFETY_FACTOR = 1.5;
 /** In an overload, a call needs time for this many responses, which lets the requests in flight double per round trip. */
 const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
-/** A response with little ahead of it can overstate the rate, because that little may already have been served. */
-const GROWTH_FACTOR_MAX = 4;
+/**
+ * A response with little ahead of it can overstate the rate, because that little may already have been served,
+ * and other clients are refilling their connections too.
+ */
+const GROWTH_FACTOR_MAX = 2;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
@@ -31,6 +34,7 @@ export class Admission {
   #responseBytes = 0;
   /** The response time without a queue. */
   #baseMs = 0;
+  #jumpedAtMs = Number.NEGATIVE_INFINITY;
   #isLate = false;
   /** Whether any response has been late since the queue was last empty. */
   #wasLate = false;
@@ -61,8 +65,9 @@ export class Admission {
     const isOverloaded = nowMs < this.#overloadedUntilMs;
     if (isOverloaded && leftMs < this.#neededMs()) return 'reject';
     if (bytesInFlight === 0) return 'send';
-    if (isOverloaded && bytesInFlight > GROWTH_FACTOR_MAX * this.#responseBytes) return 'wait';
-    const factor = isOverloaded || this.#wasLate ? SAFETY_FACTOR : 1;
+    const isQueueing = isOverloaded || this.#wasLate;
+    if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#responseBytes) return 'wait';
+    const factor = isQueueing ? SAFETY_FACTOR : 1;
     return factor * this.#estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
   }
 
@@ -73,7 +78,10 @@ export class Admission {
 
   recordResponse({ sentAtMs, bytesAhead, byteLength }: Call, nowMs: number): void {
     const responseMs = nowMs - sentAtMs;
-    const showsNoQueue = bytesAhead === 0 || nowMs - this.#respondedAtMs > this.#lateMs;
+    // A jump is an outage or a slower link. If later requests see one too, the node is short of CPU time.
+    const isJump = responseMs > this.#responseMs + this.#lateMs;
+    if (isJump && nowMs > this.#jumpedAtMs + this.#timeoutMs) this.#jumpedAtMs = nowMs;
+    const showsNoQueue = bytesAhead === 0 || (isJump && sentAtMs < this.#jumpedAtMs);
     this.#baseMs = showsNoQueue ? responseMs : Math.min(this.#baseMs, responseMs);
     this.#isLate = responseMs > this.#baseMs + this.#lateMs;
     this.#wasLate ||= this.#isLate;
@@ -86,9 +94,11 @@ export class Admission {
     this.#sampledAtMs = nowMs;
   }
 
-  /** The overload lasts until the backlog has failed no call for a whole timeout. */
-  recordBacklogFailure(nowMs: number): void {
-    this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+  /** A call that runs out of time although responses kept coming shows an overload, which then lasts for a timeout. */
+  recordExpiry(nowMs: number): void {
+    const isOutage =
+      nowMs - this.#respondedAtMs > this.#timeoutMs - this.#lateMs || nowMs < this.#jumpedAtMs + this.#lateMs;
+    if (!isOutage) this.#overloadedUntilMs = nowMs + this.#timeoutMs;
   }
 
   /** Assumes that the time grows with the bytes in flight, as it does once the link or the node is saturated. */
@@ -104,6 +114,8 @@ export class Admission {
   /** The upper limit keeps the queue on the connection short, and lets a new call pass however slow responses are. */
   #neededMs(): number {
     const halfMs = this.#timeoutMs / 2;
-    return Math.min(RESPONSE_TIMES_NEEDED * this.#confirmedMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
+    // The latest responses may have been much smaller than the next.
+    const neededMs = Math.max(this.#lateMs, RESPONSE_TIMES_NEEDED * this.#confirmedMs);
+    return Math.min(neededMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
   }
 }

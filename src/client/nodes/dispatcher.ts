@@ -8,10 +8,10 @@ import { Admission } from './admission.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
 import type { Channels } from './channels.ts';
-import type { ClientSettings } from './connection.ts';
 import type { Handshake } from './handshake.ts';
 import { notDoneError } from './outcomes.ts';
 import type { PendingCalls } from './pending-calls.ts';
+import type { NodePool } from './pool.ts';
 import type { SessionWindow } from './session-window.ts';
 
 export class Dispatcher {
@@ -19,6 +19,7 @@ export class Dispatcher {
   readonly #window: SessionWindow<Call>;
   readonly #channels: Channels<Call>;
   readonly #handshake: Handshake;
+  readonly #pool: NodePool;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   /** These outlast their channels. Otherwise a new connection would get the whole backlog at once. */
@@ -29,8 +30,10 @@ export class Dispatcher {
     window: SessionWindow<Call>,
     channels: Channels<Call>,
     handshake: Handshake,
-    { clock, timeoutMs }: ClientSettings,
+    pool: NodePool,
   ) {
+    const { clock, timeoutMs } = pool.settings;
+    this.#pool = pool;
     this.#calls = calls;
     this.#window = window;
     this.#channels = channels;
@@ -59,8 +62,8 @@ export class Dispatcher {
     if (channel.state !== 'retired') this.#admissions[channel.name].recordResponse(call, nowMs);
   }
 
-  recordBacklogFailure(call: Call): void {
-    this.#admissions[call.route].recordBacklogFailure(this.#clock.monotonicMs());
+  recordExpiry(call: Call): void {
+    this.#admissions[call.route].recordExpiry(this.#clock.monotonicMs());
   }
 
   /** Closing a connection is the only way to take its requests back. Calls that are waiting then open another. */
@@ -108,7 +111,8 @@ export class Dispatcher {
       if (verdict === 'reject') {
         const why = `${channel.node.label} is busy with this client's earlier calls`;
         error ??= notDoneError(`the call could not finish within ${this.#timeoutMs} ms; ${why}`, 'BACKLOG');
-        this.recordBacklogFailure(call);
+        this.recordExpiry(call);
+        this.#pool.postponeProbes();
         this.#calls.fail(call, why, error);
       } else if (verdict === 'send' && this.#fitsWindow(call)) {
         queue.delete(call);

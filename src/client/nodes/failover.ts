@@ -140,7 +140,7 @@ class FailoverSender implements GracefulSender {
       onFatalError: (error) => this.#handleFatalError(error),
     });
     this.#handshake = new Handshake(this.#calls, this.#window, settings.clock);
-    this.#dispatcher = new Dispatcher(this.#calls, this.#window, this.#channels, this.#handshake, settings);
+    this.#dispatcher = new Dispatcher(this.#calls, this.#window, this.#channels, this.#handshake, pool);
   }
 
   send(
@@ -367,7 +367,7 @@ class FailoverSender implements GracefulSender {
 
   #handleCallTimeout(call: Call): void {
     const { message, reason } = this.explainTimeout(call);
-    if (reason === 'BACKLOG') this.#dispatcher.recordBacklogFailure(call);
+    this.#dispatcher.recordExpiry(call);
     this.#calls.fail(call, message, notDoneError(message, reason));
     this.#dispatcher.dispatch();
   }

@@ -96,6 +96,10 @@ export class HealthCheck {
     if (this.#lastAlternative !== null) this.#startComparison(node, this.#lastAlternative, responseMs);
   }
 
+  postponeRound(): void {
+    this.#nextRoundAtMs = this.#settings.clock.monotonicMs() + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
+  }
+
   readonly stopComparison = (): void => {
     this.#comparison?.stop();
     this.#comparison = null;
@@ -108,7 +112,7 @@ export class HealthCheck {
       round.after(waitMs, () => this.#probeSilentNode(suspect, round));
       return;
     }
-    this.#nextRoundAtMs = this.#settings.clock.monotonicMs() + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
+    this.postponeRound();
     const { silentConnections } = this.#healthOf(suspect);
     // A handshake is as good a probe as another handshake, and the nodes may be busy with a crowd of them.
     if ([...silentConnections].every((each) => each.isInTlsHandshake)) {

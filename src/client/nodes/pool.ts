@@ -117,6 +117,11 @@ export class NodePool {
     return status === 'up' || status === 'retryable';
   }
 
+  /** In an overload, silence is expected, and probes and resends would add to it. The node timeout still applies. */
+  postponeProbes(): void {
+    this.#healthCheck.postponeRound();
+  }
+
   isSilent(node: Endpoint): boolean {
     return this.#stateOf(node).silentConnectionCount > 0;
   }

@@ -92,7 +92,7 @@ export const backlogMutants: readonly Mutant[] = [
     fault: 'holds calls back on a link that has only become slower',
     file: 'client/nodes/admission.ts',
     within: 'recordResponse',
-    find: '|| nowMs - this.#respondedAtMs > this.#lateMs',
+    find: '|| (isJump && sentAtMs < this.#jumpedAtMs)',
     replace: '',
     test: OVERLOAD,
   },
@@ -113,6 +113,14 @@ export const backlogMutants: readonly Mutant[] = [
     find: '&& bytesInFlight < UNCHECKED_BYTES_MAX',
     replace: '',
     test: 'test/client/nodes/admission.test.ts',
+  },
+  {
+    name: 'overload-causes-probes',
+    fault: 'probes every node whenever an overloaded one is silent',
+    file: 'client/nodes/dispatcher.ts',
+    find: 'this.#pool.postponeProbes();',
+    replace: '',
+    test: OVERLOAD,
   },
   {
     name: 'aborted-update-reads',

@@ -102,6 +102,21 @@ export const overloadScripts: Scripts = {
     await checkRecovery(s, store, call);
   },
 
+  async 'a node that stutters in an overload is not probed again and again'(s) {
+    const store = await connectSlowly(s, 2);
+    const stutter = async (timeouts: number) => {
+      for (const _ of range(2 * timeouts)) {
+        s.link.stalledUntilMs = s.app.nowMs + 0.3 * TIMEOUT_MS;
+        await arrive(s, store, getPage, 2 * PAGES_PER_TIMEOUT, 1 / 2);
+      }
+    };
+    await stutter(3);
+    const before = s.link.dialCount;
+    await stutter(6);
+    // Probes would open twelve. The comparisons with other nodes, which become rarer, open two each.
+    s.between('the new connections', s.link.dialCount - before, 0, 11);
+  },
+
   async 'a backlog that fits into the timeout fails no call'(s) {
     const store = await connectSlowly(s, s.random.pick([2, 40]));
     const [large, small] = s.random.pick<[Call, Call]>([
