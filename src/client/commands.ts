@@ -243,6 +243,8 @@ export class Commands {
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
     const failedIndex = Number(position) - 1;
     if (CONDITION_FAILED.includes(reason)) return { isCommitted: false, failedIndex };
+    // A guarded write stands for a single call, whose error must not depend on whether it was pipelined.
+    if (String(commands[0]?.parts[0]).startsWith('guard ')) throw refusedError(reason);
     throw commitRejectedError(commands[failedIndex], reason);
   }
 

@@ -33,6 +33,6 @@ export function describeExtraHosts(directory: string): string {
   const names = readExtraHosts(directory);
   if (names.length === 0) return '';
   return `Extra hosts: ${names.join(', ')}
-To remove one, delete its line from ${join(directory, FILE_NAME)}, and renew the certificates.
+To remove one, take it out of ${join(directory, FILE_NAME)}, and renew the certificates.
 `;
 }

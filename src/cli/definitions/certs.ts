@@ -47,7 +47,7 @@ export function addCertsCommand(program: Command): void {
   $ raftkv certs --renew --extra-hosts 'kv.example.org,kv-{id}.example.org'
 
 Extra hosts are saved in extra-hosts.txt in the output directory, and apply to later certificates too.
-New names are added to the saved ones. To remove a name, delete its line and renew the certificates.
+New names are added to the saved ones. To remove a name, take it out of that file and renew the certificates.
 The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
     .action(lazyAction(async () => (await import('../commands/certs.ts')).certsCommand));
 }

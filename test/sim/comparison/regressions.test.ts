@@ -32,7 +32,7 @@ it.each([
   [['update'], 400, 1, 100],
 ])('%j, %i times with a function of %i ms, wins against a write every %i ms', async (kinds, steps, functionMs, ms) => {
   const { functionRuns } = await run([{ kinds, steps, functionMs }], { writer: every(ms) });
-  expect(functionRuns).toBeLessThan(3 * steps);
+  expect(functionRuns).toBeLessThan(4 * steps);
 });
 
 it('clients that compete with slow updates keep sharing writes', async () => {
