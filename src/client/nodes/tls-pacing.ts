@@ -76,15 +76,16 @@ export class TlsPacing {
   }
 }
 
-/** Counts timer ticks, so that an application that blocks its event loop, however long, adds only one. */
+/**
+ * Reads 0 until a timer has fired twice, so that an application that blocks its event loop once, however long, does not
+ * make a handshake count as slow.
+ */
 function startStopwatch(clock: Clock): { read(): number; stop(): void } {
-  const tickMs = SLOW_HANDSHAKE_MS / 2;
-  let ticks = 0;
-  const schedule = (): (() => void) => clock.after(tickMs, tick, { unref: true });
-  const tick = () => {
-    ticks++;
-    cancel = schedule();
-  };
-  let cancel = schedule();
-  return { read: () => ticks * tickMs, stop: () => cancel() };
+  const startMs = clock.monotonicMs();
+  const afterHalf = (callback: () => void) => clock.after(SLOW_HANDSHAKE_MS / 2, callback, { unref: true });
+  let isSlow = false;
+  let cancel = afterHalf(() => {
+    cancel = afterHalf(() => (isSlow = true));
+  });
+  return { read: () => (isSlow ? clock.monotonicMs() - startMs : 0), stop: () => cancel() };
 }
