@@ -110,18 +110,18 @@ export class UpdateBatch {
   /** A refusal is final only for an unshared, unguarded write, whose value cannot come from a wrong prediction. */
   #onRefused(error: RaftkvError, isGuarded: boolean, backlog: Iterable<QueuedCall>): void {
     const { write } = this;
-    const isShared = this.#members.filter(({ call }) => call.work.kind === 'update').length > 1;
+    const isShared = this.#members.filter(({ hasWritten }) => hasWritten).length > 1;
     const isFinal = !isShared && !isGuarded;
     // These limits refuse a size, wherever the value came from.
     const isAboutSize = error.code === 'QUOTA_EXCEEDED' || error.reason === 'TOO_LARGE';
     const refusal = write && (isFinal || isAboutSize) ? { write, error } : undefined;
-    for (const { call } of this.#members) {
+    for (const { call, hasWritten } of this.#members) {
       const { work } = call;
       if (work.kind !== 'update') continue;
       work.mayShareWrite = false;
-      if (isFinal) call.fail(error);
+      if (isFinal && hasWritten) call.fail(error);
       // A shared refusal normally settles the update in the next round, so it gets one more guarded attempt.
-      else if (!isShared) work.guardsLeft = refusal ? work.guardsLeft - 1 : 0;
+      else if (isGuarded && !isShared) work.guardsLeft = refusal ? work.guardsLeft - 1 : 0;
     }
     if (refusal) this.#shareRefusal(backlog, refusal, isFinal);
   }

@@ -54,7 +54,7 @@ export function planRound(
     const kind = isPipeline || batch === null ? 'pipeline' : 'sharedWrite';
     if (updates > 0 && isExhaustedBy(updates, bytes, kind)) return { steps, isPipeline, bytes, wasCut: true };
     updates++;
-    if (!batch || !work.mayShareWrite || !batch.addUpdate(call, work)) {
+    if (!batch || !(work.mayShareWrite || batch.write === undefined) || !batch.addUpdate(call, work)) {
       const followsStep = openBatches.has(key);
       openBatches.set(key, null);
       if (followsStep && !mayPipeline) continue;
@@ -62,8 +62,9 @@ export function planRound(
       batch = new UpdateBatch(key, items.get(key) ?? null);
       batch.addUpdate(call, work);
       addStep(batch);
-      if (work.mayShareWrite) openBatches.set(key, batch);
     }
+    // Calls that write nothing cannot be the cause of a refusal, so they need no batch of their own.
+    openBatches.set(key, work.mayShareWrite || batch.write === undefined ? batch : null);
     if (batch.write !== undefined) items.set(key, batch.write && predictedItem(batch.write.value, batch.write.flags));
   }
   return { steps, isPipeline, bytes, wasCut: false };
