@@ -70,7 +70,7 @@ it.each([
   ];
   const { slowestMs, bytes } = await run(flows, { writer: every(everyMs, false), link: linkOf(roundTripMs) });
   expect(slowestMs).toBeLessThan(30 * roundTripMs);
-  expect(bytes).toBeLessThan(3_000 * keys);
+  expect(bytes).toBeLessThan(1_800 * keys);
 });
 
 it('wrong predictions do not make functions run over and over', async () => {
