@@ -16,7 +16,7 @@ interface Member {
   readonly deliver: () => void;
 }
 
-type Refusal = NonNullable<Update['refusal']>;
+export type Refusal = NonNullable<Update['refusal']>;
 
 /** Fits the lowest `limits.itemBytesMax` with any key. The client does not know the actual limit. */
 const ALWAYS_VALID_BYTES = 512;
@@ -179,7 +179,7 @@ function refusesAnySize({ code, reason }: RaftkvError): boolean {
 }
 
 /** Whether the node would have refused `next` too. Quotas exempt a counter, and a write that does not grow its item. */
-function isRefusedLikewise(next: Write, current: Buffer | null, { write: refused, error }: Refusal): boolean {
+export function isRefusedLikewise(next: Write, current: Buffer | null, { write: refused, error }: Refusal): boolean {
   if (refusesAnySize(error)) return true;
   if (refused.ttlSeconds > ALWAYS_VALID_TTL_SECONDS) return false;
   if (next.value.length < refused.value.length || next.value.length <= (current?.length ?? -1)) return false;

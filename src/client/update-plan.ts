@@ -1,9 +1,10 @@
 /** Runs the functions of a round, and decides which requests to send for it. */
 import type { Item } from './api.ts';
+import { buildReplacementWrite } from './items.ts';
 import { predict, predictedItem } from './prediction.ts';
 import type { QueuedCall } from './queued-call.ts';
 import type { RoundKind } from './round-limits.ts';
-import { UpdateBatch } from './update-batch.ts';
+import { isRefusedLikewise, type Refusal, UpdateBatch } from './update-batch.ts';
 
 export type Items = Map<string, Item | null>;
 
@@ -32,6 +33,7 @@ export function planRound(
   const steps: Plan['steps'][number][] = [];
   /** The batch that a key's next call may join; null after any other step. */
   const openBatches = new Map<string, UpdateBatch | null>();
+  const refusals = new Map<string, Refusal>();
   let isPipeline = false;
   let bytes = 0;
   let updates = 0;
@@ -47,13 +49,14 @@ export function planRound(
     if (work.kind === 'request') {
       if (batch?.addRead(call, work)) continue;
       for (const each of keys) openBatches.set(each, null);
-      if (mayPipeline && work.effect === 'once') predict(work.bytes, items);
+      if (mayPipeline && work.effect === 'once') predictUnlessRefused(work.bytes, key, items, refusals.get(key));
       if (mayPipeline) addStep(call);
       continue;
     }
     const kind = isPipeline || batch === null ? 'pipeline' : 'sharedWrite';
     if (updates > 0 && isExhaustedBy(updates, bytes, kind)) return { steps, isPipeline, bytes, wasCut: true };
     updates++;
+    if (work.refusal) refusals.set(key, work.refusal);
     if (!batch || !(work.mayShareWrite || batch.write === undefined) || !batch.addUpdate(call, work)) {
       const followsStep = openBatches.has(key);
       openBatches.set(key, null);
@@ -68,6 +71,16 @@ export function planRound(
     if (batch.write !== undefined) items.set(key, batch.write && predictedItem(batch.write.value, batch.write.flags));
   }
   return { steps, isPipeline, bytes, wasCut: false };
+}
+
+/** At a full quota, the writes between updates are refused too, and each wrong prediction would cost a round. */
+function predictUnlessRefused(request: Buffer, key: string, items: Items, refusal: Refusal | undefined): void {
+  const before = items.get(key) ?? null;
+  predict(request, items);
+  const after = items.get(key);
+  if (refusal === undefined || !after) return;
+  const write = buildReplacementWrite(before, after.value, {});
+  if (isRefusedLikewise(write, before?.value ?? null, refusal)) items.set(key, before);
 }
 
 function sizeOf(step: Plan['steps'][number] | undefined): number {
