@@ -8,8 +8,14 @@ import { readSync } from 'node:fs';
 const PAUSE_REQUEST = 'pause';
 const STANDARD_INPUT_FD = 0;
 
+export interface PauseControl {
+  /** Resolves when the child is blocked or has exited. Calls must alternate with `resume`. */
+  pause(): Promise<void>;
+  resume(): void;
+}
+
 /** The parent's side. The child's standard input must be a pipe. */
-export function controlPauses(child: ChildProcess) {
+export function controlPauses(child: ChildProcess): PauseControl {
   const unconfirmed: (() => void)[] = [];
   child.on('message', (message) => message === PAUSE_REQUEST && unconfirmed.shift()?.());
   child.once('exit', () => {
@@ -18,8 +24,7 @@ export function controlPauses(child: ChildProcess) {
   // Writing fails if the child has just exited.
   child.stdin?.on('error', () => {});
   return {
-    /** Resolves when the child is blocked or has exited. Calls must alternate with `resume`. */
-    pause: (): Promise<void> =>
+    pause: () =>
       new Promise((resolve) => {
         unconfirmed.push(resolve);
         child.send(PAUSE_REQUEST, () => {});

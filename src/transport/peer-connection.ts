@@ -66,10 +66,6 @@ const NO_TRAFFIC: Traffic = { bytesIn: 0, bytesOut: 0, framesIn: 0, framesOut: 0
  * incoming sockets. The owner is notified whenever the connection comes up or is lost.
  */
 export class PeerConnection {
-  /** The peer's incarnation when it last connected, or 0 if it never has. */
-  incarnation = 0;
-  /** Why the last connection attempt failed, or `NO_PROBLEM` while the connection is up. */
-  problem: ConnectionProblem = NO_PROBLEM;
   readonly #peerId: number;
   readonly #channel: Channel;
   readonly #owner: PeerConnectionOwner;
@@ -83,6 +79,9 @@ export class PeerConnection {
   readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, connects: 0 };
   /** Total traffic of the sockets that have already closed. */
   #closedSocketsTraffic: Traffic = NO_TRAFFIC;
+  #peerIncarnation = 0;
+  /** Why the last connection attempt failed, or `NO_PROBLEM` while the connection is up. */
+  #lastProblem = NO_PROBLEM;
 
   /** The established socket and the socket being dialed. At most one of them is non-null. */
   #establishedSocket: PeerSocket | null = null;
@@ -116,6 +115,16 @@ export class PeerConnection {
     return this.#establishedSocket !== null;
   }
 
+  /** See `Transport.problemOf`. */
+  get problem(): ConnectionProblem {
+    return this.#lastProblem;
+  }
+
+  /** The peer's incarnation when it last connected, or 0 if it never has. */
+  get incarnation(): number {
+    return this.#peerIncarnation;
+  }
+
   /** Why the connected peer would be refused if it connected now, or null. */
   get recheckedRefusal(): Refusal | null {
     return this.#establishedSocket?.recheckedRefusal ?? null;
@@ -123,7 +132,7 @@ export class PeerConnection {
 
   /** Whether a process with a different incarnation is connected as this peer; see `LocalIdentity`. */
   isIdInUse(incarnation: number): boolean {
-    return this.isUp && incarnation !== this.incarnation;
+    return this.isUp && incarnation !== this.#peerIncarnation;
   }
 
   /** Connects, and keeps reconnecting until `drop` or `release` is called. */
@@ -151,7 +160,7 @@ export class PeerConnection {
    * that the reported problem does not alternate.
    */
   recordRefusal(cause: Error): void {
-    if (!this.isUp && !this.problem.refused) this.problem = { refused: true, problem: cause.message };
+    if (!this.isUp && !this.#lastProblem.refused) this.#lastProblem = { refused: true, problem: cause.message };
   }
 
   send(parts: readonly Buffer[]): boolean {
@@ -245,7 +254,7 @@ export class PeerConnection {
     this.#abandonDial();
     const { clock, local } = this.#context;
     this.#establishedSocket = connection;
-    this.problem = NO_PROBLEM;
+    this.#lastProblem = NO_PROBLEM;
     this.#upSinceMs = clock.monotonicMs();
     // Do not count dials that failed before the peer was listening. The peer may soon reconnect to join a new cluster,
     // and that should not be delayed by backoff.
@@ -255,7 +264,7 @@ export class PeerConnection {
     const peer = this.#peerId;
     this.#wasOpenedWithoutClusterId = local.clusterId === '' || connection.peerClusterId === '';
     this.#logStateChange({ peer, incarnation }, 'is up');
-    this.incarnation = incarnation;
+    this.#peerIncarnation = incarnation;
     this.#owner.onUp(connection);
   }
 
@@ -286,7 +295,7 @@ export class PeerConnection {
     if (isPeerProtocolError(cause)) this.#counters.invalidFrames += 1;
     // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
-    if (isInformative) this.problem = { refused: isRefusal(cause), problem: cause.message };
+    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: cause.message };
     // Do not log probes that fail or are refused for their direction, since both are expected.
     const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;

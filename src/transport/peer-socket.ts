@@ -58,20 +58,6 @@ export interface Traffic {
 
 /** One socket to a peer: handles the handshake, framing, keep-alives and closing. */
 export class PeerSocket {
-  /**
-   * The remote node's id: the dialed id or, for an incoming socket, the id in its hello. For an incoming socket it is 0
-   * until the hello arrives, and stays 0 if the certificate does not match the id.
-   */
-  peerId: number;
-  /** The channel that this socket carries. An incoming socket reports `main` until its hello arrives. */
-  channel: Channel;
-  /**
-   * The peer's reason for refusing this socket, if any. Recorded only for outgoing sockets: anyone can connect to this
-   * node and send a refusal, so only a refusal from the peer's own address is trusted.
-   */
-  remoteRefusal: Refusal | null = null;
-  /** This node's reason for refusing the socket, if any. */
-  localRefusal: Refusal | null = null;
   readonly #socket: Socket;
   readonly #context: PeerSocketContext;
   /** The peer and channel that were dialed, or null for an incoming socket. */
@@ -81,8 +67,12 @@ export class PeerSocket {
   #owner: PeerSocketOwner;
   #state: PeerSocketState;
 
+  #peerId: number;
+  #channel: Channel;
   /** The remote hello, once it has been accepted. */
   #remoteHello: Hello | null = null;
+  #remoteRefusal: Refusal | null = null;
+  #localRefusal: Refusal | null = null;
   #closeError: Error | null = null;
 
   #framesIn = 0;
@@ -107,8 +97,8 @@ export class PeerSocket {
     this.#dialTarget = dialed;
     this.#owner = owner;
     this.#state = dialed === null ? 'greeting' : 'opening';
-    this.peerId = dialed?.id ?? 0;
-    this.channel = dialed?.channel ?? 'main';
+    this.#peerId = dialed?.id ?? 0;
+    this.#channel = dialed?.channel ?? 'main';
     this.#outbox = new Outbox(socket, limits.sendBufferBytesMax);
     this.#decoder = new FrameDecoder(HANDSHAKE_PAYLOAD_BYTES_MAX, (type, payload) => this.#onFrame(type, payload));
     this.#cancelTimer =
@@ -120,6 +110,32 @@ export class PeerSocket {
     socket.on('end', () => end(null));
     socket.on('error', end);
     socket.on('close', () => end(null));
+  }
+
+  /**
+   * The remote node's id: the dialed id or, for an incoming socket, the id in its hello. For an incoming socket it is 0
+   * until the hello arrives, and stays 0 if the certificate does not match the id.
+   */
+  get peerId(): number {
+    return this.#peerId;
+  }
+
+  /** The channel that this socket carries. An incoming socket reports `main` until its hello arrives. */
+  get channel(): Channel {
+    return this.#channel;
+  }
+
+  /**
+   * The peer's reason for refusing this socket, if any. Recorded only for outgoing sockets: anyone can connect to this
+   * node and send a refusal, so only a refusal from the peer's own address is trusted.
+   */
+  get remoteRefusal(): Refusal | null {
+    return this.#remoteRefusal;
+  }
+
+  /** This node's reason for refusing the socket, if any. */
+  get localRefusal(): Refusal | null {
+    return this.#localRefusal;
   }
 
   get incarnation(): number {
@@ -161,7 +177,7 @@ export class PeerSocket {
     this.#state = 'greeting';
     this.#cancelTimer();
     this.#cancelTimer = this.#closeAfter(limits.handshakeMsMax, 'no handshake');
-    this.#outbox.send('hello', [encodeHello(local, this.#dialTarget.id, this.channel)]);
+    this.#outbox.send('hello', [encodeHello(local, this.#dialTarget.id, this.#channel)]);
     this.#outbox.flush();
   }
 
@@ -259,30 +275,30 @@ export class PeerSocket {
       this.#refuse(localRefusal, hello.fromId);
       return;
     }
-    this.peerId = hello.fromId;
+    this.#peerId = hello.fromId;
     this.#remoteHello = hello;
-    this.channel = hello.channel ?? this.channel;
+    this.#channel = hello.channel ?? this.#channel;
     if (this.#dialTarget !== null) {
       this.#establish('ping');
       return;
     }
-    this.#outbox.send('hello', [encodeHello(local, this.peerId, this.channel)]);
+    this.#outbox.send('hello', [encodeHello(local, this.#peerId, this.#channel)]);
     this.#state = 'confirming';
   }
 
   #refuse(localRefusal: Refusal, fromId: number): void {
-    this.localRefusal = localRefusal;
+    this.#localRefusal = localRefusal;
     this.#outbox.send('refuse', [encodeRefusal(localRefusal)]);
     this.#flushAndClose(refusalError(localRefusal, 'us'));
     if (this.#checkCertificate(fromId) !== null) return;
-    if (this.#dialTarget === null) this.peerId = fromId;
+    if (this.#dialTarget === null) this.#peerId = fromId;
     if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId);
     else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, localRefusal.text);
   }
 
   #handleRefusal(payload: Buffer): void {
     const refusal = decodeRefusal(payload);
-    if (this.#dialTarget !== null) this.remoteRefusal = refusal;
+    if (this.#dialTarget !== null) this.#remoteRefusal = refusal;
     this.close(refusalError(refusal, 'peer'));
   }
 
@@ -299,7 +315,7 @@ export class PeerSocket {
     if (type !== 'ping') throw unexpectedFrameError(type);
     const { recheckedRefusal } = this;
     if (recheckedRefusal === null) this.#establish('pong');
-    else this.#refuse(recheckedRefusal, this.peerId);
+    else this.#refuse(recheckedRefusal, this.#peerId);
   }
 
   #establish(confirmation: 'ping' | 'pong'): void {
@@ -307,14 +323,14 @@ export class PeerSocket {
     this.#outbox.send(confirmation, []);
     this.#state = 'up';
     this.#decoder.payloadBytesMax = FRAME_BYTES_MAX;
-    if (this.channel === 'bulk') this.#outbox.bufferedBytesMax = limits.snapshotBufferBytesMax;
+    if (this.#channel === 'bulk') this.#outbox.bufferedBytesMax = limits.snapshotBufferBytesMax;
     this.#scheduleKeepAlive();
     this.#owner.onUp(this);
   }
 
   /** Whether this is a snapshot connection with no transfer in progress and no unanswered ping. */
   #isIdle(): boolean {
-    return this.channel === 'bulk' && !this.#hasSentSinceKeepAlive && this.#idleKeepAliveChecks === 0;
+    return this.#channel === 'bulk' && !this.#hasSentSinceKeepAlive && this.#idleKeepAliveChecks === 0;
   }
 
   /**

@@ -11,7 +11,17 @@ import { pinSnapshot } from './backup.ts';
  * Read-only access to a node's log and snapshot, for archiving. It runs outside of the replica's loop, so a failed read
  * fails only its caller, and it never delays log compaction.
  */
-export type LogExport = ReturnType<typeof createLogExport>;
+export interface LogExport {
+  /**
+   * The entries that can be read now.
+   * @throws RaftkvError BACKUP_INVALID if the node has no cluster yet, is stopping, or is out of service
+   */
+  bounds(): LogBounds;
+  /** Reads at least one entry, and up to `bytesMax`. `fromIndex` must be within the current `bounds`. */
+  read(fromIndex: number, bytesMax: number): Promise<EntryRun>;
+  /** Pins the snapshot that is on disk, without taking a new one. Returns null if the node has none. */
+  storedSnapshot(): Backup | null;
+}
 
 interface LogBounds {
   readonly clusterId: ClusterId;
@@ -27,12 +37,8 @@ export interface EntryRun {
   readonly timeMs: number;
 }
 
-export function createLogExport(context: ContextWithMutable<'snapshots'>, loop: Loop) {
+export function createLogExport(context: ContextWithMutable<'snapshots'>, loop: Loop): LogExport {
   const { meta, wal, snapshots, stateMachine } = context;
-  /**
-   * The entries that can be read now.
-   * @throws RaftkvError BACKUP_INVALID if the node has no cluster yet, is stopping, or is out of service
-   */
   const bounds = (): LogBounds => {
     if (loop.stopReason !== null || meta.clusterId === '') throw unavailableError();
     const { log } = loop.core;
@@ -42,16 +48,14 @@ export function createLogExport(context: ContextWithMutable<'snapshots'>, loop: 
   };
   return {
     bounds,
-    /** Reads at least one entry, and up to `bytesMax`. `fromIndex` must be within the current `bounds`. */
-    async read(fromIndex: number, bytesMax: number): Promise<EntryRun> {
+    async read(fromIndex, bytesMax) {
       const { lastIndex } = bounds();
       const cached = loop.core.log.slice(fromIndex, bytesMax).filter(({ index }) => index <= lastIndex);
       const entries =
         cached.length > 0 ? cached : (await wal.read(fromIndex, lastIndex, bytesMax)).map((each) => readEntry(each, 0));
       return { entries: entries.map(({ bytes }) => bytes), timeMs: entries.reduce(laterTime, 0) };
     },
-    /** Pins the snapshot that is on disk, without taking a new one. Returns null if the node has none. */
-    storedSnapshot: (): Backup | null => (snapshots.newest === null ? null : pinSnapshot(snapshots, snapshots.newest)),
+    storedSnapshot: () => (snapshots.newest === null ? null : pinSnapshot(snapshots, snapshots.newest)),
   };
 }
 
