@@ -121,13 +121,15 @@ function linesToDelete(lessons) {
     setup({ onLoad }) {
       onLoad({ filter: /[\\/]src[\\/](raft|scenario)[\\/].+\.ts$/ }, ({ path }) => {
         let contents = readFileSync(path, 'utf8');
-        lessons.forEach(({ delete: { file, within, line } }, i) => {
+        lessons.forEach(({ delete: { file, within, line, replacement = '' } }, i) => {
           if (path !== resolve(core, file)) return;
           const from = contents.search(new RegExp(`function ${within}\\(|^  ${within}\\(.*{$`, 'm'));
           const at = contents.indexOf(line, from);
           if (from < 0 || at < 0) throw new Error(`lesson ${i + 1}: ${within} in src/raft/${file} has no line ${line}`);
           const isGone = `deletedLine.lesson === ${i + 1}`;
-          const optional = line.endsWith('&&') ? `(${isGone} || ${line.slice(0, -2)}) &&` : `if (!(${isGone})) ${line}`;
+          const optional = line.endsWith('&&')
+            ? `(${isGone} || ${line.slice(0, -2)}) &&`
+            : `if (${isGone}) { ${replacement} } else ${line}`;
           contents = contents.slice(0, at) + optional + contents.slice(at + line.length);
         });
         const state = JSON.stringify(resolve(`${SOURCE}/lesson/deleted-line.ts`));

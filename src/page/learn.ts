@@ -1,6 +1,6 @@
 import { buildBoardState } from './lesson/board-state.ts';
 import { describeCommand } from './lesson/command-text.ts';
-import { lessons } from './lesson/lessons.ts';
+import { type Lesson, lessons } from './lesson/lessons.ts';
 import { buildNarration } from './lesson/narration.ts';
 import {
   enterFreePlay,
@@ -99,7 +99,7 @@ function mainButtonLabel(): string {
   if (position.isAtQuestion)
     return nextScene(position) === lessonOf(position)?.scenes.at(-1) ? 'Show the answer' : 'What happens next?';
   if (!isLessonEnd()) return 'Continue';
-  if (position.deletedLesson === 0) return 'Delete a line';
+  if (position.deletedLesson === 0) return wordingOf(lessons[position.lesson - 1]).offer;
   return position.lesson < lessons.length ? 'Next lesson' : 'Break it yourself';
 }
 
@@ -109,6 +109,12 @@ function showButtons(): void {
   requireElement('back').ariaDisabled = String(stepBack(position) === position);
   requireElement('free').hidden = position.lesson === 0;
   setText(requireElement('free'), position.userCommands === null ? 'Free play' : 'Lesson');
+}
+
+function wordingOf(lesson: Lesson | undefined): Record<'offer' | 'invitation' | 'action' | 'done', string> {
+  return lesson?.delete.replacement === undefined
+    ? { offer: 'Delete a line', invitation: 'Try deleting this line', action: 'Delete it', done: 'Deleted line' }
+    : { offer: 'Change a line', invitation: 'Try changing this line', action: 'Change it', done: 'Changed line' };
 }
 
 /**
@@ -121,14 +127,14 @@ function showDeletion(): void {
   const toggle = requireElement('toggle');
   requireElement('deletion').hidden = !isDeleted && !isLessonEnd() && position.userCommands === null;
   requireElement('deletion').classList.toggle('is-gone', isDeleted);
-  setText(requireElement('missing'), isDeleted ? 'Deleted line' : 'Try deleting this line');
+  setText(requireElement('missing'), isDeleted ? wordingOf(lesson).done : wordingOf(lesson).invitation);
   deletionSelect.hidden = position.lesson > 0;
   deletionSelect.value = String(position.deletedLesson);
   setText(requireElement('line'), position.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
   const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`.replace('raft/../', '');
   setText(requireElement('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
   toggle.hidden = position.lesson === 0 || (isLessonEnd() && !isDeleted);
-  setText(toggle, isDeleted ? 'Restore it' : 'Delete it');
+  setText(toggle, isDeleted ? 'Restore it' : wordingOf(lesson).action);
 }
 
 function runUserCommand(line: string): void {

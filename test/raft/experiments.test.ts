@@ -10,15 +10,17 @@ import { root } from '../sim/mutants/patched.ts';
  * test runs them. Each has this form, followed by the line and a diff of the affected commands' output:
  *
  *   Delete this line of `FILE: FUNCTION`, and play `TRANSCRIPT` again:
+ *
+ * An experiment that starts with "Change" gives the line and its replacement as a diff.
  */
 const EXPERIMENT =
-  /Delete this line of `(?<file>[\w./-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```ts\n(?<line>.+)\n```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
+  /(?:Delete|Change) this line of `(?<file>[\w./-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```(?:ts\n|diff\n-)(?<line>.+)\n(?:\+(?<replacement>.+)\n)?```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
 
 const pages = ['docs/internals/raft-lessons.md', 'docs/internals/raft-reference.md'];
 const text = pages.map((page) => readFileSync(join(root, page), 'utf8')).join('\n');
 const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
-  const { file = '', within = '', transcript = '', line = '', diff = '' } = groups;
-  return { file, within, transcript, line, diff };
+  const { file = '', within = '', transcript = '', line = '', replacement = '', diff = '' } = groups;
+  return { file, within, transcript, line, replacement, diff };
 });
 
 /** Plays a transcript, and returns each command with its output. */
@@ -36,7 +38,7 @@ describe('the experiments in the Raft docs', () => {
   });
 
   it('are all found', () => {
-    expect(experiments).toHaveLength(text.split('Delete this line of').length - 1);
+    expect(experiments).toHaveLength(text.split(' this line of').length - 1);
     const ofLessons = whole.lessons.map((lesson) => lesson.delete);
     expect(experiments.slice(0, ofLessons.length)).toMatchObject(ofLessons);
   });

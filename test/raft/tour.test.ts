@@ -98,7 +98,7 @@ describe('the Raft lessons and reference', () => {
       for (const text of [answer, then]) expect(words).toContain(text);
       for (const names of functions.split('; ')) expect(section).toContain(`\`${names}\``);
       // The lesson must introduce a function before asking the reader to delete one of its lines.
-      const [reading = ''] = section.split('Delete this line');
+      const [reading = ''] = section.split(/(?:Delete|Change) this line/);
       expect(reading).toMatch(new RegExp(`\\.ts: [^\`]*\\b${within}\\b`));
     },
   );

@@ -18,6 +18,8 @@ interface Deletion {
   readonly file: string;
   readonly within: string;
   readonly line: string;
+  /** What takes the line's place, if the mistake is a wrong line rather than a missing one. */
+  readonly replacement?: string;
 }
 
 /** One lesson. Its text matches docs/internals/raft-lessons.md. */

@@ -69,7 +69,8 @@ describe('the lessons', () => {
 
   it.each(lessons)('jump to the consequence when the line of lesson $number is deleted', ({ number }) => {
     const linesAt = (position: LessonPosition) => player.replay(position).steps.flatMap(({ lines }) => lines);
-    const isViolation = ({ text }: OutputLine) => text.startsWith('!!');
+    // In lesson 5, an earlier violation loses nothing yet.
+    const isViolation = ({ text }: OutputLine) => text.startsWith(number === 5 ? '!! leader completeness' : '!!');
     const isDifference = ({ is }: OutputLine) => is !== 'same';
     const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
     const isConsequence = linesAt({ ...position, commandsPlayed: Infinity }).some(isViolation)
@@ -114,6 +115,15 @@ describe('the lessons', () => {
         ?.entryBoxes.map(({ payload }) => payload);
     expect(logOfLeader(position)).not.toContain(write);
     expect(logOfLeader({ ...position, deletedLesson: 0, commandsPlayed: Infinity })).toContain(write);
+  });
+
+  it('show a leader without a write that another node has committed when the line of lesson 5 is changed', () => {
+    const position = player.withLineDeleted(player.fromUrlHash('#5'));
+    const isCommittedByNode = (at: LessonPosition) =>
+      nodesAt(at).map(({ entryBoxes }) => entryBoxes.find(({ payload }) => payload === 'z')?.isCommitted);
+    expect(nodesAt(position)[2]?.role).toBe('leader');
+    expect(isCommittedByNode(position)).toEqual([true, undefined, undefined]);
+    expect(isCommittedByNode({ ...position, deletedLesson: 0 })).toEqual([false, undefined, undefined]);
   });
 
   it('do not mention data directories before lesson 10', () => {

@@ -51,8 +51,8 @@ export async function loadPlayer(deleted?: Lesson['delete']): Promise<Player> {
   return runInContext(`${outputFiles?.[0]?.text}; player`, context) as Player;
 }
 
-function withoutLine({ file, within, line }: Lesson['delete']): Plugin {
-  const files = changed(`the line ${line}`, [{ file: `raft/${file}`, within, find: line, replace: '' }]);
+function withoutLine({ file, within, line, replacement = '' }: Lesson['delete']): Plugin {
+  const files = changed(`the line ${line}`, [{ file: `raft/${file}`, within, find: line, replace: replacement }]);
   return {
     name: 'without-line',
     setup({ onLoad }) {
