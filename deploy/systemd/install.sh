@@ -95,6 +95,10 @@ for file in *.service; do
   install -m 0644 "$file" "/etc/systemd/system/$file.new"
   set -- "$@" "/etc/systemd/system/$file"
 done
+for file; do
+  [ ! -L "$file" ] ||
+    echo "install.sh: warning: $file was a symbolic link, and is now a regular file; $(readlink "$file") was not updated" >&2
+done
 replace "$@"
 # After the archiver has moved away, its certificate is no longer renewed here, but commands would still prefer it.
 [ -f etc/certs/admin.key ] || rm -f /etc/raftkv/certs/admin.key /etc/raftkv/certs/admin.crt

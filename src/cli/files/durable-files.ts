@@ -1,9 +1,10 @@
-import { existsSync, lstatSync, type Stats, statSync } from 'node:fs';
+import { existsSync, lstatSync, readlinkSync, type Stats, statSync } from 'node:fs';
 import { link, open, rm } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { retryWhileBusy } from '../../base/busy-files.ts';
 import { systemErrorCode } from '../../base/file-errors.ts';
 import { thisPlatform } from '../../base/platform.ts';
+import { printable } from '../../base/printable.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { printError } from '../terminal/output.ts';
 
@@ -32,7 +33,18 @@ export async function replaceFiles(files: readonly FileToWrite[]): Promise<void>
     for (const path of paths) await discard(path + STAGED_SUFFIX);
     throw error;
   }
+  for (const path of paths) warnIfLink(path);
   await renameStaged(paths);
+}
+
+/** Writing through the link instead could destroy a file that others share, such as the key of a company's CA. */
+function warnIfLink(path: string): void {
+  if (!lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink()) return;
+  const target = printable(resolve(dirname(path), readlinkSync(path)));
+  printError(
+    `Warning: ${printable(path)} was a symbolic link, and is now a regular file. ${target} was not updated. ` +
+      'To keep the file there, move it over the old one and restore the link.',
+  );
 }
 
 /** Completes a `replaceFiles` of new files that was interrupted between its renames. Returns whether there was one. */

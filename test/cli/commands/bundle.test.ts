@@ -112,6 +112,16 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () 
     expect(contents()).toEqual(before);
   });
 
+  it('warns when it replaces a symbolic link, and names the target, which is unchanged', async () => {
+    const before = read('users.txt');
+    renameSync(pathOf('users.txt'), pathOf('../vault.txt'));
+    symlinkSync('../vault.txt', pathOf('users.txt'));
+    const stderr = expect.stringContaining(`${pathOf('../vault.txt')} was not updated`);
+    expect(await bundle('--new-password', 'app')).toMatchObject({ code: 0, stderr });
+    expect(read('../vault.txt')).toBe(before);
+    expect(read('users.txt')).not.toBe(before);
+  });
+
   it('deletes all of an obsolete bundle, but no other files', async () => {
     const mine = ['clients/app/main.js', 'machines/c/notes', 'machines/notes'];
     for (const name of mine) writeFileSync(pathOf(name), 'mine');
