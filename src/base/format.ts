@@ -23,6 +23,11 @@ export const shortCountText = numberFormatter({ notation: 'compact', maximumFrac
 /** Placeholder shown when a value is not available. */
 export const UNKNOWN_PLACEHOLDER = '–';
 
+/** Formats a count with its noun: `1 item`, `1,000 items`. */
+export function formatCountWithNoun(count: number, noun: string, plural = `${noun}s`): string {
+  return `${countText(count)} ${count === 1 ? noun : plural}`;
+}
+
 export function rateText(perSecond: number | null): string {
   if (perSecond === null) return UNKNOWN_PLACEHOLDER;
   return perSecond < 10 ? oneDecimalText(perSecond) : countText(perSecond);

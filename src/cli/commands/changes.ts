@@ -1,3 +1,4 @@
+import { formatCountWithNoun } from '../../base/format.ts';
 import type { Change, ItemChange } from '../../replay/change-tracer.ts';
 import { listChanges, overlappingRanges, type Selection, selectsKey } from '../../replay/changes.ts';
 import type { History } from '../../replay/history.ts';
@@ -14,14 +15,7 @@ import {
   selectionOf,
 } from '../history/selection.ts';
 import type { Command } from '../terminal/command.ts';
-import {
-  bytesField,
-  exitWhenOutputCloses,
-  formatCountWithNoun,
-  printData,
-  printError,
-  printWildcardHint,
-} from '../terminal/output.ts';
+import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
 
 /** `raftkv changes`: prints the selected changes while the log is replayed. Notes go to standard error. */
 

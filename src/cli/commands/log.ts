@@ -185,7 +185,9 @@ function describeExamination(directory: string, examination: Examination): strin
       report.tornBytes > 0
         ? `; an incomplete last write of ${report.tornBytes} bytes, which the next start truncates`
         : '';
-    lines.push(`log        ok: ${range}, the last of term ${lastTerm}, in ${report.segments} files${torn}`);
+    lines.push(
+      `log        ok: ${range}, the last of term ${lastTerm}, in ${pluralize(report.segments, 'file')}${torn}`,
+    );
   }
   const faults = findings.flatMap(({ fault }) => (fault === null ? [] : [fault]));
   for (const { code, message } of faults) lines.push(`DAMAGED    ${message} (${code})`);

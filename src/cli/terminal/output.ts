@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
-import { countText } from '../../base/format.ts';
 import { printable, printableLines } from '../../base/printable.ts';
 import { withRunnableCommands } from './suggested-commands.ts';
 
@@ -107,11 +106,6 @@ export function jsonText(value: unknown): string {
 /** Formats a count with its noun: `1 item`, `2 items`. */
 export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
-}
-
-/** Like `pluralize`, with grouped digits: `1,000 items`. */
-export function formatCountWithNoun(count: number, noun: string): string {
-  return `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 /** Decodes a stored key (latin1, one character per byte) as UTF-8. A key that is not valid UTF-8 is returned as is. */

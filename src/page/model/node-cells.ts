@@ -1,4 +1,11 @@
-import { bytesText, countText, durationText, millisecondsText, UNKNOWN_PLACEHOLDER } from '../../base/format.ts';
+import {
+  bytesText,
+  countText,
+  durationText,
+  formatCountWithNoun,
+  millisecondsText,
+  UNKNOWN_PLACEHOLDER,
+} from '../../base/format.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
 
@@ -38,7 +45,10 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Log',
     cell: ({ firstLogIndex, lastLogIndex, logBytes }) =>
-      cell(`${countText(Math.max(0, lastLogIndex - firstLogIndex + 1))} entries`, `${bytesText(logBytes)} reserved`),
+      cell(
+        formatCountWithNoun(Math.max(0, lastLogIndex - firstLogIndex + 1), 'entry', 'entries'),
+        `${bytesText(logBytes)} reserved`,
+      ),
   },
   {
     name: 'Snapshot',
@@ -52,7 +62,7 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Store',
     cell: ({ items, storeBytes, storeBytesMax }) =>
-      cell(bytesText(storeBytes), `${countText(items)} items`, clampedRatio(storeBytes, storeBytesMax)),
+      cell(bytesText(storeBytes), formatCountWithNoun(items, 'item'), clampedRatio(storeBytes, storeBytesMax)),
   },
   {
     name: 'Disk',

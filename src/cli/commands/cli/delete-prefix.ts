@@ -1,5 +1,5 @@
 import { settleAll } from '../../../base/abort.ts';
-import { bytesText, countText } from '../../../base/format.ts';
+import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
 import type { Sender } from '../../../client/nodes/failover.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { base64Key } from '../../../memcached/encoding.ts';
@@ -8,7 +8,7 @@ import { connectNodes, runBulkWrite } from '../../admin/bulk-write.ts';
 import { listPage, MORE_PAGES, parseListingLine } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
-import { describeError, formatCountWithNoun, printError, printWildcardHint } from '../../terminal/output.ts';
+import { describeError, printError, printWildcardHint } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { formatKey } from './keys.ts';
 import type { StoreResult } from './store-commands.ts';

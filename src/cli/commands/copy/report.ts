@@ -1,5 +1,4 @@
-import { bytesText, countText } from '../../../base/format.ts';
-import { formatCountWithNoun } from '../../terminal/output.ts';
+import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
 import type { CopyCounts } from './run.ts';
 
 /** Formats the progress and the final summary of `raftkv copy`. */

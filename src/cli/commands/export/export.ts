@@ -1,4 +1,4 @@
-import { countText } from '../../../base/format.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import type { TimeOption } from '../../../replay/times.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
@@ -7,7 +7,7 @@ import { publishFile, requireNewFile, writeChunks } from '../../files/output-fil
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { Command } from '../../terminal/command.ts';
-import { formatCountWithNoun, printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
 import { ExportedItems, type ItemSink } from './exported-items.ts';
@@ -53,7 +53,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
   const progress = createDelayedProgressLine();
   const onProgress = () => {
     if (items.receivedCount % PROGRESS_ITEMS === 0)
-      progress.show('reading', `reading: ${countText(items.receivedCount)} items`);
+      progress.show('reading', `reading: ${formatCountWithNoun(items.receivedCount, 'item')}`);
   };
   try {
     const source = await readSource(options, command, { prefix, items, onProgress });
@@ -61,7 +61,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
     let count = 0;
     const chunks = toChunks(items.lines(), (lines) => {
       count = lines;
-      if (file !== STANDARD_OUTPUT) progress.show('writing', `writing: ${countText(count)} items`);
+      if (file !== STANDARD_OUTPUT) progress.show('writing', `writing: ${formatCountWithNoun(count, 'item')}`);
     });
     if (file === STANDARD_OUTPUT) await writeToStdout(chunks);
     else await publishFile(file, (tempFile) => writeChunks(tempFile, chunks));

@@ -1,6 +1,6 @@
 import { createReadStream, statSync } from 'node:fs';
 import { RaftkvError } from '../../../base/errors.ts';
-import { bytesText, countText } from '../../../base/format.ts';
+import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
@@ -69,7 +69,7 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   });
   try {
     await input.load(openInput(file), () =>
-      progress.show('validating', `validating: ${countText(input.distinctKeyCount)} items`),
+      progress.show('validating', `validating: ${formatCountWithNoun(input.distinctKeyCount, 'item')}`),
     );
     progress.end();
     for (const warning of input.warnings.messages()) printError(`raftkv: warning: ${warning}`);
@@ -77,7 +77,7 @@ export async function importCommand(file: string, options: ImportOptions): Promi
     const growthBytes = await planImport(job, input.items(), planned, () =>
       progress.show(
         'comparing',
-        `comparing: ${countText(planned.total)} of ${countText(input.distinctKeyCount)} items`,
+        `comparing: ${countText(planned.total)} of ${formatCountWithNoun(input.distinctKeyCount, 'item')}`,
       ),
     ).catch(addNothingImported);
     input.close();
@@ -109,7 +109,7 @@ function openInput(file: string): AsyncIterable<Buffer> {
 
 function writeUntilInterrupted(job: ImportJob, items: number, progress: ProgressLine): Promise<void> {
   const onProgress = () =>
-    progress.show('writing', `writing: ${countText(job.tally.total)} of ${countText(items)} items`);
+    progress.show('writing', `writing: ${countText(job.tally.total)} of ${formatCountWithNoun(items, 'item')}`);
   return runBulkWrite((signal) => writeItems(job, signal, onProgress));
 }
 

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../../../base/errors.ts';
-import { countText } from '../../../base/format.ts';
+import { countText, formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
 import {
@@ -11,7 +11,7 @@ import {
 } from '../../files/export-format.ts';
 import { LineSorter, type SortedRecord } from '../../files/line-sorter.ts';
 import { FAILED_EXPORT_MARKER } from '../../files/pipe-output.ts';
-import { formatCountWithNoun, keyText } from '../../terminal/output.ts';
+import { keyText } from '../../terminal/output.ts';
 import { type DumpFormat, decodeKey, type ImportFormat, readDump, skipItemsRemedy } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
 import { readLines } from './input-lines.ts';

@@ -1,5 +1,5 @@
-import { countText } from '../../../base/format.ts';
-import { formatCountWithNoun, keyText } from '../../terminal/output.ts';
+import { countText, formatCountWithNoun } from '../../../base/format.ts';
+import { keyText } from '../../terminal/output.ts';
 import type { Outcome, OutcomeTally } from './run.ts';
 
 /** Formats the summary of `raftkv import`. */

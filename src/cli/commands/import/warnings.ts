@@ -1,7 +1,8 @@
 import { isUtf8 } from 'node:buffer';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
 import { NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
-import { formatCountWithNoun, keyText } from '../../terminal/output.ts';
+import { keyText } from '../../terminal/output.ts';
 
 /** An entry of `consul kv export`, as `jq -c '.[]'` prints it. An export has the flags after the value. */
 const CONSUL_LINE = /^\{"key":".*","flags":\d+,"value":"([A-Za-z0-9+/]*=*)"\}$/;

@@ -1,10 +1,10 @@
-import { bytesText, countText, rateText } from '../../../base/format.ts';
+import { bytesText, countText, formatCountWithNoun, rateText } from '../../../base/format.ts';
 import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
 import type { SlowCause } from '../../../server/diagnostics/delay-history.ts';
 import { explainStall } from '../../../server/diagnostics/stall-detector.ts';
 import { describeMissing, type MissingNode } from '../../admin/members.ts';
 import type { Responses } from '../../admin/query-nodes.ts';
-import { bytesField, formatCountWithNoun, formatTable } from '../../terminal/output.ts';
+import { bytesField, formatTable } from '../../terminal/output.ts';
 
 /** Merges the nodes' responses into the reports that `--json` prints, and formats those as tables. */
 

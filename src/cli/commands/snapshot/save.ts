@@ -2,6 +2,7 @@ import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../../base/errors.ts';
 import { explainFileError } from '../../../base/file-errors.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
 import { explainTemporaryError } from '../../../base/temporary-files.ts';
 import type { Config } from '../../../config/schema.ts';
@@ -28,7 +29,7 @@ import { warnOfPendingFlush } from '../../history/replay-access.ts';
 import { type PastState, readStateAt } from '../../history/state-at.ts';
 import { createTemporaryDirectory } from '../../history/temporary.ts';
 import { Command } from '../../terminal/command.ts';
-import { formatCountWithNoun, pluralize, print, printError, UsageError } from '../../terminal/output.ts';
+import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
 
 /**
  * `raftkv snapshot save`: backs up a running cluster.

@@ -1,10 +1,10 @@
-import { countText } from '../../../base/format.ts';
+import { countText, formatCountWithNoun } from '../../../base/format.ts';
 import { type Selection, selectsKey } from '../../../replay/changes.ts';
 import { formatTime } from '../../../replay/times.ts';
 import type { Plan } from '../../../undo/plan.ts';
 import { formatKey, formatList, KEYS_SHOWN } from '../../history/format.ts';
 import { describeNoMatch } from '../../history/selection.ts';
-import { formatCountWithNoun, formatTable } from '../../terminal/output.ts';
+import { formatTable } from '../../terminal/output.ts';
 import { ACTIONS, type Action, countByPrefix, type PrefixRow } from './prefix-counts.ts';
 
 /** Summarizes the whole plan of an undo, so that a selection that is too wide shows even if few keys can be listed. */

@@ -1,9 +1,10 @@
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { type Selection, selectsKey } from '../../../replay/changes.ts';
 import { formatTime } from '../../../replay/times.ts';
 import type { Cause, Plan } from '../../../undo/plan.ts';
 import type { Group } from '../../../undo/writes.ts';
 import { formatKey, formatList, formatUser, KEYS_SHOWN } from '../../history/format.ts';
-import { bytesField, formatCountWithNoun, print } from '../../terminal/output.ts';
+import { bytesField, print } from '../../terminal/output.ts';
 import { prefixRows, writesOutsidePrefix } from './overview.ts';
 
 /** Prints the preview or the result of `raftkv undo`. */

@@ -1,5 +1,6 @@
 import { onAbort } from '../../../base/abort.ts';
 import { RaftkvError } from '../../../base/errors.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Selection } from '../../../replay/changes.ts';
 import { formatTime } from '../../../replay/times.ts';
@@ -17,7 +18,6 @@ import {
   describeError,
   EXIT_FAILURE,
   EXIT_OK,
-  formatCountWithNoun,
   print,
   printData,
   printError,

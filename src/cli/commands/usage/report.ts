@@ -1,6 +1,6 @@
-import { bytesText, countText, durationText, rateText } from '../../../base/format.ts';
+import { bytesText, countText, durationText, formatCountWithNoun, rateText } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
-import { bytesField, formatCountWithNoun, formatTable, keyText } from '../../terminal/output.ts';
+import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
 import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
 import type { QuotaUsage } from './quotas.ts';
