@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { setImmediate, setInterval } from 'node:timers/promises';
+import { setImmediate, setInterval, setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { packageFile } from '../../src/base/package.ts';
@@ -107,7 +107,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       expect(await page.getByRole('row').count()).toBe(4);
       expect(await page.getByRole('row', { name: /^Node 2 leader/ }).count()).toBe(1);
       expect(await page.locator('.band [data-kind]').allTextContents()).toEqual([
-        ...['Node 1term 14', '', 'Node 2term 15', 'Node 1'],
+        ...['Node 1term 14', 'No leader', 'Node 2term 15', 'Node 1'],
       ]);
       expect(tab.faults).toEqual([]);
       expect([...tab.hosts]).toEqual([new URL(page.url()).host]);
@@ -215,7 +215,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     await tab.open((await openFakePort(0)).url);
     await page.getByRole('heading', { name: 'Unreachable' }).waitFor();
     expect(await page.locator('.band [data-kind]').evaluateAll((all) => all.map((part) => part.title))).toEqual([
-      ...['Node 1 term 14', 'none term 14', 'Node 2 term 15', 'Node 1'],
+      ...['Node 1 term 14', 'No leader', 'Node 2 term 15', 'Node 1'],
     ]);
     const slider = page.getByRole('slider');
     await slider.fill('-480');
@@ -265,6 +265,28 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
         }
       },
     );
+  });
+
+  it('shows on every node that there was no leader while a majority was frozen', async () => {
+    const FREEZE_SECONDS = 5;
+    const cluster = await startCluster();
+    onTestFinished(() => cluster.stop());
+    await untilAllVote(cluster);
+    const [survivor = 0] = await cluster.followers();
+    const majority = cluster.running().filter((id) => id !== survivor);
+    for (const id of majority) cluster.pause(id);
+    await expect.poll(async () => (await cluster.status(survivor))?.role, { timeout: MINUTE_MS }).not.toBe('follower');
+    await sleep(1000 * FREEZE_SECONDS);
+    for (const id of majority) cluster.resume(id);
+    await cluster.leader();
+    for (const { host, adminPort } of cluster.nodes) {
+      await tab.open(`http://${host}:${adminPort}/`);
+      for (const label of ['No leader', `Nodes ${majority.join(' and ')}`]) {
+        const total = page.getByText(new RegExp(`^${label} for [\\d.]+ s$`));
+        const seconds = async () => Number((await total.textContent())?.split(' ').at(-2));
+        await expect.poll(seconds, { timeout: MINUTE_MS }).toBeGreaterThan(FREEZE_SECONDS / 2);
+      }
+    }
   });
 
   describe('with a real cluster', () => {

@@ -3,6 +3,7 @@ import type { TransferReason } from '../../raft/state/types.ts';
 import { explainStall } from '../../server/diagnostics/stall-detector.ts';
 import type { MemberEvent } from '../../server/feed/incident-log.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
+import type { Outage } from './history.ts';
 
 /**
  * The incidents on the live page's timeline. Each node reports only what it saw, and forgets it on restart, so the page
@@ -64,9 +65,19 @@ export function recordIncidents(
     }
   }
   return {
-    reports: new Map([...reports].filter(([, { atMs }]) => atMs >= sinceMs)),
+    reports: new Map([...reports].filter(([, { atMs, durationMs = 0 }]) => atMs + durationMs >= sinceMs)),
     causes: new Map([...causes].filter(([term]) => term >= oldestTerm)),
   };
+}
+
+/** Shorter stalls are routine on a busy machine, and are only listed as incidents. */
+const FREEZE_MS_MIN = 1_000;
+
+/** Returns the stalls that were long enough to count as an outage of their node. */
+export function listFreezes({ reports }: IncidentReports): Outage[] {
+  return [...reports.values()].flatMap(({ kind, by, atMs, durationMs = 0 }) =>
+    kind === 'stall' && durationMs >= FREEZE_MS_MIN ? [{ fromMs: atMs, toMs: atMs + durationMs, nodes: [by] }] : [],
+  );
 }
 
 /** Returns the incidents since `sinceMs`, oldest first. A successful transfer and its election are one incident. */

@@ -1,49 +1,69 @@
-import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
-
+import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import type { HistoryPoint, Outage } from './history.ts';
 
-/** Computes the leadership periods and node outages shown on the live page's timeline. */
+/**
+ * Computes the leadership periods and node outages shown on the live page's timeline. No single node's record is
+ * enough: a restarted node has forgotten the past, and a frozen node does not notice that the leader is gone.
+ */
 
 type Election = NodeSample['elections'][number];
 
-export interface LeadershipPeriod {
+interface Period {
   readonly fromMs: number;
   readonly toMs: number;
+}
+
+export interface LeadershipPeriod extends Period {
   /** Null while there was no leader. */
   readonly leader: number | null;
   readonly term: number;
 }
 
-/**
- * Merges the leader changes in `view` into `known`, oldest first. A node only reports its latest leader changes, and
- * none from before its last restart, so a newly opened page uses those of the longest-running node.
- */
-export function recordElections(known: readonly Election[], view: ClusterView, sinceMs: number): readonly Election[] {
-  const own = view.nodes.find(({ id }) => id === view.seenBy);
-  const longestRunning = view.nodes
-    .filter(({ reachable }) => reachable)
-    .reduce((one, other) => (uptimeSecondsOf(other) > uptimeSecondsOf(one) + UPTIME_MARGIN_SECONDS ? other : one), own);
-  const reported = (known.length === 0 ? longestRunning : own)?.sample?.elections ?? [];
-  const last = known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY;
-  const all = [...known, ...reported.filter(({ atMs }) => atMs > last)];
-  // Keep the last change before `sinceMs`, because it identifies the leader at the start of the visible range.
-  const first = all.findLastIndex(({ atMs }) => atMs <= sinceMs);
-  return first > 0 ? all.slice(first) : all;
+/** The leaders that each node has known, oldest first. The watched node is the first entry. */
+export type LeadershipsByNode = ReadonlyMap<number, readonly LeadershipPeriod[]>;
+
+/** Adds the records in `view`, and keeps the earlier periods since `sinceMs` that a node no longer reports. */
+export function recordLeaderships(known: LeadershipsByNode, view: ClusterView, sinceMs: number): LeadershipsByNode {
+  const records = new Map([[view.seenBy, []], ...known]);
+  for (const { id, sample, silentMs } of view.nodes) {
+    const reported = leadershipsBetween(sample?.elections ?? [], Number.NEGATIVE_INFINITY, view.atMs - silentMs);
+    const reportedFromMs = reported[0]?.fromMs ?? Number.POSITIVE_INFINITY;
+    const earlier = (known.get(id) ?? []).filter(({ fromMs, toMs }) => fromMs < reportedFromMs && toMs > sinceMs);
+    records.set(id, [...earlier, ...reported]);
+  }
+  return records;
 }
 
-/** The watched node is preferred unless another node has been up for at least this much longer. */
-const UPTIME_MARGIN_SECONDS = 5;
-const uptimeSecondsOf = (node: NodeView | undefined): number => node?.sample?.uptimeSeconds ?? 0;
+/**
+ * Returns the cluster's leader changes, oldest first. At each moment, the first node that was running decides. If none
+ * was, there was no leader.
+ */
+export function mergeLeaderships(records: LeadershipsByNode, freezes: readonly Outage[]): Election[] {
+  const changes: Election[] = [];
+  for (const { fromMs: atMs } of splitAtBoundaries([...records.values(), freezes].flat())) {
+    const frozen = nodesOutAt(freezes, atMs);
+    const seen = [...records].flatMap(([id, periods]) => (frozen.includes(id) ? [] : coveringAt(periods, atMs)));
+    const last = changes.at(-1) ?? { leader: null, term: 0 };
+    // A node that has just resumed still believes in the leader of an earlier term.
+    const { leader, term } = seen.find((each) => each.term >= last.term) ?? seen[0] ?? { ...last, leader: null };
+    if (leader !== last.leader || (leader !== null && term !== last.term)) changes.push({ atMs, term, leader });
+  }
+  return changes;
+}
 
-/** Returns the periods during which nodes were unreachable. Each point covers the time since the previous point. */
-export function findOutages(points: readonly HistoryPoint[]): Outage[] {
-  const outages: Outage[] = [];
-  const periods = points.flatMap(({ atMs, away, recordedOutages = [] }, i) => {
+/**
+ * Returns the periods during which nodes were unreachable. Each point covers the time since the previous point.
+ * `freezes` are included, because the connections of a frozen node stay open for a while.
+ */
+export function findOutages(points: readonly HistoryPoint[], freezes: readonly Outage[] = []): Outage[] {
+  const disconnections = points.flatMap(({ atMs, away, recordedOutages = [] }, i) => {
     const fromMs = recordedOutages.at(-1)?.toMs ?? points[i - 1]?.atMs ?? atMs;
-    return [...recordedOutages, { fromMs, toMs: atMs, nodes: away }];
+    return away.length === 0 ? recordedOutages : [...recordedOutages, { fromMs, toMs: atMs, nodes: away }];
   });
-  for (const { fromMs, toMs, nodes: away } of periods) {
-    const nodes = away.toSorted((a, b) => a - b);
+  const periods = [...disconnections, ...freezes];
+  const outages: Outage[] = [];
+  for (const { fromMs, toMs } of splitAtBoundaries(periods)) {
+    const nodes = nodesOutAt(periods, fromMs);
     const last = outages.at(-1);
     if (nodes.length === 0) continue;
     if (last?.toMs === fromMs && last.nodes.join() === nodes.join()) outages[outages.length - 1] = { ...last, toMs };
@@ -64,4 +84,18 @@ export function leadershipsBetween(elections: readonly Election[], fromMs: numbe
       ...{ leader, term },
     }))
     .filter((period) => period.toMs > period.fromMs);
+}
+
+/** Returns consecutive intervals within which none of `periods` starts or ends. */
+function splitAtBoundaries(periods: readonly Period[]): Period[] {
+  const times = [...new Set(periods.flatMap(({ fromMs, toMs }) => [fromMs, toMs]))].sort((a, b) => a - b);
+  return times.slice(1).map((toMs, i) => ({ fromMs: times[i] ?? toMs, toMs }));
+}
+
+function coveringAt<Each extends Period>(periods: readonly Each[], atMs: number): Each[] {
+  return periods.filter(({ fromMs, toMs }) => fromMs <= atMs && atMs < toMs);
+}
+
+function nodesOutAt(outages: readonly Outage[], atMs: number): number[] {
+  return [...new Set(coveringAt(outages, atMs).flatMap(({ nodes }) => nodes))].sort((a, b) => a - b);
 }

@@ -1,7 +1,7 @@
-import { capitalize, nodesText } from '../../base/format.ts';
+import { capitalize, millisecondsText, nodesText } from '../../base/format.ts';
 import type { Outage } from '../model/history.ts';
 import type { LeadershipPeriod } from '../model/leadership.ts';
-import { createElement, setText } from './elements.ts';
+import { createElement } from './elements.ts';
 
 /**
  * Horizontal bands above the charts, on the same time axis, that show which node was the leader and which nodes were
@@ -19,20 +19,27 @@ interface TimelineStripSegment {
 }
 
 export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod): TimelineStripSegment {
-  const what =
-    leader === null ? ({ kind: 'none', text: 'none' } as const) : ({ kind: 'leader', text: `Node ${leader}` } as const);
-  return { ...what, fromMs, toMs, detail: `term ${term}` };
+  if (leader === null) return { fromMs, toMs, kind: 'none', text: 'No leader', detail: '' };
+  return { fromMs, toMs, kind: 'leader', text: `Node ${leader}`, detail: `term ${term}` };
 }
 
 export function outageSegment({ nodes, fromMs, toMs }: Outage): TimelineStripSegment {
   return { fromMs, toMs, kind: 'away', text: capitalize(nodesText(nodes)), detail: '' };
 }
 
+/** Returns the label of each kind of outage, with its total duration. */
+function summarizeOutages(segments: readonly TimelineStripSegment[]): string[] {
+  const totalsMs = new Map<string, number>();
+  for (const { kind, text, fromMs, toMs } of segments)
+    if (kind !== 'leader') totalsMs.set(text, (totalsMs.get(text) ?? 0) + toMs - fromMs);
+  return [...totalsMs].map(([text, ms]) => `${text} for ${millisecondsText(ms)}`);
+}
+
 /**
- * Creates a band and returns the function that updates it. The band is hidden while it has no segments. With
- * `showsLegend`, the segment labels are also listed beside the band, since short segments cannot fit them.
+ * Creates a band and returns the function that updates it. The band is hidden while it has no segments. The labels of
+ * outages are also listed beside the band, since short segments cannot fit them.
  */
-export function createTimelineStrip(container: HTMLElement, title: string, showsLegend = false) {
+export function createTimelineStrip(container: HTMLElement, title: string) {
   const band = createElement('div', { class: 'band' });
   const names = createElement('small');
   const strip = createElement(
@@ -47,10 +54,10 @@ export function createTimelineStrip(container: HTMLElement, title: string, shows
       .filter((segment) => segment.toMs >= fromMs)
       .map((segment) => ({ ...segment, fromMs: Math.max(segment.fromMs, fromMs) }));
     strip.hidden = segments.length === 0;
-    if (showsLegend) setText(names, [...new Set(segments.map(({ text }) => text))].join(', '));
+    names.replaceChildren(...summarizeOutages(segments).map((text) => createElement('div', {}, text)));
     band.replaceChildren(
       ...segments.map(({ kind, text, detail, ...time }) => {
-        const label = kind === 'none' ? '' : createElement('span', {}, text, createElement('small', {}, detail));
+        const label = createElement('span', {}, text, createElement('small', {}, detail));
         const part = createElement('div', { 'data-kind': kind, title: `${text} ${detail}`.trim() }, label);
         part.style.left = `${(100 * (time.fromMs - fromMs)) / (toMs - fromMs)}%`;
         part.style.width = `${(100 * (time.toMs - time.fromMs)) / (toMs - fromMs)}%`;

@@ -2,6 +2,9 @@ import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { buildNodeCells, type Cell, COLUMNS, roleText } from '../model/node-cells.ts';
 import { createElement, setText } from './elements.ts';
 
+/** A store or disk is highlighted from this share of its capacity, while there is still time to free space. */
+const NEARLY_FULL_RATIO = 0.9;
+
 /**
  * Creates the node table. On narrow screens its rows are displayed as blocks (page.css), which strips their table
  * semantics, so the ARIA roles are set explicitly for screen readers.
@@ -41,6 +44,7 @@ function createRow(): Row {
     show(node, view) {
       element.dataset['state'] = node.reachable ? (node.sample?.role ?? 'starting') : 'silent';
       head.title = node.addresses.client === '' ? '' : `clients: ${node.addresses.client}`;
+      head.toggleAttribute('data-attention', Boolean(node.sample?.slowness));
       setText(name, `Node ${node.id}`);
       setText(role, roleText(node));
       buildNodeCells(node, view).forEach((cell, i) => {
@@ -60,6 +64,7 @@ function createCell(label: string): { readonly element: HTMLTableCellElement; sh
     show(cell) {
       setText(text, cell.text);
       setText(detail, cell.detail);
+      element.toggleAttribute('data-attention', (cell.fillRatio ?? 0) >= NEARLY_FULL_RATIO);
       meter.hidden = cell.fillRatio === null;
       meter.style.setProperty('--share', String(cell.fillRatio ?? 0));
     },

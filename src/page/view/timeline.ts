@@ -1,10 +1,16 @@
 import type uPlot from 'uplot';
 import { timeText } from '../../base/format.ts';
-import type { ClusterView } from '../../server/feed/types.ts';
+import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
 import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
-import { type Incident, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
-import { findOutages, leadershipsBetween, recordElections } from '../model/leadership.ts';
+import { type Incident, listFreezes, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
+import {
+  findOutages,
+  type LeadershipsByNode,
+  leadershipsBetween,
+  mergeLeaderships,
+  recordLeaderships,
+} from '../model/leadership.ts';
 import { createTimelineStrip, leaderSegment, outageSegment } from './bands.ts';
 import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';
@@ -23,7 +29,8 @@ const HOVER_HINT = 'Point at a chart to see its values at that time.';
 export function createTimeline() {
   const container = requireElement('strips');
   let history: History = EMPTY_HISTORY;
-  let elections: ReturnType<typeof recordElections> = [];
+  let leaderships: LeadershipsByNode = new Map();
+  let elections: NodeSample['elections'] = [];
   let reports = NO_REPORTS;
   let incidents: readonly Incident[] = [];
   let nowMs = 0;
@@ -35,7 +42,7 @@ export function createTimeline() {
   const secondsAgo = (atMs: number) => (atMs - nowMs) / 1000;
   const showIncidents = createIncidentStrips(container);
   const showLeaders = createTimelineStrip(container, 'Leader');
-  const showOutages = createTimelineStrip(container, 'Unreachable', true);
+  const showOutages = createTimelineStrip(container, 'Unreachable');
   const charts = CHARTS.map((chart, i) => {
     const { element, plotContainer, show } = createChartRow(chart);
     container.append(element);
@@ -66,7 +73,7 @@ export function createTimeline() {
     const [from, to] = [fromMs(), nowMs];
     showIncidents(incidents, from, to);
     showLeaders(leadershipsBetween(elections, from, to).map(leaderSegment), from, to);
-    showOutages(findOutages(history.points).map(outageSegment), from, to);
+    showOutages(findOutages(history.points, listFreezes(reports)).map(outageSegment), from, to);
     showValues();
   };
   connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);
@@ -84,8 +91,9 @@ export function createTimeline() {
       const updatedPasts = recordNodeHistories(pasts, view);
       if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
       pasts = updatedPasts;
-      elections = recordElections(elections, view, nowMs - HISTORY_WINDOW_MS);
+      leaderships = recordLeaderships(leaderships, view, nowMs - HISTORY_WINDOW_MS);
       reports = recordIncidents(reports, view, nowMs - HISTORY_WINDOW_MS, elections[0]?.term ?? 0);
+      elections = mergeLeaderships(leaderships, listFreezes(reports));
     },
   };
 }
