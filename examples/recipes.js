@@ -28,9 +28,10 @@ export async function logOutEverywhere(store, user) {
   return store.deleteAll(`session:${keyPart(encodeURIComponent(user))}:`);
 }
 
-export async function isAllowed(store, user, { requests, seconds }) {
+export async function isAllowed(store, user, { requests, seconds, name = `${requests}` }) {
   const period = Math.floor(Date.now() / 1000 / seconds);
-  const count = await store.incr(`requests:${keyPart(user)}:${period}`, 1, { ttlSeconds: 2 * seconds });
+  const key = `requests:${keyPart(name)}:${seconds}:${keyPart(user)}:${period}`;
+  const count = await store.incr(key, 1, { ttlSeconds: 2 * seconds });
   return count <= requests;
 }
 

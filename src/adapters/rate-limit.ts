@@ -45,7 +45,8 @@ interface Window {
 }
 
 /**
- * Returns a store for one rate limiter of any framework. The default `prefix` is `limit:`.
+ * Returns a store for one rate limiter of any framework. Give each limiter its own `prefix` (default: `limit:`), or
+ * they share their counters.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function rateLimitStore(client: Client, options: RateLimitStoreOptions = {}): RateLimitStore {

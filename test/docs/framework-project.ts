@@ -76,6 +76,13 @@ await fastify.register(rateLimit, limitOptions);
 fastify.get('/ok', async () => 'ok');
 for (const path of ['/a', '/b']) fastify.get(path, { config: { rateLimit: { max: 1 } } }, async () => 'ok');
 fastify.get('/short', { config: { rateLimit: { timeWindow: 500 } } }, async () => 'ok');
+const limitedBy = (max: number, timeWindow: number) => ({
+  config: { rateLimit: false as const },
+  preHandler: fastify.rateLimit({ max, timeWindow }),
+});
+fastify.get('/login', limitedBy(2, 3_600_000), async () => 'ok');
+fastify.get('/other-window', limitedBy(2, 1_800_000), async () => 'ok');
+fastify.get('/other-max', limitedBy(100, 3_600_000), async () => 'ok');
 await fastify.listen({ host, port: 0 });
 
 const auth = betterAuth({
@@ -141,6 +148,10 @@ const FILES = {
   'package.json': '{ "type": "module" }',
   'servers.ts': SERVERS,
   'traced-requests.ts': TRACED_REQUESTS,
+  'last-second.ts': `import { secondaryStorage } from './auth.js';
+    import { store } from './store.js';
+    for (const ttl of [0, -1, 0.5, undefined]) await secondaryStorage.set(String(ttl), 'session', ttl);
+    await store.close();`,
   'jobs-user.ts': `import { enqueue } from './jobs.js';
     import { store } from './store.js';
     await store.transact(async (transaction) => enqueue(transaction, 'mail', { order: 7 }));`,

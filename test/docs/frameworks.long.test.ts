@@ -148,6 +148,13 @@ it('Fastify counts routes with their own limits separately', async () => {
   expect(statuses).toEqual([200, 200, 200, 429]);
 });
 
+it.each(['/other-window', '/other-max'])('Fastify keeps the limiters of /login and %s apart', async (other) => {
+  const statuses = [];
+  for (const [i, path] of [other, other, '/login', '/login', '/login'].entries())
+    statuses.push((await send(portOf('Fastify', i), path)).status);
+  expect(statuses).toEqual([200, 200, 200, 200, 429]);
+});
+
 describe('Better Auth', () => {
   const call = (i: number, path: string, options = {}) => send(portOf('Better Auth', i), `/api/auth/${path}`, options);
   const signUp = (email: string) => call(0, 'sign-up/email', { json: { name: 'Ada', email, password: 'password' } });
@@ -158,6 +165,11 @@ describe('Better Auth', () => {
     expect([...(await store.list('')).values()].map(({ ttlSeconds }) => ttlSeconds)).not.toContain(null);
     await call(1, 'sign-out', { cookie, json: {} });
     expect((await call(0, 'get-session', { cookie })).text).toBe('null');
+  });
+
+  it('stores a session in its last second, and lets it expire', async () => {
+    expect(await start('compiled/last-second.js').exited).toEqual({ code: 0, output: '' });
+    await expect.poll(async () => [...(await store.list('')).keys()], PATIENCE).toEqual(['auth:undefined']);
   });
 
   it('accepts a one-time token once', async () => {
@@ -181,6 +193,7 @@ it("OpenTelemetry gets a span for each call, under its request's span and withou
   for (const span of [
     { name: 'get', parent: 'reader', code: 0, node, attempts: expect.any(Number), contended: false },
     { name: 'incr', parent: 'writer', code: 2, message: expect.stringContaining('REQUEST_REFUSED') },
+    { name: 'incr', 'db.system.name': 'raftkv', 'db.operation.name': 'incr', 'error.type': 'REQUEST_REFUSED' },
     { name: 'tryLock', parent: 'locker', contended: true },
   ])
     expect(JSON.parse(output)).toContainEqual(expect.objectContaining(span));

@@ -67,6 +67,14 @@ describe('the recipe', () => {
     expect(answers.filter(Boolean)).toHaveLength(5);
   });
 
+  it('for a rate limit keeps different limits of one user apart', async () => {
+    // All of these windows have the same number, and none ends during the test.
+    const seconds = 1_100_000_000;
+    for (const change of [{ requests: 100 }, {}, { seconds: seconds + 1 }, { name: 'login' }])
+      expect(await recipes.isAllowed(store, 'grace', { requests: 1, seconds, ...change })).toBe(true);
+    expect(await recipes.isAllowed(store, 'grace', { requests: 1, seconds })).toBe(false);
+  });
+
   it.each(['Ada Lovelace', '名'.repeat(300)])('accepts any text from users (%#)', async (text) => {
     const id = await recipes.createSession(store, text);
     expect(await recipes.readSession(store, id)).toEqual({ user: text });
