@@ -227,8 +227,17 @@ export class Commands {
     return (await this.tryCommit(commands)).isCommitted;
   }
 
+  /** Like `commit`, for a transaction that stands for one write, and must fail with the error of that write. */
+  async commitAsWrite(commands: readonly Command[]): Promise<boolean> {
+    return (await this.tryCommit(commands, 'once', (_command, reason) => refusedError(reason))).isCommitted;
+  }
+
   /** Like `commit`, with the details of the outcome. */
-  async tryCommit(commands: readonly Command[], effect: RequestEffect = 'once'): Promise<CommitOutcome> {
+  async tryCommit(
+    commands: readonly Command[],
+    effect: RequestEffect = 'once',
+    createError = commitRejectedError,
+  ): Promise<CommitOutcome> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
     const keys = [...new Set(commands.map(({ key }) => this.#keyPrefix + key))];
     const parts: (string | Uint8Array)[] = ['begin'];
@@ -243,9 +252,7 @@ export class Commands {
     const [, position, reason = line] = /^NOT_COMMITTED (\d+) (.*)$/.exec(line) ?? [];
     const failedIndex = Number(position) - 1;
     if (CONDITION_FAILED.includes(reason)) return { isCommitted: false, failedIndex };
-    // A guarded write stands for a single call, whose error must not depend on whether it was pipelined.
-    if (String(commands[0]?.parts[0]).startsWith('guard ')) throw refusedError(reason);
-    throw commitRejectedError(commands[failedIndex], reason);
+    throw createError(commands[failedIndex], reason);
   }
 
   #send(effect: RequestEffect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {

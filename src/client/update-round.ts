@@ -144,7 +144,7 @@ export class UpdateRounds {
     const commands: Command[] = [{ key, parts: [guard] }];
     if (write !== undefined)
       commands.push({ key, parts: write ? storeCommand(key, write, undefined, this.#clock) : [`delete ${key}`] });
-    return this.#commands.withOptions({ ...sendOptions, speculation: 'guarded' }).commit(commands);
+    return this.#commands.withOptions({ ...sendOptions, speculation: 'guarded' }).commitAsWrite(commands);
   }
 }
 
