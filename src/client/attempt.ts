@@ -300,7 +300,7 @@ export class TransactionAttempt {
     return result;
   }
 
-  /** Ignoring the version of a `delete` is safe only if this run has read that version, which the commit then checks. */
+  /** Ignoring the version of a `delete` is safe only if this run has read it, which the commit then checks. */
   #rejectCondition(key: string, args: readonly unknown[]): void {
     const uniques = args.slice(1).map((value) => (typeof value === 'object' ? Object(value).unique : value));
     const isUnchecked = (unique: unknown) =>

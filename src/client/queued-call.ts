@@ -90,8 +90,8 @@ export class QueuedCall {
   }
 
   timeoutError(): RaftkvError {
-    const { message, reason } = this.#settings.explainTimeout();
-    return notDoneError(message, reason);
+    const { message, reason, remedy } = this.#settings.explainTimeout();
+    return notDoneError(message, reason, remedy);
   }
 
   isNextOnAllKeys(nextOn: (key: string) => QueuedCall | undefined): boolean {

@@ -134,8 +134,8 @@ class SubscriptionState {
   #createWaiter(deferred: Deferred, onTimeout: (error: RaftkvError) => void): Waiter {
     const { clock, timeoutMs } = this.#streams.pool.settings;
     const timer = new IdleTimer(clock, timeoutMs, () => {
-      const { message, reason } = this.#streams.pool.explainOutage(this.lastError);
-      onTimeout(notDoneError(`no answer within ${timeoutMs} ms; ${message}`, reason));
+      const { message, reason, remedy } = this.#streams.pool.explainOutage(this.lastError);
+      onTimeout(notDoneError(`no answer within ${timeoutMs} ms; ${message}`, reason, remedy));
     });
     timer.restart();
     return { ...deferred, timer };

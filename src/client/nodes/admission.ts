@@ -15,7 +15,7 @@ const LATE_SHARE_OF_TIMEOUT = 1 / 8;
 const UNCHECKED_BYTES_MAX = 4 * 1024 * 1024;
 /** While requests are queueing, a response may take this much longer than estimated. */
 const SAFETY_FACTOR = 1.5;
-/** In an overload, a call needs time for this many responses, which lets the requests in flight double per round trip. */
+/** In an overload, a call needs time for this many responses, so the requests in flight can double per round trip. */
 const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
 /**
  * A response with little ahead of it can overstate the rate, because that little may already have been served,

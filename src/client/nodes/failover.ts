@@ -337,8 +337,8 @@ class FailoverSender implements GracefulSender {
   // Timeouts and connection events
 
   explainTimeout(call?: Call): Failure {
-    const { message, reason } = this.#findDelay(call?.isBlocked ? undefined : call?.route);
-    return { message: `no answer within ${this.#settings.timeoutMs} ms; ${message}`, reason };
+    const delay = this.#findDelay(call?.isBlocked ? undefined : call?.route);
+    return { ...delay, message: `no answer within ${this.#settings.timeoutMs} ms; ${delay.message}` };
   }
 
   findOutage(): Failure | null {
@@ -366,9 +366,9 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleCallTimeout(call: Call): void {
-    const { message, reason } = this.explainTimeout(call);
+    const { message, reason, remedy } = this.explainTimeout(call);
     this.#dispatcher.recordExpiry(call);
-    this.#calls.fail(call, message, notDoneError(message, reason));
+    this.#calls.fail(call, message, notDoneError(message, reason, remedy));
     this.#dispatcher.dispatch();
   }
 

@@ -10,6 +10,8 @@ export function describeReply(line: string): string {
 export interface Failure {
   readonly message: string;
   readonly reason?: ErrorReason | undefined;
+  /** Replaces the usual remedy for `reason`. */
+  readonly remedy?: string | undefined;
 }
 
 /** The only code that recognizes a limit in a response. Everything else uses `RaftkvError.reason`. */
@@ -40,13 +42,13 @@ const REFUSAL_REASONS: ReadonlyMap<string, ErrorReason> = new Map([
   [texts.NON_NUMERIC, 'NOT_A_NUMBER'],
 ]);
 
-/** Creates an error with the remedy for its reason, or with `remedy` if it has none. */
-export function failureError(code: ErrorCode, { message, reason }: Failure, remedy = ''): RaftkvError {
-  return new RaftkvError(code, message, reason === undefined ? remedy : REMEDIES[reason], undefined, reason);
+/** Creates an error with the remedy for its reason, or with `fallback` if it has none. */
+export function failureError(code: ErrorCode, { message, reason, remedy }: Failure, fallback = ''): RaftkvError {
+  return new RaftkvError(code, message, remedy ?? (reason ? REMEDIES[reason] : fallback), undefined, reason);
 }
 
-export function notDoneError(why: string, reason?: ErrorReason): RaftkvError {
-  return failureError('NOT_DONE', { message: `nothing was changed: ${why}`, reason }, 'Try again.');
+export function notDoneError(why: string, reason?: ErrorReason, remedy?: string): RaftkvError {
+  return failureError('NOT_DONE', { message: `nothing was changed: ${why}`, reason, remedy }, 'Try again.');
 }
 
 /** In the global registry, because a lock from the ES module build may use a client from the CommonJS build. */

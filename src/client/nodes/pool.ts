@@ -20,7 +20,7 @@ import { HealthCheck } from './health-check.ts';
 import { connectionError, type Failure, unreachableError } from './outcomes.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
-import { TlsCheck } from './tls-check.ts';
+import { isTlsMistake, TLS_REMEDY, TlsCheck } from './tls-check.ts';
 import { TlsPacing } from './tls-pacing.ts';
 
 export interface PoolListener {
@@ -49,6 +49,8 @@ interface NodeState {
   isConnected: boolean;
   /** How the latest connection has failed. Null if the node has answered a greeting since. */
   problem: string | null;
+  /** Whether the latest connection that has failed did so because of TLS. */
+  hasTlsMistake: boolean;
   silentConnectionCount: number;
 }
 
@@ -134,7 +136,8 @@ export class NodePool {
     if (last?.reason !== undefined)
       return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
     const summary = isReachable ? 'the cluster may have lost its majority' : 'no node is reachable';
-    return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE' };
+    const remedy = !isReachable && all.some((node) => this.#stateOf(node).hasTlsMistake) ? TLS_REMEDY : undefined;
+    return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE', remedy };
   }
 
   /** Opens a connection, and tracks the node's health through it. `onReady` waits for the cluster id check. */
@@ -201,7 +204,10 @@ export class NodePool {
       // A node that had not joined a cluster at the time of the greeting reports its id here.
       onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),
       onClosed: (info) => {
-        if (info.cause !== 'closed-by-client') this.#stateOf(node).problem = info.message;
+        if (info.cause !== 'closed-by-client') {
+          this.#stateOf(node).problem = info.message;
+          this.#stateOf(node).hasTlsMistake = isTlsMistake(info);
+        }
         // An idle client emits no error, so only its standby notices an outage.
         this.#owesConnect ||= info.cause === 'failed' && connection.clusterNotice === null;
         if (info.cause === 'not-raftkv') this.#reportForeign(info.message);
@@ -333,6 +339,7 @@ export class NodePool {
         cancelBackoff: () => {},
         isConnected: false,
         problem: `${node.label} has not been tried, or is still connecting`,
+        hasTlsMistake: false,
         silentConnectionCount: 0,
       };
       this.#states.set(node, state);

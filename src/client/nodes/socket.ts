@@ -20,7 +20,7 @@ export function openSocket(
   if (tls === null) return connectTcp(target);
   const secureContext = tls.secureContext ?? secureContextOf(tls);
   const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
-    if (hangUps.has(address) && hasUnfitCertificate(socket)) unfitSockets.add(socket);
+    if (hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket));
   });
   return socket.once('close', () =>
     socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address),
@@ -43,17 +43,16 @@ function secureContextOf(tls: ConnectionOptions): SecureContext {
 }
 
 /** Recorded after the handshake, because a closed socket has no certificates. */
-const unfitSockets = new WeakSet<Socket>();
+const certificateFlaws = new WeakMap<Socket, string | null>();
 
-/** Whether the client's certificate has expired or is from another CA than the node's. A proxy may trust any CA. */
-function hasUnfitCertificate(socket: TLSSocket): boolean {
+/** Says why a node must reject the client's certificate. Null for a proxy, which may trust any CA. */
+function findCertificateFlaw(socket: TLSSocket): string | null {
   const own = socket.getX509Certificate();
-  if (!own) return false;
+  if (!own) return null;
   const { subjectaltname, issuerCertificate } = socket.getPeerCertificate(true);
-  if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return false;
-  return (
-    Date.parse(own.validTo) < systemClock.wallMs() || !own.verify(new X509Certificate(issuerCertificate.raw).publicKey)
-  );
+  if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return null;
+  if (Date.parse(own.validTo) < systemClock.wallMs()) return `expired on ${own.validTo}`;
+  return own.verify(new X509Certificate(issuerCertificate.raw).publicKey) ? null : 'is from another CA';
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
@@ -81,8 +80,11 @@ export function findTlsMistake(socket: Socket, error: Error | null, hasCertifica
   if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
     return 'the node requires a client certificate: set tls.cert and tls.key';
   if (code.startsWith('ERR_SSL_')) return MISMATCH_CODE.test(code) ? `the TLS handshake failed (${code})` : null;
-  if (isHangUp(error) && hasCertificate && unfitSockets.has(socket))
-    return 'the node does not accept the client certificate';
+  if (code === 'CERT_HAS_EXPIRED') return "the node's certificate or its CA has expired";
+  if (code === 'CERT_NOT_YET_VALID') return "the node's certificate or its CA is not valid yet; check the clocks";
+  const flaw = certificateFlaws.get(socket);
+  if (isHangUp(error) && hasCertificate && flaw)
+    return `the node does not accept the client certificate, which ${flaw}`;
   if (isHangUp(error)) return socket.authorized && hasCertificate ? AMBIGUOUS_HANG_UP : null;
   return socket.authorizationError
     ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`

@@ -7,7 +7,13 @@ import type { ClientSettings, CloseInfo } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from './socket.ts';
 
-const REMEDY = "Make the client's tls option match the tls settings of the cluster (docs/guides/security.md).";
+export const TLS_REMEDY =
+  "Renew any expired certificate, and make the client's tls option match the cluster's (docs/guides/security.md).";
+
+/** Whether a connection has failed because of a certificate or a TLS option, and not because of an outage. */
+export function isTlsMistake({ cause, message }: CloseInfo): boolean {
+  return cause === 'tls' && !message.endsWith(AMBIGUOUS_HANG_UP);
+}
 
 export class TlsCheck {
   readonly #endpoints: Endpoints;
@@ -33,12 +39,12 @@ export class TlsCheck {
     const proven = all.filter(Boolean);
     // One node with a bad certificate is no reason to fail while the others are restarting.
     if (proven[0] && proven.length >= all.length / 2 && !all.includes(undefined))
-      this.#onMistake(new RaftkvError('TLS_REFUSED', proven[0], REMEDY));
+      this.#onMistake(new RaftkvError('TLS_REFUSED', proven[0], TLS_REMEDY));
   }
 
-  #diagnose(node: Endpoint, { cause, message }: CloseInfo): string | null {
-    if (cause === 'tls' && !message.endsWith(AMBIGUOUS_HANG_UP)) return message;
-    if (cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return null;
+  #diagnose(node: Endpoint, info: CloseInfo): string | null {
+    if (isTlsMistake(info)) return info.message;
+    if (info.cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return null;
     if (this.#tlsNodes.has(node)) return `${node.label}: the node requires TLS, but tls is not set`;
     this.#probe(node);
     return null;

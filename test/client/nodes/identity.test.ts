@@ -113,8 +113,9 @@ describe('a client with the wrong TLS options', async () => {
       undefined,
       'requires TLS',
     ],
-    ['a certificate from another CA', mutual, { ...stranger, ca: own.ca }, 'does not accept the client certificate'],
-    ['an expired certificate', mutual, expired, 'does not accept the client certificate'],
+    ['a certificate from another CA', mutual, { ...stranger, ca: own.ca }, 'which is from another CA'],
+    ['an expired certificate', mutual, expired, 'the client certificate, which expired on'],
+    ['an expired node certificate', { ...mutual, identity: expired }, own, 'or its CA has expired'],
     ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
     ['TLS for a plain port', null, own, 'does not use TLS'],
   ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
@@ -132,6 +133,21 @@ describe('a client with the wrong TLS options', async () => {
       .poll(() => client.get('a').catch((error) => error), PATIENCE)
       .toMatchObject({ code: 'NOT_DONE', message });
     expect(errors).toContainEqual(expect.objectContaining({ message }));
+  });
+
+  it('blames its expired certificate, and not the network, if it has connected before', async () => {
+    const tls = { ...own };
+    const { client } = clientOf([await serve(mutual)], { tls: () => tls, timeoutMs: 1000 });
+    await expect.poll(() => client.get('a'), PATIENCE).toBeNull();
+    Object.assign(tls, expired);
+    // A subscription needs a new connection.
+    await expect
+      .poll(() => client.follow('a').catch((error) => error), PATIENCE)
+      .toMatchObject({
+        code: 'NOT_DONE',
+        message: expect.stringContaining('which expired on'),
+        remedy: expect.stringContaining('Renew'),
+      });
   });
 
   it('keeps working if only one node has the wrong settings', async () => {
