@@ -3,8 +3,12 @@ import { setMaxListeners } from 'node:events';
 import type { Clock } from './clock.ts';
 
 /** Lifts the signal's listener limit, since Node.js warns of a leak when more than ten calls share one signal. */
-export function liftListenerLimit<Signal extends AbortSignal | undefined>(signal: Signal): Signal {
-  if (signal !== undefined) setMaxListeners(0, signal);
+export function liftListenerLimit(signal: AbortSignal): AbortSignal {
+  try {
+    setMaxListeners(0, signal);
+  } catch {
+    // A test environment such as jsdom has its own `AbortSignal`, which Node.js rejects, and which has no limit.
+  }
   return signal;
 }
 

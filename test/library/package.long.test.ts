@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import {
   copyFileSync,
+  cpSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -14,6 +15,7 @@ import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { closedPort } from '../support/closed-port.ts';
 import { installPackages } from '../support/install-packages.ts';
 import { EXPECTED, programUsing } from './every-export.ts';
 
@@ -29,6 +31,11 @@ const COMPILER = [
   'es2022',
   '--types',
   'node',
+];
+
+const OLDEST_TYPESCRIPT_PROJECT = [
+  ...['typescript@5.0.2', '@types/node@20.16.11', '@types/express-session@1'],
+  ...['express-rate-limit@8', 'keyv@5', 'unstorage@1'],
 ];
 
 const COMMONJS_PROGRAM = `
@@ -194,4 +201,45 @@ it.for([29, 30])('works under Jest %i with its default configuration', async (ve
   const argv = ['node_modules/jest/bin/jest.js', '--cacheDirectory', join(cwd, 'cache')];
   const { stderr } = await run(process.execPath, argv, { cwd });
   expect(stderr).toMatch(/Tests: .*1 passed/);
+});
+
+it("creates and closes a client and its adapters in Jest's jsdom environment", async ({ skip }) => {
+  const cwd = addFolder('jsdom', {
+    'main.test.js': `it('loads', async () => {
+      const client = require('raftkv').connect('raftkv://127.0.0.1:${closedPort()}');
+      require('raftkv/keyv').keyvStore(client);
+      require('raftkv/rate-limit').rateLimitStore(client);
+      require('raftkv/session').sessionStore(client);
+      require('raftkv/unstorage').default({ client });
+      await client.close();
+    }, 120000);`,
+  });
+  skip(!(await installPackages(cwd, ['jest@30', 'jest-environment-jsdom@30'])), 'npm cannot install Jest here');
+  const argv = ['node_modules/jest/bin/jest.js', '--env', 'jsdom', '--cacheDirectory', join(cwd, 'cache')];
+  const { stderr } = await run(process.execPath, argv, { cwd });
+  expect(stderr).toMatch(/Tests: .*1 passed/);
+});
+
+it('has types that TypeScript 5.0 accepts, with every kind of module resolution', async ({ skip }) => {
+  // Outside the project, so that the declarations cannot find the newer `@types/node` of this repository.
+  const cwd = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  skip(!(await installPackages(cwd, OLDEST_TYPESCRIPT_PROJECT)), 'npm cannot install TypeScript 5.0 here');
+  cpSync(join(project, 'node_modules/raftkv'), join(cwd, 'node_modules/raftkv'), { recursive: true });
+  for (const [file, module, resolution] of [
+    ['main.mts', 'node16', 'node16'],
+    ['main.cts', 'node16', 'node16'],
+    ['main.ts', 'esnext', 'bundler'],
+    ['main.ts', 'commonjs', 'node'],
+  ] as const) {
+    writeFileSync(join(cwd, file), FRAMEWORKS_PROGRAM);
+    const options = ['--noEmit', '--esModuleInterop', '--module', module, '--moduleResolution', resolution];
+    const argv = [...COMPILER.filter((word) => word !== '--ignoreConfig'), ...options, file];
+    const { stdout, stderr } = await run(process.execPath, argv, { cwd }).catch((error) => error);
+    // `--skipLibCheck` would skip raftkv's declarations too, so only the errors in other packages are ignored.
+    const errors = stdout.split('\n').filter((line: string) => /^(?!node_modules\/(?!raftkv))\S/.test(line));
+    expect({ errors, stderr }, `${file}, ${resolution}`).toEqual({ errors: [], stderr: '' });
+    // A syntax error in any file would keep the compiler from checking types.
+    expect(stdout).not.toMatch(/error TS1[01]\d\d:/);
+  }
 });
