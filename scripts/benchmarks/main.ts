@@ -72,6 +72,11 @@ const TOOLS = [
     run: () => import('./compare/main.ts'),
   },
   {
+    name: 'contention',
+    summary: 'separate clients that share one lock or key, beside etcd',
+    run: () => import('./contention/main.ts'),
+  },
+  {
     name: 'slow-node',
     summary: 'latency while one node is slow, and cases in which nothing should move',
     run: () => import('./slow-node/main.ts'),
@@ -86,9 +91,9 @@ const TOOLS = [
 
 const USAGE = [
   'Usage: npm run bench -- [--quick] [name...]',
-  '       npm run bench -- applications|page-views|compare|slow-node|spike|profile [options]',
+  `       npm run bench -- ${TOOLS.map(({ name }) => name).join('|')} [options]`,
   '',
-  'Runs the named benchmarks, or all but the last six. --quick uses tiny sizes, as a smoke test.',
+  `Runs the named benchmarks, or all but the last ${TOOLS.length}. --quick uses tiny sizes, as a smoke test.`,
   '',
   ...[...BENCHMARKS, ...TOOLS].map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
 ].join('\n');

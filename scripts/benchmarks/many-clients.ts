@@ -1,11 +1,11 @@
-/** Thousands of library clients increment one counter, while each node in turn is frozen and killed. */
+/** Thousands of library clients increment one counter, while the leader is killed and its successor frozen. */
 import { equal } from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../test/support/cluster.ts';
-import { residentBytes } from '../../test/support/stored-data.ts';
-import { MIB, report, type Size, withCluster } from './benchmark.ts';
+import { percentile, residentBytes } from '../../test/support/stored-data.ts';
+import { MIB, type Size, withCluster } from './benchmark.ts';
 import type { Report, Workload } from './many-clients-application.ts';
 
 const APPLICATION = new URL('./many-clients-application.ts', import.meta.url);
@@ -13,17 +13,35 @@ const PROCESSES = 4;
 /** Of all clients together. */
 const INCREMENTS_PER_SECOND = 1000;
 
+/** Longer than the default node timeout, so that a client that waits for the timeout shows it. */
+const FAULT_MS = 4000;
+
+const FIGURES = {
+  startMs: 'longest call while all clients start, in ms',
+  steadyMs: 'longest call without a fault, in ms',
+  killMs: 'longest call after the leader is killed, in ms',
+  freezeMs: 'longest call after the next leader is frozen, in ms',
+  memoryMiB: 'resident memory of the largest node, in MiB',
+};
+type Round = Record<keyof typeof FIGURES, number>;
+
 export async function manyClients(size: Size): Promise<void> {
   for (const clients of new Set([size(1000, 100), size(10_000, 100)])) {
     console.log(`  ${clients} clients in ${PROCESSES} processes, ${INCREMENTS_PER_SECOND} increments per second`);
-    await withCluster({ quickElections: true }, async (cluster) => {
-      const intervalMs = (1000 * clients) / INCREMENTS_PER_SECOND;
-      printMemory(cluster, 'without clients');
-      await withApplications({ options: { nodes: cluster.addresses }, clients, intervalMs }, (collect) =>
-        // In each phase, every client makes a call.
-        runPhases(cluster, collect, Math.max(intervalMs, size(4000, 1000))),
+    const intervalMs = (1000 * clients) / INCREMENTS_PER_SECOND;
+    const rounds: Round[] = [];
+    // Clients do not return to a node that has failed, so only a new cluster is evenly loaded.
+    while (rounds.length < size(5, 1)) {
+      await withCluster({ quickElections: true }, (cluster) =>
+        withApplications({ options: { nodes: cluster.addresses }, clients, intervalMs }, async (collect) => {
+          rounds.push(await runRound(cluster, collect, intervalMs, size(FAULT_MS, 1000)));
+        }),
       );
-    });
+    }
+    for (const [figure, label] of Object.entries(FIGURES) as [keyof Round, string][]) {
+      const values = rounds.map((round) => Math.round(round[figure]));
+      console.log(`    ${label}: median ${percentile(values, 0.5)}, ${Math.min(...values)} to ${Math.max(...values)}`);
+    }
   }
 }
 
@@ -41,46 +59,33 @@ export async function withApplications(workload: Workload, use: (collect: Collec
   }
 }
 
-async function runPhases(cluster: Cluster, collect: Collect, phaseMs: number): Promise<void> {
+async function runRound(cluster: Cluster, collect: Collect, intervalMs: number, phaseMs: number): Promise<Round> {
   const all = await collect('report');
-  const phase = async (label: string) => {
-    await sleep(phaseMs);
+  const longestCallMs = async (durationMs: number) => {
+    await sleep(durationMs);
     const reports = await collect('report');
-    const latenciesMs = reports.flatMap((each) => each.latenciesMs);
-    const errors = reports.flatMap((each) => each.errors);
-    report(`  ${label}`, latenciesMs);
-    if (errors.length > 0) console.log(`      ${errors.length} errors, such as ${errors[0]}`);
     all.push(...reports);
+    return percentile(
+      reports.flatMap((each) => each.latenciesMs),
+      1,
+    );
   };
-  await phase('connecting');
-  await phase('no fault');
-  printMemory(cluster, `with ${(await cluster.status(1))?.clientSessions} sessions`);
-  const describeNode = async (id: number) => `${(await cluster.leader()) === id ? 'leader' : 'follower'} ${id}`;
-  for (const { id } of cluster.nodes) {
-    const frozen = await describeNode(id);
-    cluster.pause(id);
-    await phase(`${frozen} frozen`);
-    await cluster.heal();
-    // The frozen node has lost its clients, so kill one that has some, and is not frozen next.
-    const next = ((id + 1) % cluster.nodes.length) + 1;
-    const killed = await describeNode(next);
-    await cluster.kill(next);
-    await phase(`${killed} killed`);
-    await cluster.heal();
-  }
-  all.push(...(await collect('stop')));
-  printMemory(cluster, 'at the end');
-  await checkCount(cluster, all);
+  const failLeader = async (fault: 'kill' | 'pause') => {
+    await cluster[fault](await cluster.leader());
+    return longestCallMs(phaseMs).finally(() => cluster.heal());
+  };
+  const startMs = await longestCallMs(Math.max(intervalMs, phaseMs));
+  const steadyMs = await longestCallMs(phaseMs);
+  const memoryMiB = Math.max(...cluster.nodes.map(({ id }) => residentBytes(cluster.pid(id)) / MIB));
+  const killMs = await failLeader('kill');
+  const freezeMs = await failLeader('pause');
+  await checkCount(cluster, [...all, ...(await collect('stop'))]);
+  return { startMs, steadyMs, killMs, freezeMs, memoryMiB };
 }
 
 async function requestReport(application: ChildProcess, message: string): Promise<Report> {
   application.send(message);
   return (await once(application, 'message'))[0];
-}
-
-function printMemory(cluster: Cluster, when: string): void {
-  const mebibytes = cluster.nodes.map(({ id }) => Math.round(residentBytes(cluster.pid(id)) / MIB));
-  console.log(`    resident memory ${when}: ${mebibytes.join(', ')} MiB`);
 }
 
 async function checkCount(cluster: Cluster, reports: readonly Report[]): Promise<void> {

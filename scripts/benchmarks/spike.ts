@@ -5,16 +5,21 @@
  *
  * The bottleneck is a long round trip or, with `--throttle`, the CPU time of the nodes.
  */
+
+import { fork } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { connect, type RaftkvClient, RaftkvError } from '../../src/client/main.ts';
-import { lock } from '../../src/coordination/main.ts';
+import type * as Library from '../../src/library/main.ts';
 import { type Cluster, untilHighestLevel } from '../../test/support/cluster.ts';
-import { throttle } from '../../test/support/slowness.ts';
 import { MIB, withCluster } from './benchmark.ts';
 import { describeMachine } from './compare/report.ts';
 import { RELAYED } from './slow-node/cases.ts';
+
+const { connect, lock, RaftkvError }: typeof Library = await import(
+  new URL('../../dist/library.js', import.meta.url).href
+);
 
 const { values: options } = parseArgs({
   args: process.argv.slice(3),
@@ -30,26 +35,21 @@ const { values: options } = parseArgs({
 
 const ROUND_TRIP_MS = 40;
 const ARRIVAL_INTERVAL_MS = 5;
+/** Too few to overload the cluster with any pattern. */
+const FIRST_CALLERS = 200;
 const HEAP_SAMPLES = 5;
 const PAGE = 'x'.repeat(20_000);
 const timeoutMs = Number(options.timeout);
 const spikeMs = 1000 * Number(options.seconds);
 
-interface Pattern {
-  /** Enough to reach the capacity. */
-  readonly callers: number;
-  call(store: RaftkvClient, index: number): Promise<unknown>;
-}
+type Pattern = (store: Library.RaftkvClient, index: number) => Promise<unknown>;
 
 const PATTERNS: Readonly<Record<string, Pattern>> = {
-  set: { callers: 1500, call: (store, index) => store.set(`row:${index % 10_000}`, 'value') },
-  incr: { callers: 1500, call: (store) => store.incr('visits') },
-  update: {
-    callers: 1500,
-    call: (store, index) => store.update(`cart:${index % 100_000}`, (text) => `${Number(text) + 1}`),
-  },
-  'get-20k': { callers: 500, call: (store) => store.get('page') },
-  'set-20k': { callers: 100, call: (store, index) => store.set(`page:${index % 100}`, PAGE) },
+  set: (store, index) => store.set(`row:${index % 10_000}`, 'value'),
+  incr: (store) => store.incr('visits'),
+  update: (store, index) => store.update(`cart:${index % 100_000}`, (text) => `${Number(text) + 1}`),
+  'get-20k': (store) => store.get('page'),
+  'set-20k': (store, index) => store.set(`page:${index % 100}`, PAGE),
 };
 
 /** Makes the next call, and resolves with `done` or the error's code. */
@@ -58,20 +58,23 @@ type Call = () => Promise<string>;
 let connectionCount = 0;
 subscribe('net.client.socket', () => connectionCount++);
 
-/** Returns the successful calls per millisecond, after a warm-up. */
-async function measureCapacity(call: Call, callers: number): Promise<number> {
+/** Returns the successful calls per millisecond. */
+async function measureRate(call: Call, callers: number, durationMs: number): Promise<number> {
   let doneCount = 0;
-  let isRunning = true;
-  const loops = Array.from({ length: callers }, async () => {
-    while (isRunning) if ((await call()) === 'done') doneCount++;
-  });
-  await sleep(2 * timeoutMs);
-  const warmUpCount = doneCount;
-  await sleep(2 * timeoutMs);
-  const capacity = (doneCount - warmUpCount) / (2 * timeoutMs);
-  isRunning = false;
-  await Promise.all(loops);
-  return capacity;
+  const startMs = performance.now();
+  const runCaller = async () => {
+    while (performance.now() < startMs + durationMs) if ((await call()) === 'done') doneCount++;
+  };
+  await Promise.all(Array.from({ length: callers }, runCaller));
+  return doneCount / (performance.now() - startMs);
+}
+
+/** Batching makes the rate grow with the callers, so this approaches the number at which calls take a third of the timeout. */
+async function measureCapacity(call: Call): Promise<number> {
+  let rate = await measureRate(call, FIRST_CALLERS, timeoutMs);
+  for (const durationMs of [timeoutMs, 2 * timeoutMs])
+    rate = await measureRate(call, Math.ceil((rate * timeoutMs) / 3), durationMs);
+  return rate;
 }
 
 /** Keeps no record of a call, so that the heap shows only what the client holds. */
@@ -117,14 +120,14 @@ async function measure(cluster: Cluster, pattern: Pattern): Promise<unknown[]> {
   const stores = [first, ...Array.from({ length: Number(options.clients) - 1 }, open)];
   const codeOf = (error: unknown) => (error instanceof RaftkvError ? error.code : Promise.reject(error));
   let index = 0;
-  const call: Call = () => pattern.call(stores[++index % stores.length] ?? first, index).then(() => 'done', codeOf);
+  const call: Call = () => pattern(stores[++index % stores.length] ?? first, index).then(() => 'done', codeOf);
   const term = () => cluster.metric(1, 'raftkv_term');
   await first.set('page', PAGE);
   // Throttled nodes would take minutes to optimize their code.
-  if (options.throttle) await measureCapacity(call, pattern.callers);
+  if (options.throttle) await measureRate(call, FIRST_CALLERS, 3 * timeoutMs);
   const held = await lock(first, 'lock', { ttlSeconds: 10 });
-  const restores = cluster.nodes.map(({ id }) => slowDown(cluster, id));
-  const capacity = await measureCapacity(call, pattern.callers);
+  const restore = await slowDown(cluster);
+  const capacity = await measureCapacity(call);
   const [termBefore, connectionsBefore] = [await term(), connectionCount];
   const figures = await runSpike(call, capacity);
   const events = [
@@ -132,15 +135,26 @@ async function measure(cluster: Cluster, pattern: Pattern): Promise<unknown[]> {
     (await term()) - termBefore,
     held.signal.aborted ? 'lost' : 'kept',
   ];
-  for (const restore of restores) restore();
+  await restore();
   await Promise.all(stores.map((store) => store.close()));
   return [Math.round(1000 * capacity), ...figures, ...events];
 }
 
-function slowDown(cluster: Cluster, id: number): () => void {
-  if (options.throttle) return throttle(cluster, id);
-  cluster.delay(id, ROUND_TRIP_MS);
-  return () => cluster.delay(id, 0);
+/** Returns the function that restores the cluster's speed. */
+async function slowDown(cluster: Cluster): Promise<() => Promise<void>> {
+  const delayAll = async (ms: number) => {
+    for (const { id } of cluster.nodes) cluster.delay(id, ms);
+  };
+  if (!options.throttle) return delayAll(ROUND_TRIP_MS).then(() => () => delayAll(0));
+  const throttler = fork(
+    new URL('./throttler.ts', import.meta.url),
+    cluster.nodes.map(({ id }) => `${cluster.pid(id)}`),
+  );
+  await once(throttler, 'message');
+  return async () => {
+    throttler.disconnect();
+    await once(throttler, 'exit');
+  };
 }
 
 const HEAD = [

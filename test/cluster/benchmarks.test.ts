@@ -44,3 +44,9 @@ it('slow-node prints a row for the chosen fault and one for the chosen control',
     expect.stringMatching(/^\| All links have a 20 ms round trip \| \S+ ms( \| \d+){4} \|$/),
   ]);
 });
+
+it('contention prints a row for the lock and one for the key', () => {
+  const { status, stdout, stderr } = run('contention', '--quick');
+  expect(status, stderr).toBe(0);
+  expect(stdout).toMatch(/^\| One lock, 8 clients \| \d.*\n\| `update` of one key, 8 clients \| \d/m);
+});

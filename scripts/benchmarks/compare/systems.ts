@@ -55,7 +55,7 @@ export async function startRaftkv(): Promise<System & { readonly pids: readonly 
   };
 }
 
-async function startEtcd(): Promise<System> {
+export async function startEtcd(): Promise<System> {
   const version = await versionOf('etcd', ['--version']);
   const nodes = await planCluster(['client', 'peer']);
   const urlOf = (port: number) => `http://${HOST}:${port}`;
