@@ -116,7 +116,7 @@ async function callLock(
   checkUnused(operation, 4, args);
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
-  // Released versions accept any fourth argument. Even `undefined` gets a warning, because it may be a misspelled method.
+  // Released versions accept any fourth argument. Even `undefined` gets a warning: it may be a misspelled method.
   if (args.length > 3 && typeof work !== 'function')
     warnOnce(
       `${operation} ignores argument 4`,
