@@ -118,12 +118,12 @@ export function enterFreePlay(position: LessonPosition): LessonPosition {
   };
 }
 
-const hasLostWrite: typeof hasViolation = ({ lines }) =>
-  lines.some(({ text }) => text.startsWith('!! leader completeness'));
+/** A named property, as in `!! leader completeness: …`, is real harm. Other violations may only lead to it. */
+const violatesProperty: typeof hasViolation = ({ lines }) => lines.some(({ text }) => /^!! [a-z -]+:/.test(text));
 
 /**
  * Returns the position with the lesson's line deleted, at the end of the scene that shows the consequence: the first
- * lost write, or else the first other safety violation, or else the first difference in the output.
+ * violated safety property, or else the first other violation, or else the first difference in the output.
  */
 export function withLineDeleted(position: LessonPosition): LessonPosition {
   const lesson = lessonOf(position);
@@ -136,7 +136,7 @@ export function withLineDeleted(position: LessonPosition): LessonPosition {
     commandsPlayed: sceneStartIndex(lesson, lesson.scenes.length),
   };
   const { steps } = replay(changed);
-  const first = steps.findIndex([hasLostWrite, hasViolation].find((has) => steps.some(has)) ?? hasDiff);
+  const first = steps.findIndex([violatesProperty, hasViolation].find((has) => steps.some(has)) ?? hasDiff);
   const scene = lesson.scenes.findIndex((_, i) => sceneStartIndex(lesson, i + 1) > first);
   return { ...changed, commandsPlayed: sceneStartIndex(lesson, scene + 1) };
 }

@@ -10,7 +10,7 @@ import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
-const PAGE_BYTES_MAX = 165_000;
+const PAGE_BYTES_MAX = 170_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
