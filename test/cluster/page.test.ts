@@ -281,7 +281,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     await cluster.leader();
     for (const { host, adminPort } of cluster.nodes) {
       await tab.open(`http://${host}:${adminPort}/`);
-      for (const label of ['No leader', `Nodes ${majority.join(' and ')}`]) {
+      for (const label of ['No leader', ...majority.map((id) => `Node ${id}`)]) {
         const total = page.getByText(new RegExp(`^${label} for [\\d.]+ s$`));
         const seconds = async () => Number((await total.textContent())?.split(' ').at(-2));
         await expect.poll(seconds, { timeout: MINUTE_MS }).toBeGreaterThan(FREEZE_SECONDS / 2);

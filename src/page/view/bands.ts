@@ -16,28 +16,36 @@ interface TimelineStripSegment {
   readonly text: string;
   /** Secondary text, which is hidden first when the segment is too narrow. */
   readonly detail: string;
+  /** The lines of the legend whose totals include this segment. */
+  readonly totals: readonly string[];
 }
 
 export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod): TimelineStripSegment {
-  if (leader === null) return { fromMs, toMs, kind: 'none', text: 'No leader', detail: '' };
-  return { fromMs, toMs, kind: 'leader', text: `Node ${leader}`, detail: `term ${term}` };
+  if (leader === null) return { fromMs, toMs, kind: 'none', text: 'No leader', detail: '', totals: ['No leader'] };
+  return { fromMs, toMs, kind: 'leader', text: `Node ${leader}`, detail: `term ${term}`, totals: [] };
 }
 
 export function outageSegment({ nodes, fromMs, toMs }: Outage): TimelineStripSegment {
-  return { fromMs, toMs, kind: 'away', text: capitalize(nodesText(nodes)), detail: '' };
+  return {
+    fromMs,
+    toMs,
+    kind: 'away',
+    text: capitalize(nodesText(nodes)),
+    detail: '',
+    totals: nodes.map((id) => `Node ${id}`),
+  };
 }
 
-/** Returns the label of each kind of outage, with its total duration. */
 function summarizeOutages(segments: readonly TimelineStripSegment[]): string[] {
   const totalsMs = new Map<string, number>();
-  for (const { kind, text, fromMs, toMs } of segments)
-    if (kind !== 'leader') totalsMs.set(text, (totalsMs.get(text) ?? 0) + toMs - fromMs);
+  for (const { totals, fromMs, toMs } of segments)
+    for (const text of totals) totalsMs.set(text, (totalsMs.get(text) ?? 0) + toMs - fromMs);
   return [...totalsMs].map(([text, ms]) => `${text} for ${millisecondsText(ms)}`);
 }
 
 /**
- * Creates a band and returns the function that updates it. The band is hidden while it has no segments. The labels of
- * outages are also listed beside the band, since short segments cannot fit them.
+ * Creates a band and returns the function that updates it. The band is hidden while it has no segments. A legend adds
+ * up the outages, since short segments cannot fit a label.
  */
 export function createTimelineStrip(container: HTMLElement, title: string) {
   const band = createElement('div', { class: 'band' });

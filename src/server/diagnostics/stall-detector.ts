@@ -13,6 +13,8 @@ export const CHECK_INTERVAL_MS = 50;
 export const STALL_MS_MIN = 250;
 /** Enough to see a pattern. The log has all of them. */
 export const RECENT_STALLS_MAX = 10;
+/** The time that the live page shows. */
+const LONGEST_STALLS_WINDOW_MS = 10 * 60_000;
 
 export interface Stall {
   /** When the stall began, in milliseconds since the Unix epoch. */
@@ -37,6 +39,8 @@ export class StallDetector {
   totalMs = 0;
   /** Oldest first. */
   readonly recent: Stall[] = [];
+  /** The latest stall and the longest ones before it, so that frequent short stalls cannot hide an outage. */
+  longest: readonly Stall[] = [];
   readonly #options: StallDetectorOptions;
   #listener: CheckListener = () => {};
   #checkedAtMs = 0;
@@ -87,7 +91,14 @@ export class StallDetector {
     this.#cpuMs += cpuMs;
     this.count++;
     this.totalMs += durationMs;
-    this.recent.push({ atMs: clock.wallMs() - durationMs, durationMs, cpuMs });
+    const stall = { atMs: clock.wallMs() - durationMs, durationMs, cpuMs };
+    this.longest = this.longest
+      .filter((each) => each.atMs + each.durationMs > clock.wallMs() - LONGEST_STALLS_WINDOW_MS)
+      .sort((a, b) => b.durationMs - a.durationMs)
+      .slice(0, RECENT_STALLS_MAX - 1)
+      .sort((a, b) => a.atMs - b.atMs)
+      .concat(stall);
+    this.recent.push(stall);
     if (this.recent.length > RECENT_STALLS_MAX) this.recent.shift();
     logger.warn({ durationMs, cpuMs }, `the node stalled for ${durationMs} ms: ${explainStall({ durationMs, cpuMs })}`);
   }

@@ -48,7 +48,7 @@ export interface FeedOptions {
   readonly listedNodes: readonly ListedNode[];
   readonly clock: Clock;
   readonly read: () => NodeMetricsReading;
-  readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'recent'>;
+  readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'longest'>;
 }
 
 export type Watcher = (view: ClusterView) => void;
@@ -210,7 +210,7 @@ export class ClusterFeed implements SampleHandler {
     const electionSteps = this.#tracers?.elections.elections ?? [];
     const detector = this.#options.stalls;
     const stalls = detector && { count: detector.count, totalMs: detector.totalMs };
-    const incidents = this.#tracers?.incidents.report(detector?.recent) ?? [];
+    const incidents = this.#tracers?.incidents.report(detector?.longest) ?? [];
     const sample = buildSample(reading, { elections: this.#elections, electionSteps, incidents, stalls, lastWrite });
     return sample && { ...sample, past: this.#historyRecorder.report(sample, this.#options.clock.monotonicMs()) };
   }

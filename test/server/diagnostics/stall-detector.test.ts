@@ -45,6 +45,15 @@ describe('the stall detector', () => {
     expect(detector).toMatchObject({ count: 1, totalMs: 900 });
   });
 
+  it('remembers a long stall for ten minutes, however many short ones follow', () => {
+    const { time, detector } = setUp();
+    const durations = () => detector.longest.map(({ durationMs }) => durationMs);
+    for (const ms of [20_000, ...Array(100).fill(500), 400]) time.advance(ms);
+    expect(durations()).toEqual([20_000, ...Array(8).fill(500), 400]);
+    for (let i = 0; i < 1200; i++) time.advance(500);
+    expect(durations()).not.toContain(20_000);
+  });
+
   it('ignores an idle node and short delays', () => {
     const { time, detector } = setUp();
     for (let i = 0; i < 100; i++) time.advance(CHECK_INTERVAL_MS);

@@ -51,8 +51,8 @@ class WatchedCluster {
   private stalls(id: number) {
     const atMs = this.cluster.clock.forProcess(() => true).wallMs() - 2_000;
     return id === 2
-      ? { count: 1, totalMs: 900, recent: [{ atMs, durationMs: 900, cpuMs: 3 }] }
-      : { count: 0, totalMs: 0, recent: [] };
+      ? { count: 1, totalMs: 900, longest: [{ atMs, durationMs: 900, cpuMs: 3 }] }
+      : { count: 0, totalMs: 0, longest: [] };
   }
 
   watch(id: number): Watched {
