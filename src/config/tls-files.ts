@@ -110,7 +110,7 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
   // Catch anything else that TLS would reject now, while the old certificates are still in use.
   withTlsFileError(certFile, () => createSecureContext({ ...identity }));
   const problem = findChainProblem(chain, caCertificates);
-  if (problem !== '') throw tlsFileError(certFile, `would be rejected by every other node: ${problem} (ca: ${caFile})`);
+  if (problem !== '') throw tlsFileError(certFile, `would be rejected by the cluster: ${problem} (ca: ${caFile})`);
   const certificates = [
     ...chain.map((own) => datedCertificate(certFile, own)),
     ...caCertificates.map((caCertificate) => datedCertificate(caFile, caCertificate)),
@@ -204,7 +204,7 @@ function tlsFileError(file: string, problem: string, cause?: unknown): RaftkvErr
     'TLS_INVALID',
     `${file} ${problem}`,
     unreadableFileRemedy(cause, file) ??
-      'List PEM files in tls: `raftkv certs` creates a set, and `raftkv certs --missing` the files of added nodes; docs/guides/security.md says what your own must contain.',
+      'List PEM files in tls: `raftkv certs` creates a set, `raftkv certs --renew` replaces expired ones, and `raftkv certs --missing` adds those of new nodes; docs/guides/security.md says what your own must contain.',
     cause,
   );
 }

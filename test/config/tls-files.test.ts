@@ -122,7 +122,7 @@ describe('two CA certificates in ca', () => {
     const ca = get('released').ca + get('another released').ca;
     const name = 'several CA certificates named CN=raftkv test development CA';
     expect(refusal(ca, get('another released'))).toMatch(
-      `would be rejected by every other node: ca has ${name}, and TLS tries only the first, which has not signed CN=node 1 of test`,
+      `would be rejected by the cluster: ca has ${name}, and TLS tries only the first, which has not signed CN=node 1 of test`,
     );
     expect(read(ca, get('released')).warnings).toEqual([
       expect.stringMatching(`has ${name}; TLS tries only the first, so certificates issued by the others are rejected`),

@@ -84,7 +84,7 @@ const MISTAKES: Readonly<Record<Mistake, Explanation>> = {
   WRONG_CLUSTER: ['another cluster is using the ports', WRONG_CLUSTER_REMEDY],
   TLS_REFUSED: [
     'no node completed the TLS handshake',
-    'Use the tls settings and certificates of the running cluster. Check whether the CA differs or a certificate has expired.',
+    'Use the tls settings and certificates of the running cluster. Check whether the CA differs or a certificate has expired (`raftkv certs --renew`).',
   ],
   ACCESS_REFUSED: [
     'the admin port denied access',

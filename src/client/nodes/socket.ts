@@ -51,8 +51,12 @@ function findCertificateFlaw(socket: TLSSocket): string | null {
   if (!own) return null;
   const { subjectaltname, issuerCertificate } = socket.getPeerCertificate(true);
   if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return null;
-  if (Date.parse(own.validTo) < systemClock.wallMs()) return `expired on ${own.validTo}`;
-  return own.verify(new X509Certificate(issuerCertificate.raw).publicKey) ? null : 'is from another CA';
+  const rejected = 'the node does not accept the client certificate';
+  if (Date.parse(own.validTo) < systemClock.wallMs()) return `${rejected}, which expired on ${own.validTo}`;
+  if (!own.verify(new X509Certificate(issuerCertificate.raw).publicKey)) return `${rejected}, which is from another CA`;
+  // It may become valid in a moment, so this must not stop the client from retrying.
+  const isEarly = Date.parse(own.validFrom) > systemClock.wallMs();
+  return isEarly ? `tls.cert is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}` : null;
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
@@ -83,8 +87,7 @@ export function findTlsMistake(socket: Socket, error: Error | null, hasCertifica
   if (code === 'CERT_HAS_EXPIRED') return "the node's certificate or its CA has expired";
   if (code === 'CERT_NOT_YET_VALID') return "the node's certificate or its CA is not valid yet; check the clocks";
   const flaw = certificateFlaws.get(socket);
-  if (isHangUp(error) && hasCertificate && flaw)
-    return `the node does not accept the client certificate, which ${flaw}`;
+  if (isHangUp(error) && hasCertificate && flaw) return flaw;
   if (isHangUp(error)) return socket.authorized && hasCertificate ? AMBIGUOUS_HANG_UP : null;
   return socket.authorizationError
     ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`

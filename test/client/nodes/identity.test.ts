@@ -135,6 +135,15 @@ describe('a client with the wrong TLS options', async () => {
     expect(errors).toContainEqual(expect.objectContaining({ message }));
   });
 
+  it('keeps retrying with a certificate that is not valid yet, and says so', async () => {
+    const validity = { notBefore: new Date(Date.now() + 3_600_000), notAfter: new Date(Date.now() + 7_200_000) };
+    const tls = await authority.issue({ commonName: 'client', validity });
+    const { client } = clientOf([await serve(mutual)], { tls, timeoutMs: 300 });
+    await expect
+      .poll(() => client.get('a').catch((error) => error), PATIENCE)
+      .toMatchObject({ code: 'NOT_DONE', message: expect.stringContaining('is not valid before') });
+  });
+
   it('blames its expired certificate, and not the network, if it has connected before', async () => {
     const tls = { ...own };
     const { client } = clientOf([await serve(mutual)], { tls: () => tls, timeoutMs: 1000 });
