@@ -31,7 +31,7 @@ export async function logOutEverywhere(store, user) {
 export async function isAllowed(store, user, { requests, seconds, name = `${requests}` }) {
   const period = Math.floor(Date.now() / 1000 / seconds);
   const key = `requests:${keyPart(name)}:${seconds}:${keyPart(user)}:${period}`;
-  const count = await store.incr(key, 1, { ttlSeconds: 2 * seconds });
+  const count = await store.incr(key, 1, { ttlSeconds: Math.ceil(2 * seconds) });
   return count <= requests;
 }
 
@@ -101,11 +101,11 @@ export async function placeOrder(store, order) {
 }
 
 export async function registerService(store, name, address) {
-  return hold(store, `service:${name}:${address}`, address, { ttlSeconds: 10 });
+  return hold(store, `service:${keyPart(name)}:${address}`, address, { ttlSeconds: 10 });
 }
 
 export async function findServices(store, name, signal) {
-  const { items } = await store.follow(`service:${name}:`, { signal });
+  const { items } = await store.follow(`service:${keyPart(name)}:`, { signal });
   return () => [...items.values()].map(({ value }) => value.toString());
 }
 

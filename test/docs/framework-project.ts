@@ -76,14 +76,23 @@ await fastify.register(rateLimit, limitOptions);
 fastify.get('/ok', async () => 'ok');
 for (const path of ['/a', '/b']) fastify.get(path, { config: { rateLimit: { max: 1 } } }, async () => 'ok');
 fastify.get('/short', { config: { rateLimit: { timeWindow: 500 } } }, async () => 'ok');
-const limitedBy = (max: number, timeWindow: number) => ({
+const limitedBy = (max: number | (() => number), timeWindow: number) => ({
   config: { rateLimit: false as const },
   preHandler: fastify.rateLimit({ max, timeWindow }),
 });
 fastify.get('/login', limitedBy(2, 3_600_000), async () => 'ok');
 fastify.get('/other-window', limitedBy(2, 1_800_000), async () => 'ok');
 fastify.get('/other-max', limitedBy(100, 3_600_000), async () => 'ok');
+fastify.get('/computed-max', limitedBy(() => 100, 3_600_000), async () => 'ok');
 await fastify.listen({ host, port: 0 });
+
+const scoped = Fastify();
+for (const [path, max] of [['/search', 100], ['/login', 2]] as const)
+  await scoped.register(async (scope) => {
+    await scope.register(rateLimit, { ...limitOptions, max });
+    scope.get(path, async () => 'ok');
+  });
+await scoped.listen({ host, port: 0 });
 
 const auth = betterAuth({
   baseURL: 'http://127.0.0.1',
@@ -101,6 +110,7 @@ console.log('ports', JSON.stringify({
   Hono: await listen(hono.fetch),
   NestJS: portOf(await nest.listen(0, host)),
   Fastify: portOf(fastify.server),
+  'Fastify with scopes': portOf(scoped.server),
   'Better Auth': await listen(auth.handler),
 }));
 `;

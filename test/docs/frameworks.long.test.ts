@@ -148,10 +148,15 @@ it('Fastify counts routes with their own limits separately', async () => {
   expect(statuses).toEqual([200, 200, 200, 429]);
 });
 
-it.each(['/other-window', '/other-max'])('Fastify keeps the limiters of /login and %s apart', async (other) => {
+it.each([
+  ['Fastify', '/other-window'],
+  ['Fastify', '/other-max'],
+  ['Fastify', '/computed-max'],
+  ['Fastify with scopes', '/search'],
+])('%s keeps the limiters of /login and %s apart', async (framework, other) => {
   const statuses = [];
   for (const [i, path] of [other, other, '/login', '/login', '/login'].entries())
-    statuses.push((await send(portOf('Fastify', i), path)).status);
+    statuses.push((await send(portOf(framework, i), path)).status);
   expect(statuses).toEqual([200, 200, 200, 200, 429]);
 });
 

@@ -70,7 +70,7 @@ describe('the recipe', () => {
   it('for a rate limit keeps different limits of one user apart', async () => {
     // All of these windows have the same number, and none ends during the test.
     const seconds = 1_100_000_000;
-    for (const change of [{ requests: 100 }, {}, { seconds: seconds + 1 }, { name: 'login' }])
+    for (const change of [{ requests: 100 }, {}, { seconds: seconds + 1 }, { name: 'login' }, { seconds: 1.2 }])
       expect(await recipes.isAllowed(store, 'grace', { requests: 1, seconds, ...change })).toBe(true);
     expect(await recipes.isAllowed(store, 'grace', { requests: 1, seconds })).toBe(false);
   });
@@ -222,6 +222,7 @@ describe('the recipe', () => {
 
   it('for service discovery lists the running services', async () => {
     const stop = new AbortController();
+    await recipes.registerService(newClient(), 'api:v2', '10.0.0.9');
     const services = await recipes.findServices(newClient(), 'api', stop.signal);
     const held = await Promise.all(
       ['10.0.0.1', '10.0.0.2'].map((address) => recipes.registerService(newClient(), 'api', address)),
