@@ -318,7 +318,7 @@ describe('renewing a session', () => {
 });
 
 describe('touchAfter', () => {
-  it('costs one read per page view, and one write per interval', async () => {
+  it('costs one read per page view, and one write per interval', { tags: 'long' }, async () => {
     const { replica, advance, request } = await newApp(3600_000, { touchAfter: 60 });
     [replica.reads, replica.proposals] = [0, []];
     for (let view = 0; view < 250; view++) {

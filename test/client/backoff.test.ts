@@ -67,7 +67,7 @@ describe.each<[string, (client: Transactions) => Promise<unknown>]>([
   ['update', (client) => client.update('n', (text) => `${Number(text) + 1}`)],
   ['transact', (client) => client.transact(({ incr }) => incr('n'))],
 ])('clients that compete for a key with %s', (_, increment) => {
-  it('do not starve each other', async () => {
+  it('do not starve each other', { tags: 'long' }, async () => {
     expect((await compete(8, increment)).slowestMs).toBeLessThan(DURATION_MS / 3);
   });
 

@@ -25,7 +25,7 @@ const CHANGES = {
 };
 
 describe('queued updates', () => {
-  it('have the same outcomes and leave the same item as sequential ones', async () => {
+  it('have the same outcomes and leave the same item as sequential ones', { tags: 'long' }, async () => {
     const { store } = await newStore();
     const anyCall = fc.record({
       method: fc.constantFrom('update', 'update', 'updateJson'),
@@ -48,7 +48,7 @@ describe('queued updates', () => {
     await fc.assert(property, { numRuns: 100, endOnFailure: true });
   });
 
-  it('are refused near a limit exactly when sequential ones are', async () => {
+  it('are refused near a limit exactly when sequential ones are', { tags: 'long' }, async () => {
     const { store } = await newStore({ itemBytesMax: 1024 });
     const calls = {
       append: (length: number) => store.update('k', (text) => `${text}${'x'.repeat(length)}`),

@@ -1,3 +1,4 @@
+/** @module-tag long */
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { TemporaryFile } from '../../src/base/temporary-files.ts';
 import { connectNodes } from '../../src/cli/admin/bulk-write.ts';

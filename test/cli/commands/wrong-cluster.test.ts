@@ -62,7 +62,7 @@ const LOCAL_COMMANDS = ['bundle', 'spawn', 'node', 'permissions check', 'certs',
 /** These treat another cluster as an unreachable one, and go on. The tests in archive/ cover them. */
 const ARCHIVE_COMMANDS = ['archive run', 'archive status', 'archive verify'];
 
-describe('a command whose configuration has the ports of another cluster', () => {
+describe('a command whose configuration has the ports of another cluster', { tags: 'long' }, () => {
   let cluster: Cluster;
   beforeAll(async () => {
     cluster = await startCluster({ nodes: 1, inProcess: true });

@@ -49,7 +49,7 @@ async function expectServing(cluster: Cluster, id: number): Promise<void> {
   expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['value 3']]);
 }
 
-describe('a consistency check', () => {
+describe('a consistency check', { tags: 'long' }, () => {
   it('finds all states equal at the same index', async () => {
     const cluster = await start();
     const { index, digest, nodes } = await checked(cluster);

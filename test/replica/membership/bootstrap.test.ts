@@ -163,7 +163,7 @@ describe('a new cluster', () => {
   });
 });
 
-describe('a node whose disk was wiped', () => {
+describe('a node whose disk was wiped', { tags: 'long' }, () => {
   it('regains its data and its vote automatically', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 2, 'a');
@@ -267,7 +267,7 @@ async function grown(initialCount: number, newcomers: readonly number[]): Promis
   return cluster;
 }
 
-describe('a wiped initial member of a grown cluster, with an outdated configuration file', () => {
+describe('a wiped initial member of a grown cluster, with an outdated configuration file', { tags: 'long' }, () => {
   it('does not bootstrap a second cluster alone, names the nodes missing from its file, and recovers once they are added', async () => {
     const cluster = await grown(1, [2, 3]);
     cluster.kill(1);
@@ -333,7 +333,7 @@ describe('a wiped initial member of a grown cluster, with an outdated configurat
   });
 });
 
-describe('a member that was offline while all members it knew were replaced', () => {
+describe('a member that was offline while all members it knew were replaced', { tags: 'long' }, () => {
   it('names the nodes that try to connect, and finds them once its file lists them', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
@@ -438,7 +438,7 @@ describe('the last voter of a shrunken cluster whose file lists more nodes', () 
   });
 });
 
-describe('initial members with different configuration files', () => {
+describe('initial members with different configuration files', { tags: 'long' }, () => {
   it('do not bootstrap, report the difference, and continue once it is fixed', async () => {
     const cluster = Cluster.empty();
     cluster.list(3, [1, 2, 3, 4]);

@@ -124,7 +124,7 @@ function holdBack(cluster: Cluster, id: number, matches: (operation: DiskOperati
   };
 }
 
-describe('a follower that was offline for too long', () => {
+describe('a follower that was offline for too long', { tags: 'long' }, () => {
   it('receives a snapshot, continues with the later entries, and matches the leader', async () => {
     const cluster = await start();
     await leaveBehind(cluster);

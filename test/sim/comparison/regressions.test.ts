@@ -1,3 +1,4 @@
+/** @module-tag long */
 import { expect, it } from 'vitest';
 import { outsideMicrotask } from '../seeds.ts';
 import { execute } from './execute.ts';

@@ -66,7 +66,7 @@ async function fillSource(source: ServedStore): Promise<void> {
   );
 }
 
-describe('raftkv copy', () => {
+describe('raftkv copy', { tags: 'long' }, () => {
   it('copies every kind of item without changing the source', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     await fillSource(source);

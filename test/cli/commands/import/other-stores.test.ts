@@ -63,7 +63,7 @@ it.each([
   await expectRejection(format, contents, message);
 });
 
-describe('what `consul kv import` accepts', () => {
+describe('what `consul kv import` accepts', { tags: 'long' }, () => {
   it.each([
     [
       'a lock',
