@@ -37,6 +37,9 @@ const ROUND_TRIP_MS = 40;
 const ARRIVAL_INTERVAL_MS = 5;
 /** Too few to overload the cluster with any pattern. */
 const FIRST_CALLERS = 200;
+/** Enough to exercise the code for large batches. */
+const WARM_UP_CALLERS = 2000;
+const WARM_UP_MS = 8000;
 const HEAP_SAMPLES = 5;
 const PAGE = 'x'.repeat(20_000);
 const timeoutMs = Number(options.timeout);
@@ -69,12 +72,13 @@ async function measureRate(call: Call, callers: number, durationMs: number): Pro
   return doneCount / (performance.now() - startMs);
 }
 
-/** Batching makes the rate grow with the callers, so this approaches the number at which calls take a third of the timeout. */
+/** Batching makes the rate grow with the number of callers, so this doubles them for as long as that helps. */
 async function measureCapacity(call: Call): Promise<number> {
-  let rate = await measureRate(call, FIRST_CALLERS, timeoutMs);
-  for (const durationMs of [timeoutMs, 2 * timeoutMs])
-    rate = await measureRate(call, Math.ceil((rate * timeoutMs) / 3), durationMs);
-  return rate;
+  for (let callers = FIRST_CALLERS, best = 0; ; callers *= 2) {
+    const rate = await measureRate(call, callers, 2 * timeoutMs);
+    if (rate <= best) return best;
+    best = rate;
+  }
 }
 
 /** Keeps no record of a call, so that the heap shows only what the client holds. */
@@ -88,6 +92,7 @@ async function runSpike(call: Call, capacity: number): Promise<string[]> {
   const counts = { calls: 0, unknown: 0, doneLately: 0 };
   const endMs = performance.now() + spikeMs;
   const heaps: string[] = [];
+  const loopBefore = performance.eventLoopUtilization();
   for (let sample = 0; sample < HEAP_SAMPLES; sample++) {
     await arrive(Number(options.factor) * capacity, spikeMs / HEAP_SAMPLES, async () => {
       counts.calls++;
@@ -98,6 +103,8 @@ async function runSpike(call: Call, capacity: number): Promise<string[]> {
     });
     heaps.push((process.memoryUsage().heapUsed / MIB).toFixed(0));
   }
+  // Near 1, the figures show the limit of this process, and not that of the cluster.
+  const { utilization } = performance.eventLoopUtilization(loopBefore);
   let recoveryMs = 0;
   const after: Promise<void>[] = [];
   const checkRecovery = async (madeMs: number) => {
@@ -111,6 +118,7 @@ async function runSpike(call: Call, capacity: number): Promise<string[]> {
     `${((100 * counts.unknown) / counts.calls).toFixed(1)}%`,
     `${(recoveryMs / 1000).toFixed(1)} s`,
     heaps.join(', '),
+    utilization.toFixed(2),
   ];
 }
 
@@ -124,7 +132,7 @@ async function measure(cluster: Cluster, pattern: Pattern): Promise<unknown[]> {
   const term = () => cluster.metric(1, 'raftkv_term');
   await first.set('page', PAGE);
   // Throttled nodes would take minutes to optimize their code.
-  if (options.throttle) await measureRate(call, FIRST_CALLERS, 3 * timeoutMs);
+  if (options.throttle) await measureRate(call, WARM_UP_CALLERS, WARM_UP_MS);
   const held = await lock(first, 'lock', { ttlSeconds: 10 });
   const restore = await slowDown(cluster);
   const capacity = await measureCapacity(call);
@@ -142,10 +150,12 @@ async function measure(cluster: Cluster, pattern: Pattern): Promise<unknown[]> {
 
 /** Returns the function that restores the cluster's speed. */
 async function slowDown(cluster: Cluster): Promise<() => Promise<void>> {
-  const delayAll = async (ms: number) => {
-    for (const { id } of cluster.nodes) cluster.delay(id, ms);
-  };
-  if (!options.throttle) return delayAll(ROUND_TRIP_MS).then(() => () => delayAll(0));
+  if (!options.throttle) {
+    for (const { id } of cluster.nodes) cluster.delay(id, ROUND_TRIP_MS);
+    return async () => {
+      for (const { id } of cluster.nodes) cluster.delay(id, 0);
+    };
+  }
   const throttler = fork(
     new URL('./throttler.ts', import.meta.url),
     cluster.nodes.map(({ id }) => `${cluster.pid(id)}`),
@@ -164,6 +174,7 @@ const HEAD = [
   'Unknown',
   'Recovery',
   'Heap, MiB',
+  'Event loop utilization',
   'New connections',
   'Elections',
   'Lock',
