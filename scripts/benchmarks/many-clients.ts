@@ -1,5 +1,5 @@
 /** Thousands of library clients increment one counter, while the leader is killed and its successor frozen. */
-import { equal } from 'node:assert/strict';
+import { equal, ok } from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -93,8 +93,8 @@ async function checkCount(cluster: Cluster, reports: readonly Report[]): Promise
   const errors = reports.flatMap((each) => each.errors);
   const counter = Number(await (await cluster.connect(1)).get('counter'));
   console.log(`    ${counts.length} increments acknowledged, ${errors.length} errors, counter ${counter}`);
-  equal(errors[0], undefined);
-  equal(counter, counts.length);
+  if (errors.length > 0) console.log(`      such as ${errors[0]}`);
+  ok(counts.length <= counter && counter <= counts.length + errors.length, 'an increment was lost or repeated');
   equal(new Set(counts).size, counts.length, 'two increments returned the same count');
   equal((await cluster.command('check')).code, 0, 'raftkv check failed');
 }

@@ -26,7 +26,7 @@ const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar';
 const NODE_IDS = [1, 2, 3];
 
 async function versionOf(command: string, args: readonly string[]): Promise<string> {
-  return /\d+\.\d+\.\d+/.exec(await run(command, args))?.[0] ?? '(unknown version)';
+  return /\d+\.\d+\.\d+(-rc\.\d+)?/.exec(await run(command, args))?.[0] ?? '(unknown version)';
 }
 
 /** Returns the nodes of a cluster, each with its id and a free port under each of `portNames`. */
