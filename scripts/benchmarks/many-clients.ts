@@ -3,7 +3,7 @@ import { equal, ok } from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster } from '../../test/support/cluster.ts';
+import { type Cluster, until } from '../../test/support/cluster.ts';
 import { percentile, residentBytes } from '../../test/support/stored-data.ts';
 import { MIB, type Size, withCluster } from './benchmark.ts';
 import type { Report, Workload } from './many-clients-application.ts';
@@ -96,5 +96,11 @@ async function checkCount(cluster: Cluster, reports: readonly Report[]): Promise
   if (errors.length > 0) console.log(`      such as ${errors[0]}`);
   ok(counts.length <= counter && counter <= counts.length + errors.length, 'an increment was lost or repeated');
   equal(new Set(counts).size, counts.length, 'two increments returned the same count');
-  equal((await cluster.command('check')).code, 0, 'raftkv check failed');
+  // The node that was frozen may still be too busy to report its digest.
+  await until('equal replicas', async () => {
+    const { code, stdout, stderr } = await cluster.command('check');
+    ok(!stdout.includes('DIFFERS'), stdout);
+    if (code !== 0) console.log(`    repeating raftkv check:\n${stdout}${stderr}`);
+    return code === 0 || undefined;
+  });
 }
