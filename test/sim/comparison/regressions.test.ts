@@ -77,5 +77,5 @@ it.each([
 it('wrong predictions do not make functions run over and over', async () => {
   const flow = { kinds: ['update', 'setLarger'], steps: 100, valueBytes: 1_000, paddingBytesMax: 1_000 };
   const { functionRuns } = await run([flow], { limit: { kind: 'item', bytes: 1_024 } });
-  expect(functionRuns).toBeLessThan(600);
+  expect(functionRuns).toBeLessThan(300);
 });
