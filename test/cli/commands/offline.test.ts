@@ -194,7 +194,7 @@ describe('raftkv log verify', () => {
     expect(await logVerifyCommand(directory, { json: false })).toBe(0);
     expect(output).toMatch(/^meta {7}ok: node 1 of cluster demo, cluster id (0123456789abcdef){2}, normal$/m);
     expect(output).toMatch(/^snapshot {3}ok: up to entry 10 of term 3, 2 items, \d+ bytes$/m);
-    expect(output).toMatch(/^log {8}ok: entries 11 to 13, the last of term 4, in 1 files$/m);
+    expect(output).toMatch(/^log {8}ok: entries 11 to 13, the last of term 4, in 1 file$/m);
     expect(contentsOf(directory)).toEqual(before);
   });
 
