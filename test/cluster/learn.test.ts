@@ -141,7 +141,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('keep the focus and the button positions while a line is deleted and restored', async () => {
-    await open('#5.3');
+    await open('#1.6');
     const focused = () => page.evaluate('document.activeElement.id');
     const main = page.locator('#next');
     const before = await main.boundingBox();
