@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
 import { bundleSimulator } from '../bundle.ts';
 import { writeMixedProject } from '../mixed-project.ts';
@@ -55,6 +55,7 @@ if (unknown.length > 0) throw new Error(`no such planted bug: ${unknown.join(', 
 for (const mutant of mutants) patched(mutant);
 const waiting = [...mutants];
 const findings: Finding[] = [];
+await requirePassingTests([...new Set(mutants.flatMap(({ test }) => test ?? []))]);
 await Promise.all(Array.from({ length: Number(options.jobs) }, work));
 report();
 
@@ -63,6 +64,16 @@ function sampleOf(all: readonly Mutant[], size: number, commit: string): Mutant[
   if (!(size >= 1)) throw new Error('--sample must be a positive number');
   const rank = ({ name }: Mutant) => createHash('sha256').update(`${commit} ${name}`).digest().readUInt32BE();
   return all.toSorted((one, other) => rank(one) - rank(other)).slice(0, size);
+}
+
+/** A test that fails in any copy of the project, such as for lack of a file, would seem to detect every bug. */
+async function requirePassingTests(tests: readonly string[]): Promise<void> {
+  if (tests.length === 0) return;
+  const copy = temporaryFolder();
+  copyProject(copy, new Map());
+  const failed = (await runTests(tests, copy)).testResults.filter(({ status }) => status === 'failed');
+  if (failed.length > 0)
+    throw new Error(`tests fail without a fault: ${failed.map(({ name }) => relative(copy, name))}`);
 }
 
 /** Runs mutants one by one in the same copy of the project. */
@@ -131,9 +142,7 @@ async function checkTypes(mutant: Mutant, folder: string): Promise<void> {
 
 /** Runs a unit test to see whether it detects the mutant. A detection counts as one seed. */
 async function foundBy(test: string, folder: string): Promise<Outcome> {
-  const vitest = join(root, 'node_modules/vitest/vitest.mjs');
-  const output = await outputOf([vitest, 'run', '--project', 'unit', test, '--bail=1', '--reporter=json'], folder);
-  const { numFailedTests, numTotalTests } = JSON.parse(output.slice(output.indexOf('{'))) as TestReport;
+  const { numFailedTests, numTotalTests } = await runTests([test, '--bail=1'], folder);
   if (numTotalTests === 0) throw new Error(`${test} has no tests`);
   return numFailedTests > 0 ? { seeds: 1, check: test } : { seeds: null, check: '' };
 }
@@ -141,6 +150,13 @@ async function foundBy(test: string, folder: string): Promise<Outcome> {
 interface TestReport {
   readonly numFailedTests: number;
   readonly numTotalTests: number;
+  readonly testResults: readonly { readonly name: string; readonly status: string }[];
+}
+
+async function runTests(args: readonly string[], folder: string): Promise<TestReport> {
+  const vitest = join(root, 'node_modules/vitest/vitest.mjs');
+  const output = await outputOf([vitest, 'run', '--project', 'unit', ...args, '--reporter=json'], folder);
+  return JSON.parse(output.slice(output.indexOf('{')));
 }
 
 async function outputOf(args: readonly string[], cwd: string): Promise<string> {
