@@ -7,6 +7,7 @@ import { packageFile } from '../../src/base/package.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
 import { type AdminPort, type AdminPortOptions, openAdminPort } from '../../src/server/admin/admin-port.ts';
 import type { Watcher } from '../../src/server/feed/feed.ts';
+import { failover } from '../page/elections.ts';
 import { createFakeCluster, type FakeClusterOptions } from '../page/fake-cluster.ts';
 import { adminPortOptions } from '../support/admin-port.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
@@ -37,6 +38,12 @@ const CLIPPED_LABELS = `[...document.querySelectorAll('.diagram svg')].flatMap((
     .filter((text) => text.getBoundingClientRect().left < whole.left - 1 || text.getBoundingClientRect().right > whole.right + 1)
     .map((text) => text.textContent);
 })`;
+/** A browser expression that returns the cells of the node table with any text that is far from gray. */
+const COLORED_CELLS = `[...document.querySelectorAll('tbody :is(th, td)')].filter((cell) =>
+  [...cell.children].some((part) => {
+    const channels = getComputedStyle(part).color.match(/\\d+/g);
+    return Math.max(...channels) - Math.min(...channels) > 64;
+  })).map((cell) => cell.textContent)`;
 
 describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () => {
   let tab: Tab;
@@ -186,6 +193,31 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     expect(await page.locator('#problems li').allTextContents()).toEqual([
       'Node 1 lost its data and is restoring it from its peers; no action is needed.',
     ]);
+  });
+
+  it('colors a slow node and a nearly full store, but not the leader', async () => {
+    const overrides = { 1: { slowness: 'its disk is slow' }, 3: { storeBytes: 950, storeBytesMax: 1000 } };
+    await tab.open((await openFakePort(0, null, { overrides })).url);
+    await page.getByRole('row', { name: /^Node 2 leader/ }).waitFor();
+    expect(await page.evaluate(COLORED_CELLS)).toEqual(
+      [/^Node 1/, /^950 B/].map((text) => expect.stringMatching(text)),
+    );
+  });
+
+  it('extends the last election when another node reports an earlier start, and keeps it after a restart', async () => {
+    const overrides: FakeClusterOptions['overrides'] = { 3: { electionSteps: [] } };
+    await tab.open((await openFakePort(0, null, { overrides })).url);
+    const wait = page.getByRole('heading', { name: /^Wait / });
+    expect(await wait.textContent()).toMatch(/^Wait \d+ ms$/);
+
+    const trace = failover(Date.now()).get(3) ?? expect.unreachable();
+    const steps = trace.steps.map((step, i) => (i === 0 ? step : { ...step, afterMs: step.afterMs + 41_000 }));
+    overrides[3] = { electionSteps: [{ ...trace, steps }] };
+    await expect.poll(() => wait.textContent(), { timeout: MINUTE_MS }).toBe('Wait 41 s');
+
+    overrides[3] = { electionSteps: [], version: '1.0.1' };
+    await page.getByRole('row', { name: /1\.0\.1/ }).waitFor();
+    expect(await wait.textContent()).toBe('Wait 41 s');
   });
 
   it('reports that its node is unreachable, and links to the other nodes', async () => {

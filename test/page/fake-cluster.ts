@@ -34,6 +34,8 @@ export interface FakeClusterOptions {
   readonly incidents?: Readonly<Record<number, readonly Omit<Incident, 'ageMs'>[]>>;
   /** Whether the nodes run version 0.2.0, which reports neither incidents nor its past store size. */
   readonly isOldVersion?: boolean;
+  /** Fields to replace in the samples, by node id. Read for each view, so a test can change them. */
+  readonly overrides?: Record<number, Partial<NodeSample>>;
 }
 
 const BOUNDS_MS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000];
@@ -103,6 +105,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
           : [(isSplit ? splitVote : failover)(failureMs).get(id)].filter((one) => one !== undefined),
       lastWrite: id === leader && !options.isIdle ? writeOf(leader, index, atMs) : null,
       ...(isHealing(id, atMs) ? WIPED_NODE : {}),
+      ...options.overrides?.[id],
     };
   };
 

@@ -21,6 +21,8 @@ export interface Election {
   readonly term: number;
   /** The number of voters. */
   readonly voters: number;
+  /** The number of nodes whose steps are included. Their reports arrive one by one, and a restart erases them. */
+  readonly reporters: number;
   /** How and when each node lost the previous leader. Empty if there was no previous leader. */
   readonly causes: readonly LeaderLossCause[];
   readonly winner: Campaign;
@@ -163,6 +165,7 @@ function buildElection(all: readonly TimedStep[], { id, reportedElection }: Node
     electedMs,
     winner,
     voters: reportedElection.voters,
+    reporters: new Set(all.map(({ reporterId }) => reporterId)).size,
     causes: events.flatMap(({ reporterId, what, node, ms }) =>
       isLeaderLossStep(what) && ms <= electedMs ? [{ node: reporterId, what, leader: node, atMs: ms }] : [],
     ),

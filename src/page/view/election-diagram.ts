@@ -21,11 +21,11 @@ import {
 
 export function createElectionDiagram(): (view: ClusterView) => void {
   const showDiagram = createDiagramHost(requireElement('election-diagram'));
-  let shownKey = '';
+  let shown: Election | null = null;
   return (view) => {
     const election = findLastElection(view);
-    if (election === null || election.key === shownKey) return;
-    shownKey = election.key;
+    if (election === null || (election.key === shown?.key && election.reporters <= shown.reporters)) return;
+    shown = election;
     const phases = electionPhases(election);
     const nodes = view.nodes.map(({ id }) => id);
     requireElement('election').hidden = false;
