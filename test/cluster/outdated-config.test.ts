@@ -41,7 +41,7 @@ describe('a member that the configuration does not list', () => {
   it.each([
     ['slowlog --json', '"node": 3'],
     ['member list', 'voters 1, 2, 3'],
-    ['bench --seconds 1 --warmup 0 --keys 1 --connections 1', '1 connections'],
+    ['bench --seconds 1 --warmup 0 --keys 1 --connections 1', '1 connection, pipeline 1, 1 key,'],
   ])('can be selected with --node: %s', async (line, output) => {
     expect(await run(`${line} --node 3`)).toMatchObject({ code: 0, stdout: expect.stringContaining(output) });
   });

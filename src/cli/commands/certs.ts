@@ -22,7 +22,7 @@ import {
 import { describeExtraHosts, updateExtraHosts } from '../certificates/extra-hosts.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
-import { print } from '../terminal/output.ts';
+import { pluralize, print } from '../terminal/output.ts';
 
 /**
  * `raftkv certs`: creates a CA and certificates for each node, for operators and for clients.
@@ -66,7 +66,7 @@ async function renew(config: Config, directory: string, options: CertsOptions): 
   for (const [name, request] of certificateRequestsFor(config, extraHosts))
     pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
   await replaceFiles(pairs.flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
-  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
+  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${pluralize(options.days, 'day')}.
 ${describeExtraHosts(directory)}Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
 }
@@ -107,7 +107,7 @@ Then restart the nodes one at a time, because established connections are not ch
 }
 
 function summarizeCreated(directory: string, names: readonly string[], { days }: CertsOptions): string {
-  return `Created ${names.length} certificates in ${directory}, good for ${days} days (the CA for ${CA_LIFETIME_FACTOR * days}).
+  return `Created ${names.length} certificates in ${directory}, good for ${pluralize(days, 'day')} (the CA for ${CA_LIFETIME_FACTOR * days}).
 ${describeExtraHosts(directory)}Keep ca.key off the nodes: anyone who has it can issue more.`;
 }
 

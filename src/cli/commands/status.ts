@@ -22,7 +22,7 @@ import {
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, pluralize, print } from '../terminal/output.ts';
 
 /**
  * `raftkv status`: shows the state that each node reports. It covers the nodes in `cluster.json`, plus any other
@@ -268,7 +268,7 @@ function describeAsTable(overview: ClusterOverview): string {
   const lines = [
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
     leader === 0
-      ? `Cluster ${cluster} has no leader that a majority of its ${voters.length} voters follows.`
+      ? `Cluster ${cluster} has no leader that a majority of its ${pluralize(voters.length, 'voter')} follows.`
       : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...[...findAccessDifferences(reports), ...reports.flatMap(nodeWarnings)].map((warning) => `Warning: ${warning}.`),

@@ -71,10 +71,6 @@ export function entriesBehind(catalog: Catalog, survey: Survey): number {
   return Math.max(0, commitIndexOf(survey) - (chainsOf(catalog).at(-1)?.end.index ?? 0));
 }
 
-export function formatEntries(count: number): string {
-  return count === 1 ? '1 entry' : `${count} entries`;
-}
-
 /** Checks that the cluster's log contains the archive's last entry. */
 export async function compareHistories({ source }: RunningCluster, catalog: Catalog): Promise<Comparison> {
   const end = chainsOf(catalog).at(-1)?.end;

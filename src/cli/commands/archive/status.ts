@@ -18,12 +18,11 @@ import {
   compareHistories,
   describeNoNode,
   entriesBehind,
-  formatEntries,
   hasLeader,
   surveyCluster,
 } from '../../history/running-cluster.ts';
 import type { Command } from '../../terminal/command.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, pluralize, print, printError } from '../../terminal/output.ts';
 import { formatReport, reportOf } from './report.ts';
 
 /** `raftkv archive status`: shows the restorable ranges, and checks that the archive keeps up with the cluster. */
@@ -94,5 +93,5 @@ function explainNotUpToDate(folder: ArchiveFolder, survey: Survey, comparison: C
   if (comparison.kind === 'diverged')
     return `The archive is out of date: ${comparison.error.message}. ${comparison.error.remedy}`;
   const behind = entriesBehind(folder.catalog, survey);
-  return behind > 0 ? `The archive is behind by ${formatEntries(behind)}. ${remedy}` : '';
+  return behind > 0 ? `The archive is behind by ${pluralize(behind, 'entry', 'entries')}. ${remedy}` : '';
 }

@@ -19,7 +19,6 @@ import {
   compareHistories,
   describeNoNode,
   entriesBehind,
-  formatEntries,
   type RunningCluster,
   surveyCluster,
 } from '../../history/running-cluster.ts';
@@ -120,7 +119,7 @@ function* describeOutcome(verification: Verification, comparison: Comparison, be
   const { matchingBases, matchesCluster, problems } = verification;
   if (matchingBases > 0) yield `The replayed log matches ${pluralize(matchingBases, 'base snapshot')}.`;
   if (behind > 0)
-    yield `The archive is behind the running cluster by ${formatEntries(behind)}, which it cannot restore.`;
+    yield `The archive is behind the running cluster by ${pluralize(behind, 'entry', 'entries')}, which it cannot restore.`;
   switch (comparison.kind) {
     case 'skipped':
       yield `Not compared with the running cluster: ${comparison.reason}.`;

@@ -4,7 +4,7 @@ import { loadClientConfig } from '../../admin/client-config.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { selectNodes } from '../../admin/members.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
-import { EXIT_FAILURE, EXIT_OK, print } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, pluralize, print } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
 import { onFirstInterruption } from '../../terminal/signals.ts';
 import { createGenerator, formatAddress } from './generator.ts';
@@ -81,6 +81,7 @@ async function resolveServers({ config: file, node, server }: BenchOptions): Pro
 
 function describeSetup(servers: readonly ServerAccess[], seconds: number, options: BenchOptions): string {
   const { connections, pipeline, rate, keys, valueBytes } = options;
-  const load = rate === undefined ? `pipeline ${pipeline}` : `${rate} requests per second`;
-  return `${servers.map(formatAddress).join(', ')}: ${connections} connections, ${load}, ${keys} keys, ${valueBytes} bytes, ${seconds.toFixed(1)} s`;
+  const load = rate === undefined ? `pipeline ${pipeline}` : `${pluralize(rate, 'request')} per second`;
+  const data = `${pluralize(keys, 'key')}, ${pluralize(valueBytes, 'byte')}`;
+  return `${servers.map(formatAddress).join(', ')}: ${pluralize(connections, 'connection')}, ${load}, ${data}, ${seconds.toFixed(1)} s`;
 }
