@@ -62,6 +62,16 @@ describe('push.sh --package', () => {
   });
 });
 
+it('push.sh warns when it replaces a symbolic link, and leaves its target alone', async () => {
+  expect(await operate(`${PUSH_PACKAGE} 2>&1`)).not.toContain('symbolic link');
+  await onServer('echo shared | sudo tee /srv/shared.json; sudo ln -sf /srv/shared.json /etc/raftkv/cluster.json');
+  expect(await operate('./push.sh 2>&1')).toMatch(
+    /cluster\.json was a symbolic link.* \/srv\/shared\.json was not updated/,
+  );
+  expect(await onServer('sudo cat /srv/shared.json')).toBe('shared\n');
+  expect(await onServer('sudo cat /etc/raftkv/cluster.json')).toContain('db-1');
+});
+
 describe('push.sh --start', () => {
   it.each([
     ['a node', 'config.nodes[0].httpPort = 443'],
