@@ -60,11 +60,14 @@ describe('.ci/run', () => {
     expect(status).toBe(1);
   });
 
-  it.each(['soak', 'sim -- --mixed'])('fails and shows the output if `npm run %s` fails in the background', (step) => {
-    const { status, stdout } = run({ npm: `${STUBS.npm}; [[ $* != *'${step}'* ]] || { echo 'a bug' >&2; false; }` });
-    expect(stdout).toMatch(/\na bug\n.* passed, 1 failed\n$/s);
-    expect(status).toBe(1);
-  });
+  it.each(['soak', 'sim -- --mixed', 'sim:clients', 'sim:mutants'])(
+    'fails and shows the output if `npm run %s` fails in the background',
+    (step) => {
+      const { status, stdout } = run({ npm: `${STUBS.npm}; [[ $* != *'${step}'* ]] || { echo 'a bug' >&2; false; }` });
+      expect(stdout).toMatch(/\na bug\n.* passed, 1 failed\n$/s);
+      expect(status).toBe(1);
+    },
+  );
 
   it('fails if a test run fails without a failed test', () => {
     const { status, stdout } = run({ npm: `${STUBS.npm}; [ "$1" != test ]` });

@@ -1,8 +1,11 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { failedRun, type RunResult } from './run-result.ts';
 
-/** A seed takes a fraction of a second, so a seed that takes this long is stuck in a loop. */
-const SEED_MS_MAX = 120_000;
+/**
+ * A seed that takes this long is stuck in a loop. Seeds need a few seconds of CPU time at most, but `.ci/run` gives
+ * them the lowest priority, which can be 1% of a core.
+ */
+const SEED_MS_MAX = 10 * 60_000;
 
 interface Simulator {
   /** As returned by `bundleSimulator`. */
