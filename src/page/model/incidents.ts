@@ -28,14 +28,16 @@ export interface IncidentReports {
   readonly reports: ReadonlyMap<string, IncidentReport>;
   /** By term, the step that started its election. */
   readonly causes: ReadonlyMap<number, TraceStep>;
+  /** The terms whose election a node has reported taking part in. */
+  readonly tracedTerms: ReadonlySet<number>;
 }
 
-export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map() };
+export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map(), tracedTerms: new Set() };
 
 /** Why an election started. If the nodes disagree, the earliest cause in this list is shown. */
 const ELECTION_CAUSES_BY_PRIORITY: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
 
-/** Adds the reports in `view`, and drops those from before `sinceMs` and the causes of terms before `oldestTerm`. */
+/** Adds the reports in `view`, and drops those from before `sinceMs` and the elections before `oldestTerm`. */
 export function recordIncidents(
   known: IncidentReports,
   view: ClusterView,
@@ -44,6 +46,7 @@ export function recordIncidents(
 ): IncidentReports {
   const reports = new Map(known.reports);
   const causes = new Map(known.causes);
+  const tracedTerms = new Set(known.tracedTerms);
   for (const { id, sample, silentMs } of view.nodes) {
     for (const incident of sample?.incidents ?? []) {
       const { kind, index, node } = incident;
@@ -55,6 +58,7 @@ export function recordIncidents(
         reports.set(key, { ...incident, by: id, atMs });
     }
     for (const { term, leader, steps } of sample?.electionSteps ?? []) {
+      if (leader !== null) tracedTerms.add(term);
       const [first] = steps;
       if (leader === null || first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) continue;
       if (
@@ -67,6 +71,7 @@ export function recordIncidents(
   return {
     reports: new Map([...reports].filter(([, { atMs, durationMs = 0 }]) => atMs + durationMs >= sinceMs)),
     causes: new Map([...causes].filter(([term]) => term >= oldestTerm)),
+    tracedTerms: new Set([...tracedTerms].filter((term) => term >= oldestTerm)),
   };
 }
 
@@ -88,7 +93,10 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
   for (const { atMs, term, leader } of elections) {
     // A node that reconnects to the same leader reports a leader change, although there was no election.
     if (leader === null || term === lastTerm) continue;
+    // After a rolling restart, the oldest record shows when a node started, and not when its leader was elected.
+    const mayBeRestart = lastTerm === 0 && !known.tracedTerms.has(term);
     lastTerm = term;
+    if (mayBeRestart) continue;
     const cause = known.causes.get(term);
     const isItsTransfer = (each: IncidentReport) =>
       each.kind === 'transfer' && each.node === leader && each.term === term - 1;

@@ -48,7 +48,14 @@ describe('the incidents', () => {
 
   it('do not count reconnecting to the same leader as an election', () => {
     const elections = [...NODE_2_ELECTED, { atMs: 600, term: 5, leader: null }, { atMs: 700, term: 5, leader: 2 }];
-    expect(incidentsIn([], elections)).toHaveLength(1);
+    expect(incidentsIn([viewAt(1_000, {}, startedBy('asked'))], elections)).toHaveLength(1);
+  });
+
+  it('do not count the leader that a node found when it restarted as an election', () => {
+    const elections = [...NODE_2_ELECTED, { atMs: 700, term: 6, leader: 1 }];
+    expect(incidentsIn([viewAt(1_000, {}, {})], elections)).toEqual([
+      '700 Election: Node 1 was elected leader for term 6.',
+    ]);
   });
 
   it('merge a transfer with its election, list a failed attempt separately, and survive a restart', () => {
@@ -94,7 +101,7 @@ describe('the incidents', () => {
 
   it('skip kinds and reasons that only a later version knows', () => {
     const incidents = [{ kind: 'eclipse', atMs: 1, ageMs: 1 }, transferTo(2, 'constructor', 510)];
-    expect(incidentsIn([viewAt(1_000, { incidents })], NODE_2_ELECTED)).toEqual([
+    expect(incidentsIn([viewAt(1_000, { incidents }, startedBy('invited'))], NODE_2_ELECTED)).toEqual([
       '500 Transfer: Node 1 transferred leadership to node 2.',
     ]);
   });
