@@ -56,7 +56,7 @@ app.post('/cart/:article', (request, response) => {
 const tenOrdersAnHour = rateLimit({
   windowMs: 3600 * 1000,
   limit: 10,
-  store: rateLimitStore(store, { prefix: 'limit:orders:' }),
+  store: rateLimitStore(store, { prefix: 'order-limit:' }),
 });
 
 app.post('/orders', tenOrdersAnHour, async (request, response) => {

@@ -75,6 +75,8 @@ const fastify = Fastify();
 await fastify.register(rateLimit, limitOptions);
 fastify.get('/ok', async () => 'ok');
 for (const path of ['/a', '/b']) fastify.get(path, { config: { rateLimit: { max: 1 } } }, async () => 'ok');
+for (const version of ['1.0.0', '2.0.0'])
+  fastify.get('/versioned', { constraints: { version }, config: { rateLimit: { max: 1 } } }, async () => 'ok');
 fastify.get('/short', { config: { rateLimit: { timeWindow: 500 } } }, async () => 'ok');
 const limitedBy = (max: number | (() => number), timeWindow: number) => ({
   config: { rateLimit: false as const },

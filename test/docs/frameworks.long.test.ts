@@ -77,9 +77,16 @@ function start(...args: string[]) {
 }
 
 /** Uses a new connection, because the server may be closing an idle one. */
-async function send(port: unknown, path: string, { cookie = '', json }: { cookie?: string; json?: object } = {}) {
+async function send(port: unknown, path: string, options: { cookie?: string; json?: object; version?: string } = {}) {
+  const { cookie = '', json, version } = options;
   const response = await fetch(`http://127.0.0.1:${port}${path}`, {
-    headers: { connection: 'close', origin: 'http://127.0.0.1', 'content-type': 'application/json', cookie },
+    headers: {
+      connection: 'close',
+      origin: 'http://127.0.0.1',
+      'content-type': 'application/json',
+      cookie,
+      ...(version && { 'accept-version': version }),
+    },
     redirect: 'manual',
     ...(json && { method: 'POST', body: JSON.stringify(json) }),
   });
@@ -146,6 +153,13 @@ it('Fastify counts routes with their own limits separately', async () => {
   const statuses = [];
   for (const path of ['/ok', '/a', '/b', '/a']) statuses.push((await send(portOf('Fastify'), path)).status);
   expect(statuses).toEqual([200, 200, 200, 429]);
+});
+
+it('Fastify counts routes that differ only in their constraints separately', async () => {
+  const statuses = [];
+  for (const version of ['1.0.0', '2.0.0', '1.0.0'])
+    statuses.push((await send(portOf('Fastify'), '/versioned', { version })).status);
+  expect(statuses).toEqual([200, 200, 429]);
 });
 
 it.each([
