@@ -1,4 +1,4 @@
-import { capitalize, countText, nodesText } from '../../base/format.ts';
+import { capitalize, formatCountWithNoun, nodesText } from '../../base/format.ts';
 import type { Campaign, Election, LeaderLossCause } from './election.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
@@ -72,7 +72,9 @@ function describeFailedCampaigns(failed: readonly Campaign[], omittedCampaigns: 
     return sentenceAbout(candidates, `campaigned in term ${term} at the same time. ${split}`);
   });
   const more =
-    omittedCampaigns === 0 ? '' : `${countText(omittedCampaigns)} earlier attempts failed to get a majority.`;
+    omittedCampaigns === 0
+      ? ''
+      : `${formatCountWithNoun(omittedCampaigns, 'earlier attempt')} failed to get a majority.`;
   return joinSentences(more, ...attempts, `After another timeout, node ${next} campaigned.`);
 }
 

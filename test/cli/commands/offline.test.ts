@@ -366,7 +366,7 @@ describe('raftkv snapshot', () => {
     });
     output = '';
     await snapshotInspectCommand(backupFile(), { json: false });
-    expect(output).toContain('2, which take');
+    expect(output).toContain('2, using');
     expect(output).toContain('The file is intact.');
   });
 

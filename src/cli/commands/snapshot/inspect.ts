@@ -36,7 +36,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
       'taken at',
       timeMs === 0 ? 'unknown: the cluster had no writes' : `${new Date(timeMs).toISOString()} (the cluster's time)`,
     ],
-    ['items', `${items}, which take ${storeBytes} bytes in memory`],
+    ['items', `${items}, using ${storeBytes} bytes in memory`],
     ['file', `${byteLength} bytes in ${chunks} chunks`],
     ['voters', voters.join(', ')],
     ...(learners.length > 0 ? [['learners', learners.join(', ')]] : []),

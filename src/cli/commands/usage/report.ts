@@ -22,7 +22,7 @@ const NESTED_SHARE_MIN = 0.01;
 
 export function describeUsage({ cluster, store, quotas, tree, largest, users, activity }: UsageReport): string {
   const fill = `${bytesText(store.bytes)} of ${bytesText(store.bytesMax)} (${percentText(store.bytes, store.bytesMax)})`;
-  const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, which take ${fill}.`];
+  const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, using ${fill}.`];
   if (quotas.length > 0) sections.push(describeQuotas(quotas));
   if (tree.items > 0) sections.push(describeTree(tree), describeLargest(largest));
   else if (tree.prefix !== '') sections.push(`No key starts with ${JSON.stringify(keyText(tree.prefix))}.`);

@@ -60,7 +60,7 @@ describe('raftkv usage', () => {
 
   it('shows the prefixes as a tree, and the largest items', async () => {
     expect((await (await serveShop()).run('usage', '--top', '2')).stdout).toBe(
-      `Cluster shop holds 2,002 items, which take 977 KiB of 1 GiB (<1%).
+      `Cluster shop holds 2,002 items, using 977 KiB of 1 GiB (<1%).
 
 PREFIX                                   SHARE     SIZE  ITEMS  NEVER EXPIRES
 (all keys)         ████████████████████   100%  977 KiB  2,002            55%
