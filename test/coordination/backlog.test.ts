@@ -60,7 +60,7 @@ describe.each<[string, (store: RaftkvClient) => Client]>([
     await Promise.all([...rows, held?.release()]);
   });
 
-  it('a lock is renewed while earlier requests clog the connections', async () => {
+  it('a lock is renewed while earlier requests clog the connections', { tags: 'long' }, async () => {
     const { port, replica, advance } = await newStore();
     const proxy = await startProxy(port);
     const options = { nodes: [proxy.address], timeoutMs: Infinity, nodeTimeoutMs: Infinity };

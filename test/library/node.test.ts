@@ -57,7 +57,7 @@ describe('an embedded node', () => {
   it('warns about the arguments that it ignores', async () =>
     expectArgumentCounts(await startNode({ id: 1, config: await newConfig() }), { 0: 'close' }));
 
-  it('accepts a transaction as the first request of a new cluster', async () => {
+  it('accepts a transaction as the first request of a new cluster', { tags: 'long' }, async () => {
     const config = await newConfig();
     const node = await startNode({ id: 1, config: { ...config, electionTimeoutMs: 1_000, heartbeatIntervalMs: 200 } });
     onTestFinished(() => node.close());
