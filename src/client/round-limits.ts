@@ -5,7 +5,7 @@
 
 /** The functions of a round run without yielding to the event loop. */
 const ROUND_UPDATES_MAX = 256;
-/** What the first conflict on a key may waste, because nothing has warned of it. */
+/** What the first conflict on a key may waste, because nothing has warned of it. Other calls may wait this long. */
 const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 64;
 /**
  * The budget after a first loss is half of this. Against a steady writer, less would win sooner. But clients that
@@ -13,6 +13,11 @@ const FIRST_BUDGET_SHARE_OF_TIMEOUT = 1 / 64;
  * that share one write.
  */
 const BUDGET_IN_BASE_TIMES = { pipeline: 3, sharedWrite: 24 } as const;
+/**
+ * The share of recent losses that still counts after a win. With less, a lucky win makes the next rounds too large to
+ * win. With all of them, the budget of a client that mostly loses would shrink forever.
+ */
+const LOSSES_KEPT_AFTER_WIN = 7 / 8;
 /** Below this, the timing of an attempt is noise, and a smaller one is no more likely to win. */
 const BUDGET_MS_MIN = 1;
 
@@ -37,6 +42,7 @@ export class RoundSize {
   /** Zero after the first loss. */
   #firstBudgetMs: number;
   #baseMs = 0;
+  #shortestBaseMs: number | undefined;
   #msPerByte = 0;
   /** Counts recent losses downward from zero, and wins that used the whole budget upward. */
   #score = 0;
@@ -45,21 +51,28 @@ export class RoundSize {
     this.#firstBudgetMs = FIRST_BUDGET_SHARE_OF_TIMEOUT * timeoutMs;
   }
 
+  get isContended(): boolean {
+    return this.#firstBudgetMs === 0;
+  }
+
   /**
    * The budget is a time, and not a count: hundreds of quick updates are as likely to win as one, and one win clears
    * them all.
+   * @param contendedRounds the client's rounds in flight on contended keys, including this one
    */
-  isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind): boolean {
+  isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind, contendedRounds: number): boolean {
     const share = this.#score < 0 ? 1 / (1 - this.#score) : 1 + this.#score;
-    const budgetMs = Math.max(
-      BUDGET_MS_MIN,
-      share * Math.max(this.#firstBudgetMs, BUDGET_IN_BASE_TIMES[kind] * this.#baseMs),
-    );
+    // Pipelines use one event loop and one connection, so each delays the writes of the others. They therefore divide
+    // one budget, which must not grow with that delay.
+    const baseMs =
+      kind === 'pipeline' ? (this.#shortestBaseMs ?? 0) / (this.isContended ? contendedRounds : 1) : this.#baseMs;
+    const budgetMs = Math.max(BUDGET_MS_MIN, this.#firstBudgetMs, share * BUDGET_IN_BASE_TIMES[kind] * baseMs);
     return functionsMs + bytes * this.#msPerByte > budgetMs;
   }
 
   record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte }: RoundReport): void {
     this.#baseMs = baseMs;
+    this.#shortestBaseMs = Math.min(baseMs, this.#shortestBaseMs ?? baseMs);
     const doubled = Math.min(2 * settledUpdates, ROUND_UPDATES_MAX);
     if (hasLost) {
       this.#firstBudgetMs = 0;
@@ -68,7 +81,7 @@ export class RoundSize {
       // Whatever has stopped this pipeline midway, such as a wrong prediction, may stop the next one as early.
       if (isPipeline && settledUpdates > 0) this.updatesMax = doubled;
     } else if (settledUpdates > 0) {
-      if (this.#score < 0) this.#score = Math.trunc(this.#score / 2);
+      if (this.#score < 0) this.#score = Math.trunc(this.#score * LOSSES_KEPT_AFTER_WIN);
       else if (wasCut) this.#score++;
       // A stall may have inflated the estimate.
       this.#msPerByte /= 2;

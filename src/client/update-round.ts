@@ -42,6 +42,8 @@ export class UpdateRounds {
   readonly #commands: Commands;
   readonly #clock: Clock;
   readonly #slots: PipelineSlots;
+  /** The sizes of the rounds in flight whose keys have had a conflict. */
+  readonly #contended = new Set<RoundSize>();
 
   constructor(sender: GracefulSender, closed: AbortSignal, clock: Clock, slots: PipelineSlots) {
     this.#slots = slots;
@@ -62,12 +64,16 @@ export class UpdateRounds {
     const clock = this.#clock;
     const updates = round.filter(({ work }) => work.kind === 'update');
     for (const call of updates) call.startRunning();
+    const [limit] = sizes;
+    if (limit?.isContended) this.#contended.add(limit);
     const startMs = clock.monotonicMs();
     const items = await this.#read(updates);
     const readAtMs = clock.monotonicMs();
-    // Includes the next function, which is likely to take as long as the earlier ones.
-    const isExhaustedBy = (count: number, bytes: number, kind: RoundKind) =>
-      sizes[0]?.isExhaustedBy((clock.monotonicMs() - readAtMs) * (1 + 1 / count), bytes, kind) === true;
+    const isExhaustedBy = (count: number, bytes: number, kind: RoundKind) => {
+      // Includes the next function, which is likely to take as long as the earlier ones.
+      const functionsMs = (clock.monotonicMs() - readAtMs) * (1 + 1 / count);
+      return limit?.isExhaustedBy(functionsMs, bytes, kind, this.#contended.size) === true;
+    };
     const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
     const { isPipeline, wasCut, bytes } = plan;
     const plannedAtMs = clock.monotonicMs();
@@ -81,6 +87,7 @@ export class UpdateRounds {
     if (isPipeline) this.#slots.release(!isHalted);
     // The next write would wait behind the withdrawn requests, while the value that it is based on gets older.
     if (isHalted) await this.#sender.whenHaltDrained;
+    if (limit) this.#contended.delete(limit);
     const baseMs = readAtMs - startMs + Math.max(0, firstResponseAtMs - plannedAtMs);
     const msPerByte = isPipeline ? (clock.monotonicMs() - firstResponseAtMs) / bytes : 0;
     const settledUpdates = updates.filter(({ isSettled }) => isSettled).length;

@@ -79,3 +79,33 @@ it('wrong predictions do not make functions run over and over', async () => {
   const { functionRuns } = await run([flow], { limit: { kind: 'item', bytes: 1_024 } });
   expect(functionRuns).toBeLessThan(300);
 });
+
+it.each([
+  [7, 17, 240, 12],
+  [8, 1.5, 18, 8],
+])('pipelines on %i contended keys do not make each other lose', async (keys, functionMs, everyMs, roundTripMs) => {
+  const flow = { kinds: ['updateJson', 'incr'], steps: 210, keys, functionMs };
+  const { functionRuns } = await run([flow], { writer: every(everyMs), link: linkOf(roundTripMs) });
+  expect(functionRuns).toBeLessThan(5 * flow.steps);
+});
+
+it('pipelines on two contended keys do not saturate a thin link with retries', async () => {
+  const flow = { kinds: ['add', 'updateOrThrow'], steps: 330, keys: 2, valueBytes: 300, functionMs: 0.08 };
+  const { slowestMs } = await run([flow], { writer: every(26), link: linkOf(6.3, 170), syncMs: 0.4 });
+  expect(slowestMs).toBeLessThan(15_000);
+});
+
+it('clients that keep competing with slow updates keep up with their arrivals', async () => {
+  const flow = { kinds: ['update'], steps: 800, burst: 1, gapMs: 20, functionMs: 1 };
+  const { slowestMs } = await run([flow], { clients: 8, link: linkOf(4) });
+  expect(slowestMs).toBeLessThan(5_000);
+});
+
+it('a growing backlog of slow updates does not delay another key more and more', async () => {
+  const flows = [
+    { kinds: ['staleCas', 'updateJson'], isShared: false, burst: 5, gapMs: 150, valueBytes: 2_700, functionMs: 30 },
+    { kinds: ['set'], name: 'b', isShared: false, steps: 20, burst: 1, gapMs: 270, startMs: 800 },
+  ];
+  const { slowestMs } = await run(flows, { link: linkOf(5, 250) });
+  expect(slowestMs).toBeLessThan(350);
+});
