@@ -115,6 +115,7 @@ export class UpdateBatch {
     // These limits refuse a size, wherever the value came from.
     const isAboutSize = error.code === 'QUOTA_EXCEEDED' || error.reason === 'TOO_LARGE';
     const refusal = write && (isFinal || isAboutSize) ? { write, error } : undefined;
+    if (!isGuarded) this.#settleUntilFirstWrite();
     for (const { call, hasWritten } of this.#members) {
       const { work } = call;
       if (work.kind !== 'update') continue;
@@ -124,6 +125,17 @@ export class UpdateBatch {
       else if (isGuarded && !isShared) work.guardsLeft = refusal ? work.guardsLeft - 1 : 0;
     }
     if (refusal) this.#shareRefusal(backlog, refusal, isFinal);
+  }
+
+  /**
+   * These calls have seen the item that was read, so a later write cannot change their outcomes. If they ran again, new
+   * updates could join them and be refused in every round.
+   */
+  #settleUntilFirstWrite(): void {
+    for (const { call, hasWritten, deliver } of this.#members) {
+      if (hasWritten) return;
+      call.settle(deliver);
+    }
   }
 
   /**
