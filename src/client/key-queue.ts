@@ -133,7 +133,10 @@ export class KeyQueue {
     const lane = this.#lanes.get(key);
     if (lane === undefined || lane.isInRound) return undefined;
     lane.first = skipSettled(lane.first);
-    if (lane.first === undefined && !lane.isPaused) this.#lanes.delete(key);
+    if (lane.first === undefined && !lane.isPaused) {
+      this.#lanes.delete(key);
+      this.#rounds.forget(lane.roundSize);
+    }
     return lane.first;
   }
 

@@ -42,7 +42,7 @@ export class RoundSize {
   /** Zero after the first loss. */
   #firstBudgetMs: number;
   #baseMs = 0;
-  #shortestBaseMs: number | undefined;
+  #shortestBaseMs = 0;
   #msPerByte = 0;
   /** Counts recent losses downward from zero, and wins that used the whole budget upward. */
   #score = 0;
@@ -51,28 +51,24 @@ export class RoundSize {
     this.#firstBudgetMs = FIRST_BUDGET_SHARE_OF_TIMEOUT * timeoutMs;
   }
 
-  get isContended(): boolean {
-    return this.#firstBudgetMs === 0;
-  }
-
   /**
    * The budget is a time, and not a count: hundreds of quick updates are as likely to win as one, and one win clears
    * them all.
-   * @param contendedRounds the client's rounds in flight on contended keys, including this one
+   * @param contendedKeys how many of the client's keys have lost a round and still have calls waiting
    */
-  isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind, contendedRounds: number): boolean {
+  isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind, contendedKeys: number): boolean {
     const share = this.#score < 0 ? 1 / (1 - this.#score) : 1 + this.#score;
     // Pipelines use one event loop and one connection, so each delays the writes of the others. They therefore divide
     // one budget, which must not grow with that delay.
-    const baseMs =
-      kind === 'pipeline' ? (this.#shortestBaseMs ?? 0) / (this.isContended ? contendedRounds : 1) : this.#baseMs;
+    const isDivided = kind === 'pipeline' && contendedKeys > 1;
+    const baseMs = isDivided ? this.#shortestBaseMs / contendedKeys : this.#baseMs;
     const budgetMs = Math.max(BUDGET_MS_MIN, this.#firstBudgetMs, share * BUDGET_IN_BASE_TIMES[kind] * baseMs);
     return functionsMs + bytes * this.#msPerByte > budgetMs;
   }
 
   record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte }: RoundReport): void {
     this.#baseMs = baseMs;
-    this.#shortestBaseMs = Math.min(baseMs, this.#shortestBaseMs ?? baseMs);
+    this.#shortestBaseMs = Math.min(baseMs, this.#shortestBaseMs || baseMs);
     const doubled = Math.min(2 * settledUpdates, ROUND_UPDATES_MAX);
     if (hasLost) {
       this.#firstBudgetMs = 0;

@@ -42,7 +42,7 @@ export class UpdateRounds {
   readonly #commands: Commands;
   readonly #clock: Clock;
   readonly #slots: PipelineSlots;
-  /** The sizes of the rounds in flight whose keys have had a conflict. */
+  /** The round sizes of the keys that have lost a round, and still have a lane. */
   readonly #contended = new Set<RoundSize>();
 
   constructor(sender: GracefulSender, closed: AbortSignal, clock: Clock, slots: PipelineSlots) {
@@ -64,15 +64,13 @@ export class UpdateRounds {
     const clock = this.#clock;
     const updates = round.filter(({ work }) => work.kind === 'update');
     for (const call of updates) call.startRunning();
-    const [limit] = sizes;
-    if (limit?.isContended) this.#contended.add(limit);
     const startMs = clock.monotonicMs();
     const items = await this.#read(updates);
     const readAtMs = clock.monotonicMs();
     const isExhaustedBy = (count: number, bytes: number, kind: RoundKind) => {
       // Includes the next function, which is likely to take as long as the earlier ones.
       const functionsMs = (clock.monotonicMs() - readAtMs) * (1 + 1 / count);
-      return limit?.isExhaustedBy(functionsMs, bytes, kind, this.#contended.size) === true;
+      return sizes[0]?.isExhaustedBy(functionsMs, bytes, kind, this.#contended.size) === true;
     };
     const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
     const { isPipeline, wasCut, bytes } = plan;
@@ -87,12 +85,17 @@ export class UpdateRounds {
     if (isPipeline) this.#slots.release(!isHalted);
     // The next write would wait behind the withdrawn requests, while the value that it is based on gets older.
     if (isHalted) await this.#sender.whenHaltDrained;
-    if (limit) this.#contended.delete(limit);
     const baseMs = readAtMs - startMs + Math.max(0, firstResponseAtMs - plannedAtMs);
     const msPerByte = isPipeline ? (clock.monotonicMs() - firstResponseAtMs) / bytes : 0;
     const settledUpdates = updates.filter(({ isSettled }) => isSettled).length;
     for (const size of sizes) size.record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte });
+    if (hasLost && sizes[0]) this.#contended.add(sizes[0]);
     return outcomes;
+  }
+
+  /** Call when a key's lane is removed. */
+  forget(size: RoundSize): void {
+    this.#contended.delete(size);
   }
 
   #mayPipeline(updates: readonly QueuedCall[]): boolean {

@@ -109,3 +109,9 @@ it('a growing backlog of slow updates does not delay another key more and more',
   const { slowestMs } = await run(flows, { link: linkOf(5, 250) });
   expect(slowestMs).toBeLessThan(350);
 });
+
+it('updates that are too large are refused promptly while more keep arriving', async () => {
+  const flow = { kinds: ['replace', 'get'], isShared: false, steps: 200, burst: 2, gapMs: 160, valueBytes: 2_400 };
+  const { slowestMs } = await run([flow], { limit: { kind: 'item', bytes: 1_024 }, link: linkOf(200) });
+  expect(slowestMs).toBeLessThan(3_000);
+});
