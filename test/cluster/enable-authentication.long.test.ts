@@ -27,10 +27,10 @@ function addAuthFile(cluster: Cluster): void {
 
 it.each([
   ['this version', undefined],
-  ['version 0.2.0', '8078beaf'],
-  ['version 0.1.0', '06fd9c8'],
-])('enables authentication on nodes of %s without an outage or a stored password', async (_, commit) => {
-  const binary = commit === undefined ? undefined : join(await builtRelease(commit), 'bin/raftkv.js');
+  ['version 0.2.0', '0.2.0'],
+  ['version 0.1.0', '0.1.0'],
+] as const)('enables authentication on nodes of %s without an outage or a stored password', async (_, version) => {
+  const binary = version === undefined ? undefined : join(await builtRelease(version), 'bin/raftkv.js');
   const cluster = await startCluster({ program: () => binary });
   onTestFinished(() => cluster.stop());
   const store = clientOf(cluster.addresses, LOGIN);
@@ -41,7 +41,7 @@ it.each([
       const write = () => store.set(`n${n}`, `${n}`);
       // Version 0.1.0 has no sessions, and a stopping node may close the connection while a write is on its way.
       await write().catch((error) =>
-        commit === '06fd9c8' && error.code === 'OUTCOME_UNKNOWN' ? write() : Promise.reject(error),
+        version === '0.1.0' && error.code === 'OUTCOME_UNKNOWN' ? write() : Promise.reject(error),
       );
       expect(await store.get(`n${n}`)).toBe(`${n}`);
     }

@@ -1,8 +1,9 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildCommit } from '../support/build-commit.ts';
+import { LAST_RELEASE } from '../support/releases.ts';
 import { hostsSkipReason } from './hosts.ts';
-import { debianRootIn, execute, PREVIOUS_COMMIT, ROOT, runSuite } from './runner.ts';
+import { debianRootIn, execute, ROOT, runSuite } from './runner.ts';
 
 /**
  * Creates a Debian root, packs this release and the previous one, and runs the tests in this directory with them.
@@ -23,7 +24,7 @@ async function pack(work: string, commit: string | undefined): Promise<string> {
 await runSuite('hosts', hostsSkipReason(), async ({ work, cache, commit, runTests }) =>
   runTests({
     debianRoot: debianRootIn(join(cache, DEBIAN_RELEASE), DEBIAN_RELEASE, DEBIAN_PACKAGES),
-    previousPackage: await pack(work, PREVIOUS_COMMIT),
+    previousPackage: await pack(work, LAST_RELEASE.commit),
     currentPackage: await pack(work, commit),
   }),
 );

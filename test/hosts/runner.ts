@@ -16,8 +16,6 @@ import { startVitest } from 'vitest/node';
  * working tree's guides. With REQUIRE_HOSTS=1 or REQUIRE_KUBERNETES=1, the command fails instead of being skipped.
  */
 
-/** 0.6.0. */
-export const PREVIOUS_COMMIT = '755a5bd4';
 /** The longest procedures take ten minutes on a busy machine. */
 const STEP_MS_MAX = 900_000;
 

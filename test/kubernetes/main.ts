@@ -1,6 +1,7 @@
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { debianRootIn, execute, PREVIOUS_COMMIT, runSuite } from '../hosts/runner.ts';
+import { debianRootIn, execute, runSuite } from '../hosts/runner.ts';
+import { LAST_RELEASE, requireCommit } from '../support/releases.ts';
 import { bootMachine, machineSkipReason, runOnMachine } from './machine.ts';
 
 /**
@@ -57,7 +58,10 @@ function prepareNpmHome(home: string, sources: readonly string[], work: string):
 }
 
 await runSuite('kubernetes', machineSkipReason(), async ({ work, cache, commit, runTests }) => {
-  const sources = { previous: copySource(work, PREVIOUS_COMMIT), current: copySource(work, commit) };
+  const sources = {
+    previous: copySource(work, requireCommit(LAST_RELEASE.version)),
+    current: copySource(work, commit),
+  };
   const debianRoot = debianRootIn(join(cache, 'machine'), 'trixie', MACHINE_PACKAGES);
   const machine = await bootMachine(mkdtempSync(join(work, 'disk-')), debianRoot, {
     ...sources,

@@ -6,13 +6,13 @@ import { renewItem } from '../../src/client/wrappers.ts';
 import * as current from '../../src/library/main.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { releases } from './releases.ts';
+import { RELEASES } from '../support/releases.ts';
 
 const TTL = { ttlSeconds: 60 };
 /** A build takes minutes on a busy machine. */
 const BUILD_TIMEOUT_MS = 600_000;
 
-const PAIRS = releases.flatMap((release) => [release, 'this version'].map((nodes) => [release, nodes] as const));
+const PAIRS = RELEASES.flatMap(({ version }) => [version, 'this version'].map((nodes) => [version, nodes] as const));
 
 describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, nodes) => {
   let cluster: Cluster;

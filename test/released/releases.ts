@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { releaseOf } from '../support/releases.ts';
 import { lostNames, type Names } from './names.ts';
 
 /**
@@ -10,7 +11,7 @@ import { lostNames, type Names } from './names.ts';
 type Part = 'commands' | 'protocol' | 'cluster' | 'tools';
 
 /** These releases had none of the features in `tools.json`. */
-const WITHOUT_TOOLS = ['06fd9c8', '8078beaf'];
+const WITHOUT_TOOLS: readonly string[] = [releaseOf('0.1.0').commit, releaseOf('0.2.0').commit];
 
 /** A name that was wrong in a release and has since been corrected. An application that relied on it was wrong too. */
 interface Correction {

@@ -8,7 +8,7 @@ import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 
-const RELEASE = '3b77787d';
+const RELEASE = '0.3.0';
 const NODE_IDS = [1, 2, 3];
 const KEYS = Array.from({ length: 40 }, (_, i) => `key${i}`);
 /** A build takes minutes on a busy machine. */

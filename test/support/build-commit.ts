@@ -4,18 +4,20 @@ import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { npmEnvironment } from './install-packages.ts';
+import { releaseOf, requireCommit, type Version } from './releases.ts';
 
 /**
- * Builds raftkv from any commit, to compare it with the current version or to run both in one cluster:
+ * Builds raftkv from any release or commit, to compare it with the current version or to run both in one cluster:
  *
- *   npx tsx test/support/build-commit.ts 06fd9c8 /tmp/released && /tmp/released/bin/raftkv.js --version
+ *   npx tsx test/support/build-commit.ts 0.1.0 /tmp/released && /tmp/released/bin/raftkv.js --version
  */
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Clones this repository into `folder`, which must be empty or missing, and builds `commit` there. */
-export async function buildCommit(commit: string, folder: string): Promise<void> {
+/** Clones this repository into `folder`, which must be empty or missing, and builds a version or commit there. */
+export async function buildCommit(name: string, folder: string): Promise<void> {
+  const commit = requireCommit(name);
   const within = { cwd: folder, env: npmEnvironment(), maxBuffer: OUTPUT_BYTES_MAX };
   // `--shared` avoids copying the history and, unlike a worktree, leaves no trace in this repository.
   await run('git', ['clone', '--quiet', '--shared', '--no-checkout', root, folder]);
@@ -26,7 +28,8 @@ export async function buildCommit(commit: string, folder: string): Promise<void>
 }
 
 /** Returns a folder with `bin` and `dist` of a release. It stays in `build/`, so that test files share one build. */
-export async function builtRelease(commit: string): Promise<string> {
+export async function builtRelease(version: Version): Promise<string> {
+  const { commit } = releaseOf(version);
   // Under `node_modules`, vitest loads the library unchanged, and does not look for the sources of its source maps.
   const folder = join(root, 'build/releases/node_modules', commit);
   if (existsSync(folder)) return folder;

@@ -2,10 +2,13 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
+import { releasesFrom, requireCommit } from '../../support/releases.ts';
 import { root } from '../mutants/patched.ts';
 
 /** The commits of the releases that a client must keep up with. Earlier ones did not keep the order of calls. */
-export const RELEASES: Readonly<Record<string, string>> = { '0.5.0': 'aded300c', '0.6.0': '755a5bd4' };
+export const RELEASES: Readonly<Record<string, string>> = Object.fromEntries(
+  releasesFrom('0.5.0').map(({ version, commit }) => [version, commit]),
+);
 
 /** The name of the working tree, including uncommitted changes. */
 export const CURRENT = 'current';
@@ -19,7 +22,7 @@ export async function bundleLibrary(name: string, folder: string): Promise<strin
   if (name !== CURRENT) {
     mkdirSync(project, { recursive: true });
     const archive = join(project, 'source.tar');
-    execFileSync('git', ['archive', '--output', archive, RELEASES[name] ?? name, 'src'], { cwd: root });
+    execFileSync('git', ['archive', '--output', archive, requireCommit(name), 'src'], { cwd: root });
     execFileSync('tar', ['-xf', archive], { cwd: project });
     cpSync(join(root, ENTRY), join(project, ENTRY));
   }

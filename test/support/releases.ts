@@ -1,0 +1,41 @@
+import { spawnSync } from 'node:child_process';
+
+/** Every release, oldest first, with the highest cluster level that it supports. */
+export const RELEASES = [
+  { version: '0.1.0', commit: '06fd9c8', level: 4 },
+  { version: '0.2.0', commit: '8078beaf', level: 5 },
+  { version: '0.3.0', commit: '3b77787d', level: 6 },
+  { version: '0.4.0', commit: 'b8bb6808', level: 7 },
+  { version: '0.5.0', commit: 'aded300c', level: 7 },
+  { version: '0.6.0', commit: '755a5bd4', level: 8 },
+  { version: '1.0.0-rc.1', commit: '1cf7f622', level: 8 },
+] as const;
+
+export type Release = (typeof RELEASES)[number];
+export type Version = Release['version'];
+
+export const LAST_RELEASE = RELEASES.at(-1) as Release;
+
+export const releaseOf = (version: Version) => RELEASES.find((release) => release.version === version) as Release;
+
+/** Returns the release with this version and all later ones. */
+export const releasesFrom = (version: Version): Release[] => RELEASES.slice(RELEASES.indexOf(releaseOf(version)));
+
+/**
+ * Resolves a version or commit to a commit that Git can check out. Otherwise it fails the test, or exits the script,
+ * with a message and no stack trace.
+ */
+export function requireCommit(name: string): string {
+  const release = RELEASES.find(({ version, commit }) => name === version || name === commit);
+  const commit = release?.commit ?? name;
+  const { status } = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: import.meta.dirname });
+  if (status === 0) return commit;
+  const message =
+    release === undefined
+      ? `${name} is neither a release nor a commit in this checkout.`
+      : `Release ${release.version} is built from the Git history, but commit ${commit} is missing. ` +
+        'In a shallow clone, run `git fetch --unshallow`. Instead of a source archive, use `git clone`.';
+  if (process.env['VITEST']) throw Object.assign(new Error(message), { stack: message });
+  console.error(message);
+  process.exit(1);
+}
