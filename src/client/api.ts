@@ -1,7 +1,8 @@
 /**
  * The public types of the client library. Applications implement `Client`, `Transaction` and `Copy` in wrappers and
  * test doubles, which a new member would break. New members belong in `RaftkvClient`, `TransactionContext` and
- * `Subscription`, which only this library implements.
+ * `Subscription`, which only this library implements. A released signature gets no new overload or wider parameter,
+ * because wrappers take their parameter types from it (test/released/types.test.ts).
  */
 import type { ConnectionOptions } from 'node:tls';
 import type { ErrorCode, ErrorReason, RaftkvError } from '../base/errors.ts';
@@ -48,6 +49,20 @@ export interface CallOptions {
   /** Rejects the call at once: with `OUTCOME_UNKNOWN` if it may take effect, and otherwise with `NOT_DONE`. */
   readonly signal?: AbortSignal | undefined;
 }
+
+/**
+ * The options, or what a method gets in their place when it is used as a callback, such as the key in `map.forEach(add)`.
+ * A misspelled option, a bare signal and a function remain errors.
+ */
+export type CallOptionsOrIgnored = CallOptions &
+  AnyValue & { readonly onabort?: never; readonly [Symbol.hasInstance]?: never };
+
+/**
+ * Turns off TypeScript's weak type detection, which rejects a value that has none of the options. A union would do that
+ * too, but every wrapper that reads its options would have to narrow it.
+ */
+// biome-ignore lint/suspicious/noEmptyInterface: TypeScript removes `{}` from an intersection
+export interface AnyValue {}
 
 /** The options of `delete` and `touch`. */
 export interface ConditionalOptions extends CallOptions {
@@ -331,10 +346,10 @@ export interface RaftkvClient extends Client {
   /** Aborted as soon as `close` is called. */
   readonly closeSignal: AbortSignal;
   // The number is ignored. It lets `keys.map(store.get)` compile, and unlike an overload, also wrappers with `...args`.
-  get(key: string, options?: CallOptions | number): Promise<string | null>;
-  getJson<Type = unknown>(key: string, options?: CallOptions | number): Promise<Type | null>;
-  getItem(key: string, options?: CallOptions | number): Promise<Item | null>;
-  getMany(keys: Iterable<string>, options?: CallOptions | number): Promise<Map<string, string>>;
+  get(key: string, options?: CallOptionsOrIgnored | number): Promise<string | null>;
+  getJson<Type = unknown>(key: string, options?: CallOptionsOrIgnored | number): Promise<Type | null>;
+  getItem(key: string, options?: CallOptionsOrIgnored | number): Promise<Item | null>;
+  getMany(keys: Iterable<string>, options?: CallOptionsOrIgnored | number): Promise<Map<string, string>>;
   /**
    * Deletes the item, and returns whether it did. `delete(key, unique)` and `delete(key, { unique, signal })` delete
    * it only if it still has that version.
@@ -388,7 +403,7 @@ export interface RaftkvClient extends Client {
    * Rejects pending calls, ends all subscriptions, locks, elections and holds, and closes the connections. Locks and
    * holds are not released: their signals are aborted and their items expire. The promise never rejects.
    */
-  close(options?: CloseOptions): Promise<void>;
+  close(options?: CloseOptions & AnyValue): Promise<void>;
   /** Awaits `close({ drain: true })`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }

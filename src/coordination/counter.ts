@@ -6,7 +6,7 @@
  * imported from Redis, is converted by its first addition.
  */
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { CallOptions, Client } from '../client/api.ts';
+import type { CallOptions, CallOptionsOrIgnored, Client } from '../client/api.ts';
 import { failureError } from '../client/nodes/outcomes.ts';
 import { getWithOptions, incrIfValid } from '../client/wrappers.ts';
 import { signalOptionOf } from './call-options.ts';
@@ -14,11 +14,11 @@ import { signalOptionOf } from './call-options.ts';
 /** A counter that can go below 0. It has 64 bits, and wraps around from 2^63 - 1 to -2^63. */
 export interface Counter {
   /**
-   * Adds `by`, which defaults to 1 and may be negative, and returns the new total. A number in place of `options` is
-   * ignored, so that `amounts.map(add)` works.
+   * Adds `by`, which defaults to 1 and may be negative, and returns the new total. An index or key in place of
+   * `options` is ignored, so that `amounts.map(add)` works.
    * @throws RaftkvError as `Client` does
    */
-  add(by?: number | bigint, options?: CallOptions | number): Promise<bigint>;
+  add(by?: number | bigint, options?: CallOptionsOrIgnored | number): Promise<bigint>;
   /** Returns the total; 0 if there is no such counter. */
   total(options: CallOptions | undefined): Promise<bigint>;
   /** A separate signature, so that `add().then(total)` compiles. */

@@ -5,7 +5,7 @@
 import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockValueOf } from '../base/lock-id.ts';
-import type { CallOptions, Client } from '../client/api.ts';
+import type { CallOptionsOrIgnored, Client } from '../client/api.ts';
 import {
   asRequired,
   checkClient,
@@ -151,7 +151,11 @@ export async function lead<Store extends Client>(
 }
 
 /** Returns the `value` of whoever leads the election or holds the lock `key`: '' for none, null if nobody does. */
-export function currentLeader(client: Client, key: string, options?: CallOptions | number): Promise<string | null>;
+export function currentLeader(
+  client: Client,
+  key: string,
+  options?: CallOptionsOrIgnored | number,
+): Promise<string | null>;
 export async function currentLeader(client: Client, key: string): Promise<string | null> {
   const options = signalOptionOf('currentLeader', 3, arguments);
   checkClient(client);
