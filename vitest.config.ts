@@ -45,7 +45,7 @@ const END_TO_END = [
   'test/deploy.test.ts',
   'test/fixtures/data.test.ts',
   'test/fuzz/differential.test.ts',
-  'test/released/cluster.test.ts',
+  'test/released/{cluster,types}.test.ts',
 ];
 
 /**

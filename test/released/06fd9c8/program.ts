@@ -239,6 +239,43 @@ const CODES: readonly ErrorCode[] = [
   'INVARIANT_BROKEN',
 ];
 
+export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {
+  use({ ...store, get: (...args) => store.get(...args), set: (...args) => store.set(...args) } satisfies typeof store);
+  use({ ...store, delete: (key, unique) => store.delete(key, unique?.trim()) } satisfies Client);
+  use({ ...store, delete: (key: string, unique?: string) => store.delete(key, unique) } satisfies typeof store);
+  use({ ...store, touch: (key, ttl) => store.touch(key.trim(), Math.ceil(ttl ?? 1)) } satisfies typeof store);
+  use({ add: (...args) => visits.add(...args), total: () => visits.total() } satisfies Counter);
+}
+
+export function useTestDoubles(signal: AbortSignal): void {
+  const nothing = async () => {};
+  const never = () => new Promise<never>(() => {});
+  const held: Pick<Lock, 'token' | 'signal' | 'release'> = { token: 1n, signal, release: nothing };
+  use(held, { token: 1n, signal } satisfies Leadership);
+  use({ add: async (by = 1) => BigInt(by), total: never } satisfies Counter);
+}
+
+export function useDerivedTypes(): void {
+  use((...args: Parameters<typeof connect>): ReturnType<typeof connect> => connect(...args));
+  use((...args: Parameters<typeof lock>): Promise<Lock> => lock(...args));
+  use(async (taking: ReturnType<typeof tryLock>) => (await taking)?.release());
+  use(((client, key, options, work) => lead(client, key, options, work)) satisfies typeof lead);
+  use(((...args) => counter(...args)) satisfies typeof counter);
+  use(((...args) => startNode(...args)) satisfies typeof startNode);
+  use(((...args) => startCluster(...args)) satisfies typeof startCluster);
+}
+
+export function useMethodsAsCallbacks(store: ReturnType<typeof connect>, visits: Counter): void {
+  use(['a'].map(store.get), [1].map(visits.add), visits.add().then(visits.total));
+  new Map([['a', 1]]).forEach(visits.add);
+  new Map([[{ id: 1 }, 1]]).forEach(visits.add);
+  new Set([1n]).forEach(visits.add);
+  new Set(['a']).forEach(store.get);
+  new Set(['a']).forEach(store.getItem);
+  new Set([['a']]).forEach(store.getMany);
+  AbortSignal.timeout(1).addEventListener('abort', store.close);
+}
+
 function use(..._: readonly unknown[]): void {}
 
 async function done(...promises: readonly Promise<void>[]): Promise<void> {

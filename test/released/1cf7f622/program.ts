@@ -11,6 +11,7 @@ import {
   type CloseOptions,
   type ClusterConfig,
   type ClusterOptions,
+  type ConditionalOptions,
   type ConnectOptions,
   type Copy,
   type Counter,
@@ -56,7 +57,11 @@ import {
   type WriteOptions,
 } from 'raftkv';
 import { type KeyvStoreOptions, keyvStore } from 'raftkv/keyv';
-import { type RateLimitStore as OwnRateLimitStore, rateLimitStore } from 'raftkv/rate-limit';
+import {
+  type RateLimitStore as OwnRateLimitStore,
+  type RateLimitStoreOptions,
+  rateLimitStore,
+} from 'raftkv/rate-limit';
 import { type SessionStore, type SessionStoreOptions, sessionStore } from 'raftkv/session';
 import raftkvDriver, { type UnstorageOptions } from 'raftkv/unstorage';
 import type { Driver } from 'unstorage';
@@ -501,6 +506,112 @@ export const reasons: readonly ErrorReason[] = [
 
 export function useReason({ reason }: RaftkvError): ErrorReason | undefined {
   return reason;
+}
+
+export async function useScopedLocks(client: RaftkvClient, signal: AbortSignal): Promise<void> {
+  const token: bigint = await lock(client, 'a', { ttlSeconds: 1 }, (held) => held.token);
+  const sum: bigint | null = await tryLock(client, 'a', { ttlSeconds: 1 }, (held) =>
+    held.transact((tx) => tx.incr('b')),
+  );
+  use(token, sum, hold(client, 'a', 'b', { ttlSeconds: 1, signal }), currentLeader(client, 'a', { signal }));
+}
+
+export function useCallOptions(client: RaftkvClient, visits: Counter, signal: AbortSignal): void {
+  const options: ConditionalOptions = { unique: '1', signal };
+  use(client.delete('a', options), client.touch('a', 1, options), visits.add(1, { signal }), visits.total({ signal }));
+  use(rateLimitStore(client, { prefix: 'a' } satisfies RateLimitStoreOptions));
+  // @ts-expect-error A misspelled option.
+  use(visits.add(1, { singal: signal }));
+  // @ts-expect-error A misspelled option.
+  use(client.close({ drian: true }));
+  // @ts-expect-error A bare signal.
+  use(client.get('a', signal));
+  // @ts-expect-error A callback.
+  use(client.get('a', () => {}));
+}
+
+export const statuses: Record<ErrorReason, number> = {
+  STORE_FULL: 503,
+  DISK_FULL: 503,
+  CONNECTIONS_FULL: 503,
+  UNREACHABLE: 503,
+  NO_QUORUM: 503,
+  CONTENTION: 503,
+  BACKLOG: 503,
+  ABORTED: 503,
+  CLOSED: 503,
+  TOO_LARGE: 413,
+  NOT_A_NUMBER: 422,
+  INVALID_JSON: 422,
+};
+
+export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {
+  use({ ...store, get: (...args) => store.get(...args), set: (...args) => store.set(...args) } satisfies typeof store);
+  use({ ...store, delete: (key, unique) => store.delete(key, unique?.trim()) } satisfies Client);
+  use({ ...store, delete: (key: string, unique?: string) => store.delete(key, unique) } satisfies typeof store);
+  use({ ...store, touch: (key, ttl) => store.touch(key.trim(), Math.ceil(ttl ?? 1)) } satisfies typeof store);
+  use({ ...store, update: (key, change, options) => store.update(key, change, { ...options }) } satisfies Client);
+  use({ add: (...args) => visits.add(...args), total: () => visits.total() } satisfies Counter);
+  use({ ...store, transact: (work, options) => store.transact((tx) => work({ ...tx }), options) } satisfies Client);
+  use({ ...store, close: ({ drain = true } = {}) => store.close({ drain }) } satisfies RaftkvClient);
+  use({ ...store, on: (event, listener) => store.on(event, listener) } satisfies RaftkvClient);
+  const signalOf = (options?: CallOptions | number) => (typeof options === 'number' ? undefined : options?.signal);
+  use({ ...store, get: (key, options) => store.get(key, { signal: signalOf(options) }) } satisfies RaftkvClient);
+  use(<Options extends CallOptions>(options: Options) => store.get('a', options));
+  use((options: Record<string, AbortSignal>) => store.get('a', options));
+  use({ ...visits, add: (by, options) => visits.add(by, { signal: signalOf(options) }) } satisfies Counter);
+  const remove: RaftkvClient['delete'] = (key, how) => store.delete(key, typeof how === 'string' ? how : how?.unique);
+  use(remove);
+}
+
+export function useTestDoubles(signal: AbortSignal): void {
+  const nothing = async () => {};
+  const never = () => new Promise<never>(() => {});
+  const held: Lock = { token: 1n, signal, release: nothing, [Symbol.asyncDispose]: nothing };
+  use(held, { token: 1n, signal } satisfies Leadership);
+  use({ add: async (by = 1) => BigInt(by), total: never } satisfies Counter);
+  const reads = { get: never, getJson: never, getItem: never };
+  const transaction: Transaction = { ...reads, set() {}, setJson() {}, delete() {} };
+  const writes = { set: never, setJson: never, add: never, cas: never, delete: never, incr: never, touch: never };
+  const others = { getMany: never, update: never, list: never, deleteAll: never, follow: never, watch: never };
+  use({
+    ...reads,
+    ...writes,
+    ...others,
+    transact: (work) => work(transaction),
+    close() {},
+    [Symbol.dispose]() {},
+  } satisfies Client);
+  use({ items: new Map(), current: nothing, async *[Symbol.asyncIterator]() {} } satisfies Copy);
+  use((async () => held) satisfies typeof hold);
+  use({ ...transaction, add: never, incr: never } satisfies RaftkvTransaction);
+  use({ connected: 1, reconnecting: 2, denied: 3, ended: 4 } satisfies Record<Subscription['status'], number>);
+  use({ ...held, transact: never } satisfies Lock & Fenced);
+  use({ increment: never, decrement() {}, resetKey() {} } satisfies OwnRateLimitStore);
+}
+
+export function useDerivedTypes(): void {
+  use((...args: Parameters<typeof connect>): ReturnType<typeof connect> => connect(...args));
+  use((...args: Parameters<typeof lock>): Promise<Lock> => lock(...args));
+  use(async (taking: ReturnType<typeof tryLock>) => (await taking)?.release());
+  use(((client, key, options, work) => lead(client, key, options, work)) satisfies typeof lead);
+  use(((...args) => counter(...args)) satisfies typeof counter);
+  use(((...args) => startNode(...args)) satisfies typeof startNode);
+  use(((...args) => startCluster(...args)) satisfies typeof startCluster);
+  use(((...args) => hold(...args)) satisfies typeof hold);
+  use(((...args) => keyvStore(...args)) satisfies typeof keyvStore);
+  use(((...args) => sessionStore(...args)) satisfies typeof sessionStore);
+  use(((...args) => rateLimitStore(...args)) satisfies typeof rateLimitStore);
+  use(((...args) => raftkvDriver(...args)) satisfies typeof raftkvDriver);
+  use(((...args) => currentLeader(...args)) satisfies typeof currentLeader);
+  use(((client, key, options) => lock(client, key, options)) satisfies typeof lock<RaftkvClient>);
+  use(((client, key, options, work) => lock(client, key, options, work)) satisfies typeof lock<Client, number>);
+  use(<Result>(...args: Parameters<typeof tryLock<Client, Result>>): Promise<Result | null> => tryLock(...args));
+}
+
+export function useMethodsAsCallbacks(store: ReturnType<typeof connect>, visits: Counter): void {
+  use(['a'].map(store.get), [1].map(visits.add), visits.add().then(visits.total));
+  use(['a'].map(store.deleteAll));
 }
 
 function use(..._: readonly unknown[]): void {}

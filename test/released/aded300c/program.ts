@@ -469,6 +469,71 @@ export function useReason({ reason }: RaftkvError): ErrorReason | undefined {
   return reason;
 }
 
+export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {
+  use({ ...store, get: (...args) => store.get(...args), set: (...args) => store.set(...args) } satisfies typeof store);
+  use({ ...store, delete: (key, unique) => store.delete(key, unique?.trim()) } satisfies Client);
+  use({ ...store, delete: (key: string, unique?: string) => store.delete(key, unique) } satisfies typeof store);
+  use({ ...store, touch: (key, ttl) => store.touch(key.trim(), Math.ceil(ttl ?? 1)) } satisfies typeof store);
+  use({ ...store, update: (key, change, options) => store.update(key, change, { ...options }) } satisfies Client);
+  use({ add: (...args) => visits.add(...args), total: () => visits.total() } satisfies Counter);
+  use({ ...store, transact: (work, options) => store.transact((tx) => work({ ...tx }), options) } satisfies Client);
+  use({ ...store, close: ({ drain = true } = {}) => store.close({ drain }) } satisfies RaftkvClient);
+  use({ ...store, on: (event, listener) => store.on(event, listener) } satisfies RaftkvClient);
+}
+
+export function useTestDoubles(signal: AbortSignal): void {
+  const nothing = async () => {};
+  const never = () => new Promise<never>(() => {});
+  const held: Lock = { token: 1n, signal, release: nothing, [Symbol.asyncDispose]: nothing };
+  use(held, { token: 1n, signal } satisfies Leadership);
+  use({ add: async (by = 1) => BigInt(by), total: never } satisfies Counter);
+  const reads = { get: never, getJson: never, getItem: never };
+  const transaction: Transaction = { ...reads, set() {}, setJson() {}, delete() {} };
+  const writes = { set: never, setJson: never, add: never, cas: never, delete: never, incr: never, touch: never };
+  const others = { getMany: never, update: never, list: never, deleteAll: never, follow: never, watch: never };
+  use({
+    ...reads,
+    ...writes,
+    ...others,
+    transact: (work) => work(transaction),
+    close() {},
+    [Symbol.dispose]() {},
+  } satisfies Client);
+  use({ items: new Map(), current: nothing, async *[Symbol.asyncIterator]() {} } satisfies Copy);
+  use((async () => held) satisfies typeof hold);
+  use({ ...transaction, add: never, incr: never } satisfies RaftkvTransaction);
+  use({ connected: 1, reconnecting: 2, denied: 3, ended: 4 } satisfies Record<Subscription['status'], number>);
+}
+
+export function useDerivedTypes(): void {
+  use((...args: Parameters<typeof connect>): ReturnType<typeof connect> => connect(...args));
+  use((...args: Parameters<typeof lock>): Promise<Lock> => lock(...args));
+  use(async (taking: ReturnType<typeof tryLock>) => (await taking)?.release());
+  use(((client, key, options, work) => lead(client, key, options, work)) satisfies typeof lead);
+  use(((...args) => counter(...args)) satisfies typeof counter);
+  use(((...args) => startNode(...args)) satisfies typeof startNode);
+  use(((...args) => startCluster(...args)) satisfies typeof startCluster);
+  use(((...args) => hold(...args)) satisfies typeof hold);
+  use(((...args) => keyvStore(...args)) satisfies typeof keyvStore);
+  use(((...args) => sessionStore(...args)) satisfies typeof sessionStore);
+  use(((...args) => rateLimitStore(...args)) satisfies typeof rateLimitStore);
+  use(((...args) => raftkvDriver(...args)) satisfies typeof raftkvDriver);
+  use(((...args) => currentLeader(...args)) satisfies typeof currentLeader);
+}
+
+export function useMethodsAsCallbacks(store: ReturnType<typeof connect>, visits: Counter): void {
+  use(['a'].map(store.get), [1].map(visits.add), visits.add().then(visits.total));
+  new Map([['a', 1]]).forEach(visits.add);
+  new Map([[{ id: 1 }, 1]]).forEach(visits.add);
+  new Set([1n]).forEach(visits.add);
+  new Set(['a']).forEach(store.get);
+  new Set(['a']).forEach(store.getItem);
+  new Set([['a']]).forEach(store.getMany);
+  new Set(['a']).forEach(store.getJson);
+  use(['a'].map(store.deleteAll));
+  new Set(['a']).forEach(currentLeader.bind(null, store));
+}
+
 function use(..._: readonly unknown[]): void {}
 
 async function done(...promises: readonly Promise<void>[]): Promise<void> {
