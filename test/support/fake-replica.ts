@@ -2,7 +2,7 @@ import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
-import { createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
+import { createClockBatch, createRegistrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import {
   AUTHOR_LEVEL,
@@ -157,6 +157,14 @@ export class FakeReplica implements Replica {
     });
     // The state machine skips an invalid batch. A real node would let its writes time out; this one does not wait.
     for (const position of unanswered) completions[position]?.onWriteFailed('timeout');
+    this.view.onApplied?.();
+  }
+
+  /** Advances the cluster time, which lets items expire. */
+  applyClockEntry(): void {
+    const payload = createClockBatch(0);
+    stampBatchTime(payload, 0, this.#options.clock.wallMs());
+    this.machine.apply(payload, 0, this.#sequence, null);
     this.view.onApplied?.();
   }
 

@@ -3,6 +3,7 @@ import type { RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
 import { type Application, startApplication } from './application.ts';
 import { Faults } from './faults.ts';
+import { overload } from './overload.ts';
 import { withSimulatedPlatform } from './platform.ts';
 import { Stage, type Workload } from './stage.ts';
 import { caches } from './workloads/caches.ts';
@@ -25,7 +26,7 @@ import { sharedOrder } from './workloads/shared-order.ts';
  *            scenes/  scripts that each set up one situation, with faults from link.ts
  *            application.ts  one client; checks that every call settles with a true error
  *            process.ts, platform.ts  its event loop, timers, sockets and random numbers
- *            faults.ts ─▶ disturbances.ts  when a failure or a delay is excused
+ *            faults.ts, overload.ts ─▶ disturbances.ts  when a failure or a delay is excused
  *            cluster.ts  the nodes of the other simulator, with their invariants
  * ```
  */
@@ -48,7 +49,7 @@ const WORKLOADS = [
 
 /** Of the runs that play no other scenes. */
 const LOAD_SHARE = 0.18;
-/** Among those. Coprime with the numbers of scripts, so that each gets its turn. */
+/** Among those, and among the random mixes. Coprime with the numbers of scripts, so that each gets its turn. */
 const SEEDS_PER_OVERLOAD_RUN = 5;
 
 /** Far longer than any workload's last step, including all its timeouts. */
@@ -120,6 +121,9 @@ function run(stage: Stage, faultCounts: FaultCounts, chosen = chooseWorkloads(st
   for (let left = sceneCount ?? Math.max(...counts); left > 0; left--) addApplication();
   if (sceneCount === undefined) {
     faults.schedule(faultsMs);
+    // With the default timeout, the work would end before any call is rejected.
+    for (const each of stage.seed % SEEDS_PER_OVERLOAD_RUN === 0 ? applications : [])
+      if (each.timeoutMs < 15_000) each.process.call(() => each.spawn(() => overload(stage, each)));
     world.run(stage.workUntilMs, () => false);
   }
   settle(stage);

@@ -19,7 +19,7 @@ export function keyOf({ name, isShared, keys }: Flow, client: number, index: num
   return `${name}${isShared ? '' : client}:${index % keys}:`;
 }
 
-const setCommand = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
+const setCommand = (key: string, value: string) => `set ${key} 0 0 ${value.length} keepold\r\n${value}\r\n`;
 const keysOf = (flow: Flow, client: number) => Array.from({ length: flow.keys }, (_, i) => keyOf(flow, client, i));
 
 export function setUpService(world: World, { flows, clients, limit, syncMs }: Program, random: Random): Service {
@@ -27,7 +27,9 @@ export function setUpService(world: World, { flows, clients, limit, syncMs }: Pr
   const quotas: Record<string, number> = {};
   for (const flow of flows) {
     for (let client = 0; client < clients; client++) {
-      for (const key of keysOf(flow, client)) commands.add(setCommand(key, '0'.padEnd(flow.valueBytes)));
+      // A limit may refuse the padded value.
+      for (const key of keysOf(flow, client))
+        commands.add((limit ? setCommand(key, '0') : '') + setCommand(key, '0'.padEnd(flow.valueBytes)));
       if (limit?.kind === 'quota') quotas[keyOf(flow, client, 0)] = limit.bytes;
     }
   }
@@ -47,10 +49,11 @@ function logIn({ direct }: Service, onClosed = () => {}): NodeSocket | null {
   return socket;
 }
 
-/** It uses no client library, so that it is the same for every client. */
-export function startWriter(world: World, service: Service, { writer, flows }: Program, random: Random): void {
+/** It uses no client library, so that it is the same for every client. Returns a function that stops it. */
+export function startWriter(world: World, service: Service, { writer, flows }: Program, random: Random): () => void {
   const flow = flows.find(({ isShared }) => isShared);
-  if (writer === null || flow === undefined) return;
+  if (writer === null || flow === undefined) return () => {};
+  let isStopped = false;
   const keys = keysOf(flow, 0);
   const change = (key: string) =>
     flow.valueBytes > REWRITTEN_BYTES_MAX
@@ -59,6 +62,7 @@ export function startWriter(world: World, service: Service, { writer, flows }: P
   const slots = Math.min(keys.length, WRITER_SLOTS_MAX);
   const socket = logIn(service);
   const write = (slot: number) => {
+    if (isStopped) return;
     const due = keys.filter((_, i) => (writer.isRegular ? i % slots === slot % slots : random.chance(1 / slots)));
     if (due.length > 0) socket?.send(Buffer.from(due.map(change).join('')));
     // Without jitter, a client could fall into step with the writer.
@@ -66,6 +70,7 @@ export function startWriter(world: World, service: Service, { writer, flows }: P
     world.after((factor * writer.everyMs) / slots, () => write(slot + 1));
   };
   world.after(random.between(0, writer.everyMs / slots), () => write(0));
+  return () => (isStopped = true);
 }
 
 export function injectFault(

@@ -5,4 +5,4 @@ export { sessionStore } from '../../../src/adapters/session.ts';
 export { default as unstorageDriver } from '../../../src/adapters/unstorage.ts';
 export { systemClock } from '../../../src/base/clock.ts';
 export { connect } from '../../../src/client/main.ts';
-export { counter, hold, lock, tryLock } from '../../../src/coordination/main.ts';
+export { counter, currentLeader, hold, lead, lock, tryLock } from '../../../src/coordination/main.ts';

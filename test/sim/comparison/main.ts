@@ -8,6 +8,7 @@ import { temporaryFolder } from '../temporary-folder.ts';
 import { runSeeds } from '../workers.ts';
 import { loadComparison } from './compare.ts';
 import type { Outcome } from './execute.ts';
+import { completedOf, meanMsOf } from './margins.ts';
 import { bundleLibrary, CURRENT, RELEASES } from './releases.ts';
 
 /**
@@ -35,22 +36,28 @@ const libraries: string[] = [];
 for (const name of [options.candidate, ...options.against.split(',')])
   libraries.push(await bundleLibrary(name, folder));
 const failedSeeds: number[] = [];
-let [seedCount, completedCount] = [0, 0];
+const totals: Record<string, number> = {};
 
 if (options.seed === undefined) await runMany();
 else {
   const { runSeed } = loadComparison(libraries, showRun);
   for (const seed of options.seed.split(',')) report(await outsideMicrotask(() => runSeed(Number(seed))));
 }
+const { seeds = 0, finished = 0, flawless = 0 } = totals;
 console.log(
-  `${seedCount} programs, of which the candidate completed ${completedCount} comfortably; ${failedSeeds.length} regressions`,
+  `${seeds} programs, of which the candidate finished ${finished}, ${flawless} without a failed call; ${failedSeeds.length} findings`,
 );
+for (const name of options.against.split(',')) {
+  const programs = totals[`programs ${name}`] ?? 0;
+  const meanOf = (cost: string) => Math.exp((totals[`${cost} ${name}`] ?? 0) / programs).toFixed(3);
+  if (programs > 0) console.log(`mean cost ratio to ${name}: time ${meanOf('time')}, bytes ${meanOf('bytes')}`);
+}
 if (failedSeeds.length > 0) {
   const { candidate, against } = options;
   console.log(`replay: npm run sim:clients -- --candidate ${candidate} --against ${against} --seed ${failedSeeds}`);
 }
-// If no client can complete most programs, the generator is broken, and finding no regression proves nothing.
-const isConclusive = options.seed !== undefined || completedCount > seedCount / 2;
+// If no client can complete the programs, the generator is broken, and finding no regression proves nothing.
+const isConclusive = options.seed !== undefined || flawless > seeds / 3;
 process.exitCode = failedSeeds.length === 0 && isConclusive ? 0 : 1;
 
 async function runMany(): Promise<void> {
@@ -62,17 +69,18 @@ async function runMany(): Promise<void> {
 }
 
 function report({ seed, violation, counts }: RunResult): void {
-  seedCount++;
-  completedCount += counts['completed'] ?? 0;
+  for (const [name, count] of Object.entries({ seeds: 1, ...counts })) totals[name] = (totals[name] ?? 0) + count;
   if (violation === null) return;
   failedSeeds.push(seed);
   console.log(`seed ${seed} FAILED:\n${violation.message.replace(/^/gm, '  ')}\n`);
 }
 
-function showRun(name: string, { failure, bytes, flows }: Outcome): void {
-  const costs = flows.map(
-    ({ calls, totalMs, slowestMs, functionRuns }) =>
-      `mean ${Math.round(totalMs / calls)} ms, slowest ${Math.round(slowestMs)} ms, ${functionRuns} function runs`,
-  );
-  console.log(`${name}: ${failure ?? [`${bytes} bytes`, ...costs].join('; ')}`);
+function showRun(name: string, { isFinished, brokenPromise, bytes, flows }: Outcome): void {
+  console.log(`${name}: ${brokenPromise ?? (isFinished ? `${bytes} bytes` : 'not finished')}`);
+  for (const flow of flows) {
+    const { calls, slowestMs, functionRuns, failure } = flow;
+    const times = `mean ${Math.round(meanMsOf(flow))} ms, slowest ${Math.round(slowestMs)} ms`;
+    const costs = `${completedOf(flow)} of ${calls.length} calls, ${times}, ${functionRuns} function runs`;
+    console.log(`  ${costs}${failure === null ? '' : `; ${failure}`}`);
+  }
 }

@@ -1,15 +1,14 @@
-/** Decides whether a run is much worse than a reference's run of the same program. */
-import { COMPOSED_CALLS } from './calls.ts';
+/** Decides whether a run is much worse than another client's run of the same program. */
 import { ELECTION_MS } from './environment.ts';
-import type { FlowOutcome, Outcome, Patience } from './execute.ts';
-import { extraRoundTripMsOf, type Flow, type Program } from './program.ts';
+import type { Outcome } from './execute.ts';
+import type { FlowOutcome } from './flow.ts';
+import { extraRoundTripMsOf, type Flow, isOrdered, type Program } from './program.ts';
+import { groupByKey } from './promises.ts';
 
-/** A reference must finish within these limits. The one on events leaves out the programs that are slow to simulate. */
-export const COMFORTABLE: Patience = { timeouts: 1 / 2, events: 25_000 };
-/** Locks and retried calls may outlast the timeout, but by then they are far slower than a comfortable reference. */
-export const GENEROUS: Patience = { timeouts: 3, events: 10 * COMFORTABLE.events };
 /** A cost may be this many times the reference's, or this many times its allowance if that is higher. */
-const COST_FACTOR_MAX = 4;
+export const COST_FACTOR_MAX = 2;
+/** A reference whose slowest call takes more of the timeout than this has succeeded only by luck. */
+const SHARE_OF_TIMEOUT_MAX = 0.8;
 /** A call may wait for the read and the write of an earlier update, and then need both itself. */
 const ALLOWED_ROUND_TRIPS = 4;
 /** The simulated cluster's own share of a round trip, rounded up. */
@@ -18,39 +17,59 @@ const CLUSTER_MS = 2;
 const ALLOWED_BYTES_PER_CALL = 200;
 /** Greetings, logins and probes. */
 const ALLOWED_BYTES_PER_CLIENT = 2_000;
+/** If signals or an overload let fewer calls than this complete, their number is a matter of chance. */
+const COMPARABLE_CALLS_MIN = 10;
 
 /** Describes each way in which a run is worse, by its name. */
 export type Findings = Map<string, string>;
 
-/**
- * The allowances are what a program needs by nature, so that the ratio of two small costs raises no alarm. Without a
- * reference, the findings are those that any reference could cause.
- */
-export function findRegressions(program: Program, candidate: Outcome, reference?: Outcome): Findings {
-  if (candidate.failure !== null) return new Map([['failure', candidate.failure]]);
+export const isFlawless = ({ isFinished, flows }: Outcome) => isFinished && flows.every((f) => f.failure === null);
+export const meanMsOf = ({ totalMs, calls }: FlowOutcome) => totalMs / calls.length;
+export const completedOf = ({ calls }: FlowOutcome) =>
+  calls.filter(({ status }) => status === 'done' || status === 'refused').length;
+
+export function findRegressions(program: Program, candidate: Outcome, reference: Outcome, factor: number): Findings {
+  // A client that breaks a promise may save time by that.
+  if (!reference.isFinished || reference.brokenPromise !== null) return new Map();
+  if (!candidate.isFinished) return new Map([['progress', 'the program does not finish']]);
+  const areFlawless = isFlawless(candidate) && isFlawless(reference);
+  const findings = areFlawless ? compareCosts(program, candidate, reference, factor) : new Map();
+  for (const [index, flow] of program.flows.entries()) {
+    const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
+    const of = `of flow ${flow.name}`;
+    const isComfortable = theirs.slowestMs - flow.keepMs <= SHARE_OF_TIMEOUT_MAX * program.timeoutMs;
+    if (ours.failure !== null && theirs.failure === null && isComfortable) findings.set(`failure ${of}`, ours.failure);
+    if (completedOf(theirs) > factor * Math.max(COMPARABLE_CALLS_MIN, completedOf(ours)))
+      findings.set(`goodput ${of}`, `${completedOf(ours)} calls ${of} complete instead of ${completedOf(theirs)}`);
+    const refusal = isOrdered(program, flow) && findExtraRefusal(ours, theirs);
+    if (refusal) findings.set(`refusals ${of}`, refusal);
+  }
+  return findings;
+}
+
+/** The allowances are what a program needs by nature, so that the ratio of two small costs raises no alarm. */
+function compareCosts(program: Program, candidate: Outcome, reference: Outcome, factor: number): Findings {
   const { flows, clients, link, syncMs, fault } = program;
   const findings: Findings = new Map();
-  const compare = (name: string, allowance: number, cost: number, referenceCost = 0, excused = 0) => {
-    if (cost - excused > COST_FACTOR_MAX * Math.max(allowance, referenceCost))
+  const compare = (name: string, allowance: number, cost: number, referenceCost: number, excused = 0) => {
+    if (cost - excused > factor * Math.max(allowance, referenceCost))
       findings.set(name, `${name}: ${Math.round(cost)} instead of ${Math.round(referenceCost)}`);
   };
   const sumOf = (of: (flow: Flow) => number) => flows.reduce((sum, flow) => sum + flow.kinds.length * of(flow), 0);
   const bytesOf = (flow: Flow) => flow.valueBytes + flow.paddingBytesMax + ALLOWED_BYTES_PER_CALL;
   const allowedBytes = clients * (ALLOWED_BYTES_PER_CLIENT + sumOf((flow) => flow.steps * bytesOf(flow)));
-  compare('bytes', allowedBytes, candidate.bytes, reference?.bytes);
+  compare('bytes', allowedBytes, candidate.bytes, reference.bytes);
   // The calls of a burst share the event loop and the link, so any call may have to wait for all of them once.
-  const burstMs = sumOf((flow) => flow.burst * (flow.functionMs + bytesOf(flow) / link.bytesPerMs));
+  const functionMsOf = (flow: Flow) => (reference.flows[flows.indexOf(flow)]?.functionRuns ? flow.functionMs : 0);
+  const burstMs = sumOf((flow) => flow.burst * (functionMsOf(flow) + bytesOf(flow) / link.bytesPerMs));
   // A node that turns slow magnifies a few extra round trips, if the reference has finished by then.
   const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + extraRoundTripMsOf(fault) + syncMs + CLUSTER_MS);
   const excusedMs = burstMs + standstillMsOf(program);
-  for (const [index, flow] of flows.entries()) {
-    const [ours, theirs] = [candidate.flows[index] as FlowOutcome, reference?.flows[index]];
-    const of = `of flow ${flow.name}`;
-    compare(`mean ms ${of}`, allowedMs, ours.totalMs / ours.calls, theirs && theirs.totalMs / theirs.calls, excusedMs);
-    compare(`slowest ms ${of}`, 2 * allowedMs, ours.slowestMs, theirs?.slowestMs, excusedMs);
-    compare(`function runs ${of}`, ours.calls, ours.functionRuns, theirs?.functionRuns);
-    const refusal = hasFixedResults(program, flow) && findExtraRefusal(ours, theirs);
-    if (refusal) findings.set(`refusals ${of}`, refusal);
+  for (const [index, { name }] of flows.entries()) {
+    const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
+    compare(`mean ms of flow ${name}`, allowedMs, meanMsOf(ours), meanMsOf(theirs), excusedMs);
+    compare(`slowest ms of flow ${name}`, 2 * allowedMs, ours.slowestMs, theirs.slowestMs, excusedMs);
+    compare(`function runs of flow ${name}`, ours.calls.length, ours.functionRuns, theirs.functionRuns);
   }
   return findings;
 }
@@ -61,15 +80,16 @@ function standstillMsOf({ pause, fault }: Program): number {
   return (pause?.forMs ?? 0) + (isOutage ? fault.forMs : 0) + (fault?.kind.startsWith('kill') ? ELECTION_MS : 0);
 }
 
-function hasFixedResults({ clients, writer }: Program, { isShared, kinds }: Flow): boolean {
-  return (!isShared || (clients === 1 && writer === null)) && !kinds.some((kind) => kind in COMPOSED_CALLS);
-}
-
 /** Only the first difference on a key counts, because the later calls have seen different values. */
-function findExtraRefusal(candidate: FlowOutcome, reference?: FlowOutcome): string | null {
-  for (const [key, refusals] of candidate.refusals) {
-    const first = refusals.findIndex((isRefused, i) => isRefused !== (reference?.refusals.get(key)?.[i] ?? false));
-    if (refusals[first]) return `call ${first + 1} on the key ${key} is refused, although it fits`;
+function findExtraRefusal(candidate: FlowOutcome, reference: FlowOutcome): string | null {
+  const referenceCalls = groupByKey(reference.calls);
+  for (const [key, ours] of groupByKey(candidate.calls)) {
+    const theirs = referenceCalls.get(key) ?? [];
+    const first = ours.findIndex(
+      (call, i) => call.status !== theirs[i]?.status || call.isInDoubt || theirs[i].isInDoubt,
+    );
+    if (ours[first]?.status === 'refused' && theirs[first]?.status === 'done')
+      return `call ${first + 1} on the key ${key} is refused, although it fits`;
   }
   return null;
 }

@@ -1,6 +1,6 @@
 /** Generates a program and its environment. Each dimension is independent, except for limits on the cost of a run. */
 import { Random } from '../../support/random.ts';
-import { COMPOSED_CALLS, PLAIN_CALLS, UPDATES } from './calls.ts';
+import { COMPOSED_CALLS, COORDINATION, kindOf, LOCKS, PLAIN_CALLS, UPDATES } from './calls.ts';
 
 /** Calls that every client makes. Flows have separate keys, and are compared separately. */
 export interface Flow {
@@ -19,7 +19,14 @@ export interface Flow {
   readonly valueBytes: number;
   readonly paddingBytesMax: number;
   readonly functionMs: number;
+  /** This share of the calls have a signal, which is aborted after up to `msMax`. */
+  readonly aborts: { readonly share: number; readonly msMax: number } | null;
+  /** How long a lock, an ephemeral key or a subscription is kept. */
+  readonly keepMs: number;
+  readonly ttlSeconds: number;
 }
+
+const WRAPPERS = ['copies the client', 'delays calls', 'forwards only methods and named options'] as const;
 
 const FAULTS = [
   'stall',
@@ -42,6 +49,7 @@ export interface Program {
   readonly timeoutMs: number;
   readonly isBalanced: boolean;
   readonly hasTls: boolean;
+  readonly wrapper: (typeof WRAPPERS)[number] | null;
   /** Whether the clients have connected before the first flow starts. */
   readonly isWarm: boolean;
   readonly link: { readonly roundTripMs: number; readonly bytesPerMs: number; readonly handshakeMs: number };
@@ -60,9 +68,16 @@ export interface Program {
 
 export const extraRoundTripMsOf = (fault: Program['fault']) => (fault?.kind === 'slow node' ? fault.forMs / 10 : 0);
 
+/** Whether the order of one client's calls determines the values of the flow's keys. */
+export function isOrdered({ clients, writer, wrapper }: Program, { isShared, kinds }: Flow): boolean {
+  const isAlone = !isShared || (clients === 1 && writer === null);
+  return isAlone && wrapper !== 'delays calls' && kinds.map(kindOf).every(({ model, effect }) => model || !effect);
+}
+
 /** These bound the time that it takes to simulate a program. */
 const FLOW_CALLS_MAX = 900;
 const FLOW_BYTES_MAX = 2_000_000;
+const LOCK_CALLS_MAX = 150;
 const FOREIGN_WRITES_PER_MS_MAX = 1;
 
 /** Uniform over the orders of magnitude, and rounded to two digits. */
@@ -71,6 +86,52 @@ const count = (random: Random, min: number, max: number) => Math.max(1, Math.rou
 
 export function programOf(seed: number): Program {
   const random = new Random(seed, 50);
+  const program = generateProgram(seed, random);
+  const shape = random.next();
+  return shape < 0.3 ? withSpike(program, random) : shape < 0.4 ? withCrowd(program, random) : program;
+}
+
+/**
+ * Adds a flow that needs about as much as the link or the session can carry, or several times that, and a last flow
+ * that shows whether the client has recovered. Independent dimensions would rarely come so close to the limit.
+ */
+function withSpike(program: Program, random: Random): Program {
+  const { timeoutMs } = program;
+  const timeouts = random.pick([1, 1, 3, 5]);
+  const flowOf = (name: string, callsMax: number) =>
+    generateFlow(random, { name, isShared: false }, callsMax, 1, timeouts * timeoutMs, false);
+  const small = (flow: Flow) => ({ ...flow, valueBytes: 8, paddingBytesMax: 1, functionMs: 0.01 });
+  const isThin = random.chance(0.75);
+  const kind = random.pick(isThin ? ['set', 'set', 'set', 'get', 'update', 'hold'] : ['set', 'incr']);
+  const steps = isThin ? count(random, 30, 300) : count(random, 500, 1_500);
+  const burst = timeouts === 1 || !isThin ? steps : random.pick([1, count(random, 1, steps / timeouts)]);
+  const valueBytes = isThin ? count(random, 1_000, 6_000) : 8;
+  const gapMs = Math.ceil((timeouts * timeoutMs * burst) / steps);
+  const spike = { kinds: [kind], steps, keys: steps, burst, gapMs, valueBytes, aborts: null, keepMs: 0 };
+  const bytesPerMs = (steps * valueBytes) / (timeouts * timeoutMs * scale(random, 0.5, 4));
+  const link = isThin
+    ? { ...program.link, bytesPerMs: Number(bytesPerMs.toPrecision(2)) }
+    : { ...program.link, bytesPerMs: Infinity, roundTripMs: scale(random, 20, Math.min(240, timeoutMs / 3)) };
+  const flows = [
+    { ...small(flowOf('a', 1)), ...spike },
+    small(flowOf('b', 150)),
+    { ...small(flowOf('c', 60)), kinds: [random.pick(Object.keys(COORDINATION))] },
+    { ...small(flowOf('d', 30)), startMs: (timeouts + 3) * timeoutMs },
+  ];
+  return { ...program, clients: 1, link, flows, limit: null, writer: null };
+}
+
+/** Up to dozens of clients wait for one lock. */
+function withCrowd(program: Program, random: Random): Program {
+  const clients = count(random, 6, 48);
+  const steps = count(random, 1, LOCK_CALLS_MAX / clients);
+  const flow = generateFlow(random, { name: 'a', isShared: true }, steps, clients, program.timeoutMs / 4, false);
+  const kinds = [random.chance(0.5) ? 'lock' : random.pick(Object.keys(LOCKS))];
+  const crowd = { ...flow, kinds, steps, keys: 1, valueBytes: 8, keepMs: scale(random, 0.1, 100) };
+  return { ...program, clients, flows: [crowd], limit: null, writer: null };
+}
+
+function generateProgram(seed: number, random: Random): Program {
   const timeoutMs = random.chance(0.5) ? 15_000 : scale(random, 500, 15_000);
   const clients = random.chance(0.6) ? 1 : count(random, 2, 12);
   const spanMs = scale(random, timeoutMs / 20, timeoutMs);
@@ -88,6 +149,7 @@ export function programOf(seed: number): Program {
     timeoutMs,
     isBalanced: random.chance(0.25),
     hasTls: random.chance(0.3),
+    wrapper: random.chance(0.25) ? random.pick(WRAPPERS) : null,
     isWarm: random.chance(0.7),
     link: {
       roundTripMs: scale(random, 0.5, Math.min(300, timeoutMs / 8)),
@@ -112,11 +174,13 @@ function generateFlow(
   isLimited: boolean,
 ): Flow {
   const pickKind = () =>
-    random.pick(Object.keys(random.pick([UPDATES, UPDATES, PLAIN_CALLS, PLAIN_CALLS, COMPOSED_CALLS])));
+    random.pick(Object.keys(random.pick([UPDATES, UPDATES, PLAIN_CALLS, PLAIN_CALLS, COMPOSED_CALLS, COORDINATION])));
   const kinds = Array.from({ length: random.pick([1, 2, 2, 2, 3, 5]) }, pickKind);
-  const steps = count(random, callsMax / 16 / kinds.length, callsMax / kinds.length);
+  const locks = kinds.filter((kind) => kind in LOCKS).length;
+  const stepsMax = Math.min(callsMax / kinds.length, LOCK_CALLS_MAX / clients / locks);
+  const steps = count(random, stepsMax / 16, stepsMax);
   const bytesMax = Math.min(100_000, FLOW_BYTES_MAX / (clients * steps * kinds.length));
-  const valueBytes = count(random, isLimited ? 200 : 4, bytesMax);
+  const valueBytes = count(random, isLimited ? 200 : 8, bytesMax);
   const burst = random.pick([steps, steps, 1, count(random, 1, steps)]);
   return {
     ...identity,
@@ -129,6 +193,9 @@ function generateFlow(
     valueBytes,
     paddingBytesMax: count(random, isLimited ? valueBytes / 10 : 1, (isLimited ? 3 : 1 / steps) * valueBytes),
     functionMs: scale(random, 0.01, 50),
+    aborts: random.chance(0.35) ? { share: random.pick([0.2, 0.5, 1]), msMax: scale(random, 2, 2 * spanMs) } : null,
+    keepMs: random.chance(0.3) ? 0 : scale(random, 1, (4 * spanMs) / steps),
+    ttlSeconds: random.pick([3, 10, 30, 300]),
   };
 }
 
@@ -143,6 +210,7 @@ export function formatProgram(program: Program): string {
     fault && `// at ${fault.atMs} ms: ${fault.kind} (${fault.forMs} ms)`,
     pause && `// at ${pause.atMs} ms: the application blocks for ${pause.forMs} ms`,
     `connect({ nodes: ${isBalanced ? '[balancer]' : 'allNodes'}, timeoutMs: ${timeoutMs}${hasTls ? ', tls' : ''} });`,
+    program.wrapper && `// a wrapper ${program.wrapper}`,
     ...flows.flatMap(formatFlow),
   ];
   return lines.filter((line) => line !== null).join('\n');
@@ -154,6 +222,7 @@ function formatFlow(flow: Flow): string[] {
   const calls = kinds.map((kind) => `${kind}(key);`).join(' ');
   return [
     `// flow ${name}, from ${startMs} ms: values of ${valueBytes} bytes, padding up to ${paddingBytesMax}, functions of ${functionMs} ms`,
+    `// kept for ${flow.keepMs} ms with a TTL of ${flow.ttlSeconds} s${flow.aborts ? `; ${flow.aborts.share} of the calls abort within ${flow.aborts.msMax} ms` : ''}`,
     `for (let i = 1; i <= ${steps}; i++) { const key = ${isShared ? 'shared' : 'own'}[i % ${keys}]; ${calls}${burst < steps ? wait : ''} }`,
   ];
 }

@@ -1,9 +1,9 @@
 /** @module-tag long */
 import { expect, it } from 'vitest';
 import { outsideMicrotask } from '../seeds.ts';
+import { GENEROUS_EVENTS_MAX } from './compare.ts';
 import { execute } from './execute.ts';
 import * as library from './library.ts';
-import { GENEROUS } from './margins.ts';
 import type { Flow, Program } from './program.ts';
 
 /** Programs that are too large to be generated, or that few seeds resemble. Each works with 0.5.0 or 0.6.0. */
@@ -11,6 +11,7 @@ import type { Flow, Program } from './program.ts';
 const flowOf = (flow: Partial<Flow>): Flow => ({
   ...{ name: 'a', isShared: true, kinds: ['update', 'touch'], steps: 200, burst: flow.steps ?? 200, gapMs: 0 },
   ...{ keys: 1, startMs: 0, valueBytes: 8, paddingBytesMax: 0, functionMs: 0.01 },
+  ...{ aborts: null, keepMs: 0, ttlSeconds: 30 },
   ...flow,
 });
 const linkOf = (roundTripMs: number, bytesPerMs = Infinity) => ({ roundTripMs, bytesPerMs, handshakeMs: 0 });
@@ -19,11 +20,20 @@ const every = (everyMs: number, isRegular = true) => ({ everyMs, isRegular });
 async function run(flows: readonly Partial<Flow>[], environment: Partial<Program>) {
   const program: Program = {
     ...{ seed: 1, clients: 1, timeoutMs: 15_000, isBalanced: false, hasTls: false, isWarm: true, syncMs: 1 },
-    ...{ link: linkOf(2), flows: flows.map(flowOf), limit: null, writer: null, fault: null, pause: null },
+    ...{
+      link: linkOf(2),
+      flows: flows.map(flowOf),
+      limit: null,
+      writer: null,
+      fault: null,
+      pause: null,
+      wrapper: null,
+    },
     ...environment,
   };
-  const outcome = await outsideMicrotask(() => execute(program, library, 0, GENEROUS));
-  expect(outcome.failure).toBeNull();
+  const outcome = await outsideMicrotask(() => execute(program, library, 0, GENEROUS_EVENTS_MAX));
+  expect(outcome).toMatchObject({ isFinished: true, brokenPromise: null });
+  expect(outcome.flows.flatMap(({ failure }) => failure ?? [])).toEqual([]);
   return { bytes: outcome.bytes, ...outcome.flows.at(-1) };
 }
 

@@ -18,6 +18,7 @@ import type { World } from '../world.ts';
 export const LOGIN = { user: 'app', password: passwordOf('app') };
 
 const PEER_ROUND_TRIP_MS = 0.3;
+const EXPIRY_INTERVAL_MS = 250;
 const SOCKETS = { delayMs: { min: 0.05, max: 0.2 }, splitChance: 0 };
 
 interface Settings {
@@ -59,6 +60,14 @@ class DelayedReplica extends FakeReplica {
     this.hold = true;
     this.#process = process;
     this.#syncMs = syncMs;
+    this.#advanceTime();
+  }
+
+  /** Items expire only when an entry is applied, so a leader appends one if there is no write. */
+  #advanceTime(): void {
+    const isDue = this.machine.nextEventMs() <= this.#process.clock.wallMs();
+    if (isDue && this.#process.nowMs >= this.leaderlessUntilMs) this.applyClockEntry();
+    this.#process.post(EXPIRY_INTERVAL_MS, () => this.#advanceTime());
   }
 
   override propose(command: WriteCommand, completion: WriteCompletion): void {

@@ -24,7 +24,6 @@ interface Arguments {
 
 interface Method {
   readonly isRead?: true;
-  readonly hasNoSignal?: true;
   /** Exactly one of these makes the call. A transaction is ordered when its function returns for the last time. */
   readonly call?: (args: Arguments) => Promise<unknown>;
   readonly transact?: (transaction: TransactionContext, args: Arguments) => unknown;
@@ -125,8 +124,7 @@ const METHODS: Readonly<Record<string, Method>> = {
     model: (s) => [s, `${numberIn(s)}`],
   },
   counterAdd: {
-    hasNoSignal: true,
-    call: ({ store, key, n }) => counter(store, key).add(n).then(Number),
+    call: ({ store, key, n, signal }) => counter(store, key).add(n, { signal }).then(Number),
     model: counted,
   },
   transactSet: { transact: (tx, { key, n }) => tx.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
@@ -193,7 +191,7 @@ export function callOrder(stage: Stage): Workload {
     const steps: Step[] = [];
     const calls: Promise<unknown>[] = [];
     const issue = ([name, method]: [string, Method], mayAbort = false) => {
-      const signal = app.maybeSignal(mayAbort && !method.hasNoSignal ? abortShare : 0, stage.cluster.roundTripMs);
+      const signal = app.maybeSignal(mayAbort ? abortShare : 0, stage.cluster.roundTripMs);
       const step: Step = { name, method, n: 1 + random.below(20), position: stage.world.nextTimestamp() };
       const args = { store, key, n: step.n, unique: item?.unique ?? '1', signal };
       let runCount = 0;

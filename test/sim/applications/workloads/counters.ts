@@ -32,9 +32,10 @@ export function counters(stage: Stage): Workload {
         // An addition whose response is lost must not be repeated.
         if (random.chance(0.02))
           faults.aimAt(app, 'forgetConnections', random.between(0, stage.cluster.roundTripMs / 3), 0);
-        const { status } = await app.call(`add ${by}`, () =>
-          (random.chance(0.5) ? reused : counter(client, KEY)).add(by),
-        );
+        const signal = app.maybeSignal(0.3, 2 * stage.cluster.roundTripMs);
+        const add = () => (random.chance(0.5) ? reused : counter(client, KEY)).add(by, { signal });
+        const isExcused = () => signal?.aborted === true;
+        const { status } = await app.call(`add ${by}`, add, { isExcused });
         if (status === 'failed') widen(-by);
         else if (status === 'done' && by < 0n) highest += by;
         else if (status === 'done') lowest += by;

@@ -1,0 +1,30 @@
+/**
+ * Tells a regression from bad luck with a sign test. Between equal clients, a schedule is as likely to favor one as the
+ * other, so a finding must recur much more often than its opposite.
+ */
+import type { Findings } from './margins.ts';
+
+/** Equal clients reach this score less than once in a thousand findings. */
+const CONFIRMING_SCORE = 12;
+/** What a schedule subtracts from the score if the reference is the one that is much worse. */
+const OPPOSITE_PENALTY = 3;
+/** The search ends once a finding is clearly rarer than one in this many schedules. */
+const SCHEDULES_PER_FINDING_MAX = 5;
+
+/** How the candidate is worse than the reference under one schedule, and how the reference is worse. */
+export type Contest = (schedule: number) => readonly [worse: Findings, better: Findings];
+
+/** Returns the findings of the first schedule that further schedules confirm. */
+export function confirmFindings(contest: Contest): Findings {
+  const confirmed: Findings = new Map();
+  for (const [name, finding] of contest(0)[0]) {
+    let [count, score, schedules] = [1, 1, 1];
+    while (score > 0 && score < CONFIRMING_SCORE && schedules < SCHEDULES_PER_FINDING_MAX * (score + 1)) {
+      const [worse, better] = contest(schedules++);
+      if (worse.has(name)) count++;
+      score += worse.has(name) ? 1 : better.has(name) ? -OPPOSITE_PENALTY : 0;
+    }
+    if (score === CONFIRMING_SCORE) confirmed.set(name, `${finding} (under ${count} of ${schedules} schedules)`);
+  }
+  return confirmed;
+}
