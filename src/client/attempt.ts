@@ -302,10 +302,12 @@ export class TransactionAttempt {
 
   /** Ignoring the version of a `delete` is safe only if this run has read it, which the commit then checks. */
   #rejectCondition(key: string, args: readonly unknown[]): void {
-    const uniques = args.slice(1).map((value) => (typeof value === 'object' ? Object(value).unique : value));
+    // A version is never a number, but the index that `forEach` passes is.
+    const conditions = args.slice(1).filter((value) => typeof value !== 'number');
+    const uniques = conditions.map((value) => (typeof value === 'object' ? Object(value).unique : value));
     const isUnchecked = (unique: unknown) =>
       /^\d+$/.test(String(unique)) && String(unique) !== this.#readResults.get(key)?.unique;
-    if (isCalledByIteration(args) || !uniques.some(isUnchecked)) return;
+    if (isCalledByIteration(args.slice(0, 3)) || !uniques.some(isUnchecked)) return;
     throw new RaftkvError(
       'REQUEST_INVALID',
       `transaction.delete takes no unique, and would delete any version of ${previewValue(key)}`,

@@ -23,7 +23,7 @@ import { SumEncoder } from './sums.ts';
 import { Transactions } from './transaction.ts';
 import { checkMethods } from './unused-arguments.ts';
 import { UpkeepSender } from './upkeep-sender.ts';
-import { asRenewal, markOriginal } from './wrappers.ts';
+import { asNewItem, asRenewal, markOriginal } from './wrappers.ts';
 
 /** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
 export type Base64Items = Pick<Client, 'getItem' | 'delete'>;
@@ -77,7 +77,10 @@ export function assembleClient(
     incrIfValid: (key, by, validate, options) =>
       run('incr', key, (scope) => transactions.incrIfValid(key, by, validate, scope), options),
     createItem: (key, item) =>
-      run(item.command, key, (scope) => commands.withOptions({ ...scope, isUrgent: true }).createItem(key, item)),
+      run(item.command, key, (scope) =>
+        commands.withOptions({ ...scope, signal: item.signal, isUrgent: true }).createItem(key, item),
+      ),
+    urgent: itemMethods(run, commands.withOptions({ isUrgent: true }), upkeep),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
     emitError: observer.onError,
@@ -88,15 +91,21 @@ export function assembleClient(
 
 function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
   const via = commands.withOptions.bind(commands);
+  const viaWrite = (scope: CallScope | undefined, options: object | undefined) => {
+    const signal = scope?.signal ?? asNewItem(options)?.signal;
+    return via(signal === scope?.signal ? scope : { ...scope, signal });
+  };
   return {
     get: (key, options) => run('get', key, (scope) => via(scope).get(key), options),
     getJson: (key, options) => run('getJson', key, async (scope) => parseJson(key, await via(scope).get(key)), options),
     getItem: (key, options) => run('getItem', key, (scope) => via(scope).getItem(key), options),
     getMany: (keys, options) => run('getMany', undefined, (scope) => via(scope).getMany(keys), options),
-    set: (key, value, options) => run('set', key, (scope) => via(scope).set(key, value, options), options),
+    set: (key, value, options) =>
+      run('set', key, (scope) => viaWrite(scope, options).set(key, value, options), options),
     setJson: (key, value, options) =>
       run('setJson', key, (scope) => via(scope).set(key, toJson(key, value), options), options),
-    add: (key, value, options) => run('add', key, (scope) => via(scope).add(key, value, options), options),
+    add: (key, value, options) =>
+      run('add', key, (scope) => viaWrite(scope, options).add(key, value, options), options),
     cas(key, value, unique, options) {
       const work = (scope?: CallScope) => {
         const rewrite = () => via(scope).cas(key, value, unique, options);
@@ -152,7 +161,9 @@ function listingMethods(run: RunCall, listings: Listings, commands: Commands) {
     keys: (prefix, options = {}) => listings.keys(prefix, options, (page) => run('keys', prefix, page, options)),
     deleteAll(prefix: string, options?: DeleteAllOptions) {
       const work = (scope?: CallScope) =>
-        listings.deleteAll(prefix, options, (key, unique) => commands.withOptions(scope).deleteListed(key, unique));
+        listings.deleteAll(prefix, options, scope, (key, unique) =>
+          commands.withOptions(scope).deleteListed(key, unique),
+        );
       return run('deleteAll', prefix, work, options);
     },
   } satisfies Partial<RaftkvClient>;

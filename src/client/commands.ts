@@ -87,7 +87,9 @@ export class Commands {
 
   withOptions(options: SendOptions | undefined): Commands {
     if (options === undefined) return this;
-    return this.via((keys, bytes, effect, shape) => this.#sendRequest(keys, bytes, effect, shape, options));
+    return this.via((keys, bytes, effect, shape, more) =>
+      this.#sendRequest(keys, bytes, effect, shape, more ? { ...options, ...more } : options),
+    );
   }
 
   /** Returns commands that wait for no earlier call. */

@@ -66,7 +66,8 @@ export class KeyQueue {
     return (mustWait ? this.reserve(keys, options?.signal) : this.#sender).send(keys, bytes, effect, shape, options);
   };
 
-  reserve(keys: readonly string[], signal?: AbortSignal): Place {
+  /** @param signal the call's, which cancels both the place and the request that is sent from it */
+  reserve(keys: readonly string[], signal: AbortSignal | undefined): Place {
     // The place may time out before it is used.
     const { promise: result, resolve, reject } = createDeferred<Reply>();
     const call = this.#add([...new Set(keys)], { kind: 'placeholder' }, reject);

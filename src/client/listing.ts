@@ -108,6 +108,7 @@ export class Listings {
   async deleteAll(
     prefix: string,
     options: DeleteAllOptions | undefined,
+    scope: CallScope | undefined,
     deleteItem: (key: ListedItem['key'], unique?: string) => Promise<boolean>,
   ): Promise<number> {
     if (prefix === '') this.#checkEmptyPrefixAllowed(options);
@@ -118,7 +119,7 @@ export class Listings {
     }
     return runMultiStep(async (track) => {
       let count = 0;
-      for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY)) {
+      for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY, undefined, (request) => request(scope))) {
         const results = await Promise.all(page.map(({ key, metaFlags }) => track(deleteItem(key, metaFlags.get('c')))));
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
@@ -144,8 +145,8 @@ export class Listings {
   async *#fetchPages(
     prefix: string,
     flags: string,
-    after?: string,
-    run: RunRequest = (request) => request(),
+    after: string | undefined,
+    run: RunRequest,
   ): AsyncGenerator<ListedItem[]> {
     const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))} ${flags}`;
     let cursor = after === undefined ? '' : ` A${toBase64(checkListedKey(after, this.#keyPrefix))}`;

@@ -50,7 +50,7 @@ function publicViewOf(subscription: SubscriptionState): Subscription {
       return subscription.lastError;
     },
     current() {
-      checkUnused('subscription.current', 0, arguments);
+      checkUnused('subscription.current', 'listener', arguments);
       return subscription.sync();
     },
     [Symbol.asyncIterator]: () => subscription.mirror.changes(),

@@ -92,7 +92,7 @@ export class Transactions {
     validate: (text: string | null) => void,
     scope?: CallScope,
   ): Promise<bigint> {
-    const place = this.#queue.reserve([this.#commands.toPrefixedKey(key)]);
+    const place = this.#queue.reserve([this.#commands.toPrefixedKey(key)], scope?.signal);
     try {
       validate(await this.#commands.unordered().withOptions(scope).get(key));
       scope?.signal?.throwIfAborted();

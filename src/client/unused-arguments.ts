@@ -68,13 +68,16 @@ export function checkMethods<Methods extends object>(
   return methods;
 }
 
-/** Recognizes what `map`, `forEach` and `Array.from` pass to a callback, as in `keys.map(store.get)`. */
+/**
+ * Recognizes what `map`, `forEach` and `Array.from` pass to a callback, as in `keys.map(store.get)`. The first argument
+ * says nothing, because a wrapper may have rewritten it.
+ */
 export function isCalledByIteration(args: ArrayLike<unknown>): boolean {
-  if (args.length === 2) return typeof args[1] === 'number';
-  const { 0: value, 1: index, 2: collection } = args;
+  const { 1: index, 2: collection } = args;
+  if (args.length === 2) return typeof index === 'number';
   if (args.length !== 3 || typeof collection !== 'object' || collection === null) return false;
   if (isSet(collection) || isMap(collection)) return collection.has(index);
-  return (typeof index === 'number' || typeof index === 'string') && Reflect.get(collection, index) === value;
+  return (typeof index === 'number' || typeof index === 'string') && Object.hasOwn(collection, index);
 }
 
 function validatedCountOf(signature: Signature): number {

@@ -6,18 +6,20 @@
  * `touch` may drop the third argument. A wrapper is therefore called only through the methods of `Client`. It may
  * also delay any call, so a call that depends on another is made only after that has returned.
  */
-import { previewValue, RaftkvError } from '../base/errors.ts';
+import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, Item, RaftkvClient } from './api.ts';
-import { type Failure, isTransactionsUnsupported, outcomeUnknownError } from './nodes/outcomes.ts';
+import { type Failure, isTransactionsUnsupported } from './nodes/outcomes.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
-const INTERNALS = Symbol.for('raftkv.ClientInternals.3');
+const INTERNALS = Symbol.for('raftkv.ClientInternals.4');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
 const RENEWAL = Symbol.for('raftkv.Renewal');
+/** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
+const NEW_ITEM = Symbol.for('raftkv.NewItem');
 
 /** Takes the place of such a `cas` once it has reached the client. */
 type Renewal = (touch: () => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
@@ -27,6 +29,8 @@ export interface NewItem {
   readonly command: 'add' | 'set';
   readonly value: Buffer;
   readonly ttlSeconds: number;
+  /** Cancels the write only until it is sent. After that, the caller needs the result to delete the item. */
+  readonly signal?: AbortSignal | undefined;
   /** A key whose existence prevents the write. */
   readonly unlessExists?: string | undefined;
 }
@@ -35,6 +39,8 @@ export interface NewItem {
 interface ClientInternals {
   /** These wait for none of the application's calls. See `upkeep-sender.ts`. */
   readonly upkeep: Pick<RaftkvClient, 'getItem' | 'getMany' | 'touch'>;
+  /** These skip the connection's queue, but keep the order of their key. */
+  readonly urgent: Pick<RaftkvClient, 'getItem' | 'delete'>;
   /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
   createItem(key: string, item: NewItem): Promise<string | null>;
   /** Follows one key, but rejects or ends if that would need a connection of its own. */
@@ -68,6 +74,14 @@ export function upkeepReaderOf(client: Client): Pick<Client, 'getItem' | 'getMan
 
 export function asRenewal(casOptions: unknown): Renewal | undefined {
   return Reflect.get(Object(casOptions), RENEWAL);
+}
+
+export function markNewItem(item: NewItem): object {
+  return { [NEW_ITEM]: item };
+}
+
+export function asNewItem(writeOptions: object | undefined): NewItem | undefined {
+  return writeOptions && Reflect.get(Object(writeOptions), NEW_ITEM);
 }
 
 function isOriginal(client: Client): client is RaftkvClient {
@@ -122,33 +136,6 @@ export async function* listKeys(client: Client, keyPrefix: string): AsyncGenerat
   else for await (const [key] of listEntries(client, keyPrefix)) yield key;
 }
 
-/**
- * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
- * value, if a condition failed, or if `unlessExists` cannot be checked because the client is a wrapper or the cluster
- * has no transactions.
- */
-export async function createItem(client: Client, key: string, item: NewItem): Promise<string | false | null> {
-  const { command, value, ttlSeconds } = item;
-  const write = () => client[command](key, value.toString(), { ttlSeconds });
-  let repeated: Promise<unknown> = Promise.resolve();
-  try {
-    const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
-    if (unique !== undefined) return unique ?? false;
-    if (item.unlessExists !== undefined) return false;
-    if ((await write()) === false) return false;
-  } catch (error) {
-    if (!(command === 'add' && error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN')) throw error;
-    // A read alone could overtake that `add`, whose item would then have no holder until it expires.
-    repeated = write();
-  }
-  const reading = repeated.then(() => client.getItem(key));
-  const stored = await reading.catch((error: unknown) => {
-    deleteIfValue(client, key, value).catch(() => {});
-    throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
-  });
-  return stored && (stored.value.equals(value) ? stored.unique : false);
-}
-
 /** See `ClientInternals.incrIfValid`. Through a wrapper, later calls can overtake the increment. */
 export async function incrIfValid(
   client: Client,
@@ -171,13 +158,7 @@ export async function readUniqueOf(
   return item?.value.equals(value) ? item.unique : null;
 }
 
-/** Returns false unless the item had this value. */
-export async function deleteIfValue(client: Client, key: string, value: Buffer): Promise<boolean> {
-  const unique = await readUniqueOf(client, key, value);
-  return unique !== null && ((await client.delete(key, unique)) || deleteIfValue(client, key, value));
-}
-
-function ignoreTransactionsUnsupported(error: unknown): undefined {
+export function ignoreTransactionsUnsupported(error: unknown): undefined {
   if (!isTransactionsUnsupported(error)) throw error;
 }
 

@@ -149,7 +149,7 @@ export class Competitor {
   async #requestTimeout(timeoutMs: number): Promise<void> {
     const { client } = this.#context;
     const longestMs = Math.max(timeoutMs, await tickets.readTicketTimeoutMs(client, this.#key));
-    const unique = await tickets.requestTicketTimeout(client, this.#key, longestMs);
+    const unique = await tickets.requestTicketTimeout(this.#context, this.#key, longestMs);
     if (unique) this.#timeoutRequest = { timeoutMs, unique };
   }
 

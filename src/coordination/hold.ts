@@ -10,9 +10,10 @@ import { unlessAborted } from '../base/abort.ts';
 import { repeat } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { createErrorReporter, createItem, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
+import { createErrorReporter, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
+import { createItem, deleteItem } from './item-writes.ts';
 import { awaitRelease, type LockOptions } from './lock.ts';
 import { releaseMethods } from './release.ts';
 
@@ -39,7 +40,7 @@ export async function holdItem(
 ): Promise<Hold> {
   signal?.throwIfAborted();
   const lease = new HoldLease(context, key, Buffer.from(value), ttlSeconds);
-  const starting = lease.start();
+  const starting = lease.start(signal);
   try {
     await unlessAborted(starting, signal);
   } catch (error) {
@@ -75,8 +76,8 @@ class HoldLease {
     this.#report = createErrorReporter(context.client);
   }
 
-  async start(): Promise<void> {
-    await this.#write('set');
+  async start(signal: AbortSignal | undefined): Promise<void> {
+    await this.#write('set', signal);
     const { clock, closeSignal, heldItems } = this.#context;
     if (closeSignal.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
@@ -92,12 +93,13 @@ class HoldLease {
     this.#stopBackgroundWork();
     // A renewal in flight may be re-creating the item.
     if (this.#renewalInFlight !== null) await this.#renewalInFlight;
-    if (this.#lastWrittenCas !== null) await this.#context.client.delete(this.#key, this.#lastWrittenCas);
+    const unique = this.#lastWrittenCas;
+    if (unique !== null) await deleteItem(this.#context, this.#key, { unique, ttlSeconds: this.#ttlSeconds });
   }
 
-  async #write(command: 'set' | 'add'): Promise<void> {
-    const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds };
-    this.#lastWrittenCas = (await createItem(this.#context.client, this.#key, item)) || null;
+  async #write(command: 'set' | 'add', signal?: AbortSignal): Promise<void> {
+    const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds, signal };
+    this.#lastWrittenCas = (await createItem(this.#context, this.#key, item)) || null;
   }
 
   #renewOnce(): Promise<void> {

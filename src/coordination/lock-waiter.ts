@@ -83,9 +83,8 @@ class WaitingCalls {
         this.#failureController = new AbortController();
       }
       if (!this.#turns.hasWaiters) await this.#cancelAcquisition();
-      if (this.#turns.hasWaiters) this.#turns.leave();
       // A caller that retries at once keeps its ticket. At the back of a long queue, it would only time out again.
-      else this.#context.clock.endOfIteration(() => this.#turns.leave());
+      this.#turns.leave((becomeIdle) => this.#context.clock.endOfIteration(becomeIdle));
       throw error;
     }
   }

@@ -12,9 +12,10 @@ import { checkFunction } from '../client/arguments.ts';
 import type { Trace } from '../client/calls.ts';
 import { ClientClosed, outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import { checkUnused } from '../client/unused-arguments.ts';
-import { createItem, deleteIfValue, readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
+import { readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
+import { createItem, deleteItem } from './item-writes.ts';
 import { releaseMethods } from './release.ts';
 import { awaitHandoff, readQueue } from './tickets.ts';
 
@@ -134,18 +135,18 @@ export async function awaitRelease(
 async function createLease(
   context: Context,
   key: string,
-  { ttlSeconds, value: label }: LockRequest,
+  { ttlSeconds, value: label, signal }: LockRequest,
   unlessExists?: string,
 ): Promise<Attempt> {
   const sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
-  const unique = await createItem(context.client, key, { command: 'add', value, ttlSeconds, unlessExists });
+  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, unlessExists });
   if (!unique) return unique === false ? 'taken' : 'expired';
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
   if (lease.isHeld()) return lease;
-  await context.client.delete(key, unique);
+  await deleteItem(context, key, { unique, ttlSeconds });
   return 'expired';
 }
 
@@ -226,7 +227,7 @@ export class LockLease {
   async release(): Promise<boolean> {
     const wasHeld = this.isHeld();
     if (wasHeld) this.#end('released');
-    const deletion = this.#deleteItem();
+    const deletion = deleteItem(this.#context, this.#key, this.#item);
     if (this.#state === 'lost' && !this.#context.closeSignal.aborted) {
       // The item may still exist, but an error from an unreachable cluster would hide the LOCK_LOST.
       deletion.catch(() => {});
@@ -235,11 +236,6 @@ export class LockLease {
     const isDeleted = await deletion;
     if (wasHeld && !isDeleted) this.#markLost(ITEM_CHANGED);
     return isDeleted;
-  }
-
-  async #deleteItem(): Promise<boolean> {
-    const { client } = this.#context;
-    return (await client.delete(this.#key, this.#item.unique)) || deleteIfValue(client, this.#key, this.#item.value);
   }
 
   async #renew(): Promise<void> {

@@ -18,8 +18,9 @@ import { pause } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { lockIdOf, lockValueOf } from '../base/lock-id.ts';
 import type { Client, Item } from '../client/api.ts';
-import { createItem, extendItem } from '../client/wrappers.ts';
+import { extendItem } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
+import { createItem } from './item-writes.ts';
 
 /** A snapshot of the queue. The tickets from `served + 1` to `issued` are waiting. */
 export interface TicketQueue {
@@ -98,9 +99,9 @@ export async function readTicketTimeoutMs(client: Client, key: string): Promise<
  * Returns the cas unique with which to delete the request. The item thus stays until the slow waiter that joined last
  * has had its turn. It has a lock id, so that `raftkv undo` does not restore it.
  */
-export function requestTicketTimeout(client: Client, key: string, timeoutMs: number): Promise<string | false | null> {
+export function requestTicketTimeout(context: Context, key: string, timeoutMs: number): Promise<string | false | null> {
   const value = Buffer.from(`${lockIdOf(randomUUID())} ${Math.ceil(timeoutMs)}`);
-  return createItem(client, timeoutKeyOf(key), { command: 'set', value, ...QUEUE_TTL });
+  return createItem(context, timeoutKeyOf(key), { command: 'set', value, ...QUEUE_TTL });
 }
 
 /**

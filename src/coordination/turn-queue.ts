@@ -6,6 +6,7 @@ export class TurnQueue {
   readonly #waiters = new Set<() => void>();
   readonly #onIdle: () => void;
   #isTaken = false;
+  #turnCount = 0;
 
   /** @param onIdle called when a turn ends and nobody is waiting */
   constructor(onIdle: () => void) {
@@ -20,6 +21,7 @@ export class TurnQueue {
   enter(signal: AbortSignal): Promise<void> {
     if (!this.#isTaken) {
       this.#isTaken = true;
+      this.#turnCount++;
       return Promise.resolve();
     }
     return new Promise((resolve, reject) => {
@@ -35,11 +37,15 @@ export class TurnQueue {
     });
   }
 
-  leave(): void {
+  /** @param schedule may postpone `onIdle`, which is then dropped if a new call takes the turn first */
+  leave(schedule = (becomeIdle: () => void) => becomeIdle()): void {
     const [next] = this.#waiters;
     if (next === undefined) {
       this.#isTaken = false;
-      this.#onIdle();
+      const turnCount = this.#turnCount;
+      schedule(() => {
+        if (turnCount === this.#turnCount) this.#onIdle();
+      });
     } else {
       this.#waiters.delete(next);
       next();

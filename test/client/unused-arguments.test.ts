@@ -150,6 +150,15 @@ it('lets methods be callbacks and listeners without a warning', async (context) 
     new Map([['7', '1']]).forEach(transaction.delete);
   });
   expect(await Promise.all(keys.map(store.deleteAll))).toEqual([0, 0]);
+  await store.transact(async (transaction) => {
+    const deletePrefixed = (key: string, ...rest: unknown[]) =>
+      Reflect.apply(transaction.delete, undefined, [`app:${key}`, ...rest]);
+    for (const collection of [keys, new Set(keys)]) collection.forEach(deletePrefixed);
+  });
+  await Promise.all(keys.map((key, ...rest) => call(store.get, `app:${key}`, ...rest)));
+  const { add, total } = library.counter(store, 'n');
+  expect(await add().then(total)).toBe(1n);
+  await add().then((await store.follow('n')).current);
   await store.get('1', new AbortController());
   await call(store.close, context);
   await call(store.close, {}, context.task);

@@ -42,7 +42,7 @@ export class Channel<Call> {
   sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
   /** The size of the calls that have no response yet, including those that have timed out. */
   bytesInFlight = 0;
-  /** When the last of the calls sent so far times out. Renewals do not count, because they never stop. */
+  /** When the last of the calls sent so far times out. Urgent calls do not count, because they are never held. */
   lastDeadlineMs = 0;
   #state: ChannelState = 'dialing';
   #responseCount = 0;

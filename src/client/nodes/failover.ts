@@ -250,7 +250,8 @@ class FailoverSender implements GracefulSender {
     this.#dispatcher.recordResponse(channel, call, nowMs);
     this.#handleCallReply(channel, call, reply);
     this.#dispatcher.dispatch();
-    this.#dispatcher.closeIfClogged(channel, nowMs);
+    // A connection that is still answering in time is only busy, whatever kinds of call it carries.
+    if (nowMs > call.deadlineMs) this.#dispatcher.closeIfClogged(channel, nowMs);
   }
 
   #handleCallReply(channel: Channel<Call>, call: Call, reply: Reply): void {

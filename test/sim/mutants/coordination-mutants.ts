@@ -66,7 +66,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'create-read-pipelined',
     fault: "reads a new item's cas unique without waiting for a wrapper's write, as 0.4.0 did",
-    file: 'client/wrappers.ts',
+    file: 'coordination/item-writes.ts',
     within: 'createItem',
     find: 'if ((await write()) === false) return false;',
     replace: `const writing = write();
@@ -132,9 +132,8 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'release-deletes-any-holder',
     fault: "deletes the lock's item unconditionally, even if it has passed to another holder",
     file: 'coordination/lock.ts',
-    within: '#deleteItem',
-    find: 'client.delete(this.#key, this.#item.unique)',
-    replace: 'client.delete(this.#key)',
+    find: 'deleteItem(this.#context, this.#key, this.#item)',
+    replace: 'this.#context.client.delete(this.#key)',
     applications: true,
   },
   {
@@ -213,8 +212,8 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'hold-release-deletes-successor',
     fault: 'deletes an ephemeral key that someone else has overwritten',
     file: 'coordination/hold.ts',
-    find: 'delete(this.#key, this.#lastWrittenCas)',
-    replace: 'delete(this.#key)',
+    find: 'deleteItem(this.#context, this.#key, { unique, ttlSeconds: this.#ttlSeconds })',
+    replace: 'this.#context.client.delete(this.#key)',
     applications: true,
   },
   {
@@ -245,9 +244,9 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'read-overtakes-unknown-add',
     fault: 'reads a lock back while its add may still take effect, and then waits for its own item, as 0.4.0 did',
-    file: 'client/wrappers.ts',
+    file: 'coordination/item-writes.ts',
     within: 'createItem',
-    find: 'repeated = write();',
+    find: 'repeated = client.add(key, value.toString(), { ttlSeconds });',
     replace: '',
     applications: true,
   },
@@ -295,8 +294,8 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'retry-loses-ticket',
     fault: 'sends a caller that retries after a timeout to the back of the queue, as 0.6.0 did',
     file: 'coordination/lock-waiter.ts',
-    find: 'this.#context.clock.endOfIteration(() => this.#turns.leave());',
-    replace: 'this.#turns.leave();',
+    find: 'this.#context.clock.endOfIteration(becomeIdle)',
+    replace: 'becomeIdle()',
     applications: true,
   },
   {

@@ -14,6 +14,7 @@ import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.t
 import { parseRequest, type StoreRequest } from '../../../../src/cli/commands/cli/words.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
 import { assembleClient } from '../../../../src/client/client.ts';
+import { createContext } from '../../../../src/coordination/context.ts';
 import { lock } from '../../../../src/coordination/main.ts';
 import { joinQueue, requestTicketTimeout } from '../../../../src/coordination/tickets.ts';
 import { storeRawKeys } from '../../../client/raw-keys.ts';
@@ -258,7 +259,7 @@ it('labels locks and their queues, but not data that resembles them', async () =
     lock(client, 'unnamed', ttl),
     joinQueue(client, 'named'),
     joinQueue(client, 'named'),
-    requestTicketTimeout(client, 'named', 200),
+    requestTicketTimeout(createContext(client, systemClock), 'named', 200),
     client.set('jobs.waiting', '7', ttl),
     client.set('id', crypto.randomUUID(), ttl),
   ]);

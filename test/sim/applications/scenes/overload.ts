@@ -1,5 +1,5 @@
 import type { RaftkvClient } from '../../../../src/client/main.ts';
-import { lock } from '../../../../src/coordination/main.ts';
+import { hold, lock, tryLock } from '../../../../src/coordination/main.ts';
 import { range, type Scene, type Scripts } from './scene.ts';
 
 /** Under overload only the excess fails, and without one nothing does. A slow link keeps the number of calls low. */
@@ -93,6 +93,40 @@ async function spike(s: Scene): Promise<void> {
 
 export const overloadScripts: Scripts = {
   'in a spike only the excess fails, calls keep their order, and a lock is kept': spike,
+
+  async 'in a spike, a release takes effect, and not before the writes that the holder did not await'(s) {
+    const store = await connectSlowly(s, 20);
+    const client = s.random.pick([store, store, { ...store }]);
+    const lease = { ttlSeconds: 600 };
+    const take = s.random.pick([lock, tryLock, (_: unknown, key: string) => hold(client, key, 'up', lease)]);
+    const section: Call = async (_, index) => {
+      const held = await take(client, `lock:${index}`, lease).catch(() => null);
+      if (held === null) return;
+      const writing = record(s, store.set(`data:${index}`, 'x'));
+      await held.release();
+      const [isHeld, isWritten] = await Promise.all([`lock:${index}`, `data:${index}`].map(s.other.get));
+      s.equal('the released item', isHeld, null);
+      if ((await writing).outcome === 'done') s.equal("the holder's write", isWritten, 'x');
+    };
+    const [, sections] = await Promise.all([
+      arrive(s, store, setPage, 3 * PAGES_PER_TIMEOUT, 4),
+      arrive(s, store, section, 10, 4),
+    ]);
+    await checkNoFailure(s, 'of the releases', sections);
+  },
+
+  async 'a burst of locks or ephemeral keys that fits into the timeout is sent once'(s) {
+    const store = await connectSlowly(s, 20);
+    await s.sleep(TIMEOUT_MS);
+    const { sentBytes } = s.link;
+    const take = s.random.pick<Call>([
+      (_, index) => hold(store, `held${index}`, PAGE, { ttlSeconds: 600 }),
+      (_, index) => lock(store, `held${index}`, { ttlSeconds: 600, value: PAGE }),
+    ]);
+    const calls = range(30).map((index) => record(s, take(store, index)));
+    await checkNoFailure(s, 'of the burst', calls);
+    s.between('the bytes sent', s.link.sentBytes - sentBytes, 0, 1.25 * calls.length * PAGE_BYTES);
+  },
 
   async 'service returns soon after a burst that was sent before any response was late'(s) {
     const store = await connectSlowly(s, 20);

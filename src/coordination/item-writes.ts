@@ -1,0 +1,83 @@
+/** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
+import { pause } from '../base/abort.ts';
+import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
+import type { Client } from '../client/api.ts';
+import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
+import {
+  ignoreTransactionsUnsupported,
+  internalsOf,
+  markNewItem,
+  type NewItem,
+  readUniqueOf,
+} from '../client/wrappers.ts';
+import type { Context } from './context.ts';
+import { RETRY_DELAY_MS } from './held-items.ts';
+
+/** An item that this client has stored. It is recognized by its cas unique, or failing that, by its value. */
+interface OwnItem {
+  readonly unique?: string;
+  readonly value?: Buffer;
+  readonly ttlSeconds: number;
+}
+
+type Deleter = Pick<Client, 'getItem' | 'delete'>;
+
+const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
+
+/**
+ * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
+ * value, if a condition failed, or if `unlessExists` cannot be checked because the client is a wrapper or the cluster
+ * has no transactions.
+ */
+export async function createItem(context: Context, key: string, item: NewItem): Promise<string | false | null> {
+  const { client } = context;
+  const { command, value, ttlSeconds } = item;
+  const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
+  let repeated: Promise<unknown> = Promise.resolve();
+  try {
+    const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
+    if (unique !== undefined) return unique ?? false;
+    if (item.unlessExists !== undefined) return false;
+    if ((await write()) === false) return false;
+  } catch (error) {
+    if (!(command === 'add' && isOutcomeUnknown(error))) throw error;
+    // A read alone could overtake that `add`, whose item would then have no holder until it expires.
+    repeated = client.add(key, value.toString(), { ttlSeconds });
+  }
+  const reading = repeated.then(() => client.getItem(key));
+  const stored = await reading.catch((error: unknown) => {
+    deleteItem(context, key, item).catch(() => {});
+    throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
+  });
+  return stored && (stored.value.equals(value) ? stored.unique : false);
+}
+
+/**
+ * Returns false if the item was already gone. The client's own backlog does not make this fail before the item expires.
+ *
+ * The first attempt waits in the backlog, so that it does not overtake the writes that the holder has not awaited. Once
+ * it has failed, those have been sent or have failed too, and the next attempt can skip the queue.
+ */
+export async function deleteItem(
+  { client, clock, closeSignal }: Context,
+  key: string,
+  item: OwnItem,
+): Promise<boolean> {
+  const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
+  let mayHaveDeleted = false;
+  for (let isRetry = false; ; isRetry = true) {
+    try {
+      return (await deleteOnce((isRetry && internalsOf(client)?.urgent) || client, key, item)) || mayHaveDeleted;
+    } catch (error) {
+      mayHaveDeleted ||= isOutcomeUnknown(error);
+      if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
+      if (isRetry) await pause(RETRY_DELAY_MS, closeSignal, clock);
+    }
+  }
+}
+
+async function deleteOnce(client: Deleter, key: string, item: OwnItem): Promise<boolean> {
+  if (item.unique !== undefined && (await client.delete(key, item.unique))) return true;
+  const unique = item.value === undefined ? null : await readUniqueOf(client, key, item.value);
+  return unique !== null && deleteOnce(client, key, { ...item, unique });
+}
