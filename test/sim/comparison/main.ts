@@ -17,7 +17,7 @@ import { bundleLibrary, CURRENT, RELEASES } from './releases.ts';
  * npm run sim:clients -- --seeds 1000 [--from N] [--jobs J] [--stop-early]
  * npm run sim:clients -- --seed S[,S…]      reruns seeds, and shows the costs of each run
  *
- * `--candidate` and `--against` take `current`, versions and commits.
+ * `--candidate` and `--against` take `current`, versions and commits. `--against ''` checks only the promises.
  */
 const { values: options } = parseArgs({
   options: {
@@ -33,7 +33,7 @@ const { values: options } = parseArgs({
 
 const folder = temporaryFolder();
 const libraries: string[] = [];
-for (const name of [options.candidate, ...options.against.split(',')])
+for (const name of [options.candidate, ...options.against.split(',').filter(Boolean)])
   libraries.push(await bundleLibrary(name, folder));
 const failedSeeds: number[] = [];
 const totals: Record<string, number> = {};

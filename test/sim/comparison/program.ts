@@ -83,6 +83,7 @@ const FOREIGN_WRITES_PER_MS_MAX = 1;
 /** Uniform over the orders of magnitude, and rounded to two digits. */
 const scale = (random: Random, min: number, max: number) => Number((min * (max / min) ** random.next()).toPrecision(2));
 const count = (random: Random, min: number, max: number) => Math.max(1, Math.round(scale(random, min, max)));
+const pickKind = (random: Random, groups: readonly object[]) => random.pick(Object.keys(random.pick(groups)));
 
 export function programOf(seed: number): Program {
   const random = new Random(seed, 50);
@@ -102,7 +103,7 @@ function withSpike(program: Program, random: Random): Program {
     generateFlow(random, { name, isShared: false }, callsMax, 1, timeouts * timeoutMs, false);
   const small = (flow: Flow) => ({ ...flow, valueBytes: 8, paddingBytesMax: 1, functionMs: 0.01 });
   const isThin = random.chance(0.75);
-  const kind = random.pick(isThin ? ['set', 'set', 'set', 'get', 'update', 'hold'] : ['set', 'incr']);
+  const kind = random.pick(isThin ? ['set', 'set', 'set', 'get', 'get', 'update', 'hold'] : ['set', 'incr']);
   const steps = isThin ? count(random, 30, 300) : count(random, 500, 1_500);
   const burst = timeouts === 1 || !isThin ? steps : random.pick([1, count(random, 1, steps / timeouts)]);
   const valueBytes = isThin ? count(random, 1_000, 6_000) : 8;
@@ -112,11 +113,13 @@ function withSpike(program: Program, random: Random): Program {
   const link = isThin
     ? { ...program.link, bytesPerMs: Number(bytesPerMs.toPrecision(2)) }
     : { ...program.link, bytesPerMs: Infinity, roundTripMs: scale(random, 20, Math.min(240, timeoutMs / 3)) };
+  const aborts = { share: 1, msMax: scale(random, timeoutMs / 4, 2 * timeoutMs) };
   const flows = [
     { ...small(flowOf('a', 1)), ...spike },
     small(flowOf('b', 150)),
-    { ...small(flowOf('c', 60)), kinds: [random.pick(Object.keys(COORDINATION))] },
-    { ...small(flowOf('d', 30)), startMs: (timeouts + 3) * timeoutMs },
+    { ...small(flowOf('c', 60)), kinds: [random.pick([...Object.keys(LOCKS), 'hold'])] },
+    { ...small(flowOf('d', 60)), kinds: [random.pick(['update', 'counter', 'transact', 'hold'])], aborts },
+    { ...small(flowOf('e', 30)), startMs: (timeouts + 3) * timeoutMs },
   ];
   return { ...program, clients: 1, link, flows, limit: null, writer: null };
 }
@@ -173,9 +176,8 @@ function generateFlow(
   spanMs: number,
   isLimited: boolean,
 ): Flow {
-  const pickKind = () =>
-    random.pick(Object.keys(random.pick([UPDATES, UPDATES, PLAIN_CALLS, PLAIN_CALLS, COMPOSED_CALLS, COORDINATION])));
-  const kinds = Array.from({ length: random.pick([1, 2, 2, 2, 3, 5]) }, pickKind);
+  const groups = [UPDATES, UPDATES, PLAIN_CALLS, PLAIN_CALLS, COMPOSED_CALLS, COORDINATION];
+  const kinds = Array.from({ length: random.pick([1, 2, 2, 2, 3, 5]) }, () => pickKind(random, groups));
   const locks = kinds.filter((kind) => kind in LOCKS).length;
   const stepsMax = Math.min(callsMax / kinds.length, LOCK_CALLS_MAX / clients / locks);
   const steps = count(random, stepsMax / 16, stepsMax);

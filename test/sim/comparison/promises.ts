@@ -1,5 +1,5 @@
 /** Checks a run against the promises of the manual, which hold whatever a released client does. */
-import { holdKeyOf, kindOf, lockKeyOf, type State, toState } from './calls.ts';
+import { holdKeyOf, kindOf, LOCKS, lockKeyOf, type State, toState } from './calls.ts';
 import { type Flow, isOrdered, type Program } from './program.ts';
 
 export interface CallRecord {
@@ -16,7 +16,7 @@ export interface CallRecord {
 }
 
 /** Calls store multiples of this. No key gets half as many increments, so a number shows which call it stems from. */
-export const VALUE_SPACING = 10_000;
+export const VALUE_SPACING = 20_000;
 
 type Peek = (key: string) => string | undefined;
 
@@ -87,7 +87,7 @@ function checkOrder(calls: readonly CallRecord[], stored: State): string | null 
 
 /** On a healthy cluster, a lock or ephemeral key that the application has given up does not have to expire. */
 function checkReleased(key: string, calls: readonly CallRecord[], peek: Peek): string | null {
-  if (calls.some(({ kind, isInDoubt }) => isInDoubt && kindOf(kind).model === undefined)) return null;
+  if (calls.some(({ kind, isInDoubt }) => isInDoubt && (kind in LOCKS || kind === 'hold'))) return null;
   if (peek(lockKeyOf(key)) !== undefined) return 'has a lock that stays taken after its release';
   return peek(holdKeyOf(key)) === undefined ? null : 'has an ephemeral key that stays after its release';
 }

@@ -16,9 +16,9 @@ export const CURRENT = 'current';
 const ENTRY = 'test/sim/comparison/library.ts';
 
 /** Bundles the client of a release, a commit or `CURRENT` into `folder`, and returns the bundle's path. */
-export async function bundleLibrary(name: string, folder: string): Promise<string> {
+export async function bundleLibrary(name: string, folder: string, workingTree = root): Promise<string> {
   const outfile = join(folder, `${name}.cjs`);
-  const project = name === CURRENT ? root : join(folder, name);
+  const project = name === CURRENT ? workingTree : join(folder, name);
   if (name !== CURRENT) {
     mkdirSync(project, { recursive: true });
     const archive = join(project, 'source.tar');

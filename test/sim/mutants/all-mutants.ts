@@ -16,6 +16,7 @@ import { nodeMutants } from './node-mutants.ts';
 import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
 import { pipeliningMutants } from './pipelining-mutants.ts';
+import { programMutants } from './program-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
@@ -47,6 +48,7 @@ export const allMutants: readonly Mutant[] = [
   ...coordinationMutants,
   ...adapterMutants,
   ...pipeliningMutants,
+  ...programMutants,
   ...quotaMutants,
   ...undoMutants,
 ];

@@ -5,6 +5,7 @@ import { availableParallelism } from 'node:os';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
 import { bundleSimulator } from '../bundle.ts';
+import { bundleLibrary, CURRENT } from '../comparison/releases.ts';
 import { writeMixedProject } from '../mixed-project.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
 import { runSeeds } from '../workers.ts';
@@ -108,9 +109,7 @@ type Outcome = Omit<Finding, 'mutant'>;
 
 async function tryOut(mutant: Mutant, folder: string): Promise<Outcome> {
   await checkTypes(mutant, folder);
-  return mutant.test === undefined
-    ? firstViolation(folder, seedsFor(mutant), mutant.applications)
-    : foundBy(mutant.test, folder);
+  return mutant.test === undefined ? firstViolation(folder, seedsFor(mutant), mutant) : foundBy(mutant.test, folder);
 }
 
 function seedsFor({ name }: Mutant): number[] {
@@ -166,11 +165,14 @@ async function outputOf(args: readonly string[], cwd: string): Promise<string> {
   return output;
 }
 
-async function firstViolation(folder: string, seeds: readonly number[], hasApplications = false): Promise<Outcome> {
+async function firstViolation(folder: string, seeds: readonly number[], mutant?: Mutant): Promise<Outcome> {
+  const kind = mutant?.comparison ? 'comparison' : mutant?.applications ? 'applications' : 'cluster';
+  const trees = kind === 'comparison' ? [folder, root] : [];
+  const libraries = await Promise.all(trees.map((tree, i) => bundleLibrary(CURRENT, join(folder, `client${i}`), tree)));
   let tried = 0;
   let found: Outcome | null = null;
   await runSeeds(
-    { path: await bundleSimulator(folder, folder), kind: hasApplications ? 'applications' : 'cluster' },
+    { path: await bundleSimulator(folder, folder), kind, libraries },
     () => (found === null ? (seeds[tried++] ?? null) : null),
     ({ seed, violation }) => {
       if (violation !== null) found = { seeds: tried, seed, check: violation.check };
