@@ -98,7 +98,7 @@ export function programOf(seed: number): Program {
  */
 function withSpike(program: Program, random: Random): Program {
   const { timeoutMs } = program;
-  const timeouts = random.pick([1, 1, 3, 5]);
+  const timeouts = random.pick([1, 3, 5]);
   const flowOf = (name: string, callsMax: number) =>
     generateFlow(random, { name, isShared: false }, callsMax, 1, timeouts * timeoutMs, false);
   const small = (flow: Flow) => ({ ...flow, valueBytes: 8, paddingBytesMax: 1, functionMs: 0.01 });
@@ -109,16 +109,22 @@ function withSpike(program: Program, random: Random): Program {
   const valueBytes = isThin ? count(random, 1_000, 6_000) : 8;
   const gapMs = Math.ceil((timeouts * timeoutMs * burst) / steps);
   const spike = { kinds: [kind], steps, keys: steps, burst, gapMs, valueBytes, aborts: null, keepMs: 0 };
-  const bytesPerMs = (steps * valueBytes) / (timeouts * timeoutMs * scale(random, 0.5, 4));
+  const bytesPerMs = (steps * valueBytes) / (timeouts * timeoutMs * scale(random, 0.5, timeouts + 1));
   const link = isThin
     ? { ...program.link, bytesPerMs: Number(bytesPerMs.toPrecision(2)) }
     : { ...program.link, bytesPerMs: Infinity, roundTripMs: scale(random, 20, Math.min(240, timeoutMs / 3)) };
   const aborts = { share: 1, msMax: scale(random, timeoutMs / 4, 2 * timeoutMs) };
+  const steady = (name: string, kinds: readonly string[]) => {
+    const length = count(random, 5, 40);
+    const arrivals = { steps: length, burst: 1, gapMs: Math.ceil((timeouts * timeoutMs) / length) };
+    const keys = random.pick([1, length, length]);
+    return { ...small(flowOf(name, length)), ...arrivals, kinds: [random.pick(kinds)], keys, ttlSeconds: 600 };
+  };
   const flows = [
     { ...small(flowOf('a', 1)), ...spike },
     small(flowOf('b', 150)),
-    { ...small(flowOf('c', 60)), kinds: [random.pick([...Object.keys(LOCKS), 'hold'])] },
-    { ...small(flowOf('d', 60)), kinds: [random.pick(['update', 'counter', 'transact', 'hold'])], aborts },
+    steady('c', [...Object.keys(LOCKS), 'hold']),
+    { ...steady('d', ['update', 'counter', 'counter', 'transact', 'hold']), aborts },
     { ...small(flowOf('e', 30)), startMs: (timeouts + 3) * timeoutMs },
   ];
   return { ...program, clients: 1, link, flows, limit: null, writer: null };
