@@ -1,20 +1,22 @@
 """A raftkv client over HTTP, for Python 3.9 or later, using only the standard library.
 
 Copy this file into your project, or port it. docs/guides/other-languages.md explains the protocol.
-Keys and values are text. Threads may share a Store, but each process needs its own.
+Keys and values are text. Threads and forked processes may share a Store.
 """
 
 import base64
 import http.client
 import json
 import math
+import os
 import random
 import ssl
 import threading
 import time
 import uuid
 from collections import namedtuple
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
+from types import SimpleNamespace
 from urllib.parse import quote
 
 # Longer than an election, during which a healthy node holds requests.
@@ -29,12 +31,68 @@ MARKER_TTL_SECONDS = 3600
 SAFE_TTL_FRACTION = 0.9
 # Leaves time for one renewal to fail.
 RENEWALS_PER_TTL = 3
+# Enough for a connection, a TLS handshake and a response. Without a limit, a stuck thread would block every fork.
+FORK_WAIT_SECONDS_MAX = 10
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 
 Item = namedtuple('Item', 'value cas')
 # If `was_resent`, an earlier copy of the request may have taken effect, or may still do so.
 Response = namedtuple('Response', 'status cas body was_resent')
+
+# Has no state that a child could inherit, or that the application could seed.
+_random = random.SystemRandom()
+_fork_depth = 0
+_fork_guards = {}
+
+
+def _current_process():
+    """The pid alone could be that of a dead ancestor. The depth alone would miss a server that forks in C."""
+    return os.getpid(), _fork_depth
+
+
+def _count_fork():
+    global _fork_depth
+    _fork_depth += 1
+
+
+class _ForkGuard:
+    """Makes a fork wait for other threads' requests. OpenSSL's and the resolver's mutexes would stay locked in the child."""
+
+    def __init__(self):
+        self._gate, self._requests = threading.RLock(), set()
+
+    @contextmanager
+    def request(self):
+        # Reentrant, because a signal handler may fork in the middle of its own thread's request.
+        in_flight = threading.RLock()
+        with in_flight:
+            try:
+                with self._gate:
+                    self._requests.add(in_flight)
+                yield
+            finally:
+                self._requests.discard(in_flight)
+
+    def pause(self):
+        self._gate.acquire()
+        deadline = time.monotonic() + FORK_WAIT_SECONDS_MAX
+        for in_flight in self._requests.copy():
+            if in_flight.acquire(timeout=max(0, deadline - time.monotonic())):
+                in_flight.release()
+
+    def resume(self):
+        self._gate.release()
+
+
+def _fork_guard():
+    return _fork_guards.setdefault(_current_process(), _ForkGuard())
+
+
+if hasattr(os, 'register_at_fork'):
+    os.register_at_fork(
+        before=lambda: _fork_guard().pause(), after_in_parent=lambda: _fork_guard().resume(), after_in_child=_count_fork
+    )
 
 
 class RaftkvError(Exception):
@@ -44,6 +102,10 @@ class RaftkvError(Exception):
         super().__init__(f'{code}: {message}')
         self.code, self.reason, self.operation = code, reason, operation
 
+    def __reduce__(self):
+        # multiprocessing pickles a worker's error, and by default would call __init__ with only one argument.
+        return type(self), (self.code, str(self).removeprefix(f'{self.code}: ')), self.__dict__
+
 
 class Store:
     def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix='marker:'):
@@ -51,9 +113,8 @@ class Store:
         if isinstance(nodes, str) or not nodes:
             raise ValueError("nodes must be a list such as ['10.0.0.1:15211']")
         self._nodes = list(nodes)
-        self._node = random.choice(self._nodes)
         self._tls, self._timeout, self._marker_prefix = tls, timeout, marker_prefix
-        self._idle_connections = {node: [] for node in self._nodes}
+        self._pools = {}
         login = base64.b64encode(f'{user}:{password}'.encode()).decode()
         self._headers = {'Authorization': f'Basic {login}'} if user else {}
 
@@ -154,17 +215,19 @@ class Store:
                     yield dict(items)
 
     def _snapshots(self, prefix, deadline):
-        """Streams from one node, until it fails or the deadline passes."""
+        """Streams from one node, until it fails, the deadline passes, or a forked child resumes the stream."""
         headers = {**self._headers, 'Accept': 'text/event-stream'}
-        node = self._node
+        node = self._pool().node
         try:
-            with closing(self._connect(node)) as connection:
-                socket = connection.sock
-                connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
-                with connection.getresponse() as stream:
-                    if 400 <= stream.status < 500:
-                        raise _error(stream.read())
-                    yield from _parse_events(_read_lines(stream, socket, deadline))
+            with ExitStack() as stack:
+                with _fork_guard().request():
+                    connection = stack.enter_context(closing(self._connect(node)))
+                    socket = connection.sock
+                    connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
+                    stream = stack.enter_context(connection.getresponse())
+                if 400 <= stream.status < 500:
+                    raise _error(stream.read())
+                yield from _parse_events(_read_lines(stream, socket, deadline))
         except NETWORK_ERRORS as error:
             _raise_if_tls_refused(error)
         self._fail_over(node)
@@ -180,13 +243,14 @@ class Store:
         deadline = time.monotonic() + self._timeout
         was_resent = False
         while True:
-            node, connection = self._node, None
+            node, connection = self._pool().node, None
             try:
-                connection = self._reuse_or_connect(node)
-                connection.request(method, path, body, {**self._headers, **(headers or {})})
-                response = connection.getresponse()
-                content = response.read()
-                self._idle_connections[node].append(connection)
+                with _fork_guard().request():
+                    connection = self._reuse_or_connect(node)
+                    connection.request(method, path, body, {**self._headers, **(headers or {})})
+                    response = connection.getresponse()
+                    content = response.read()
+                self._pool().idle[node].append(connection)
                 if response.status not in (502, 503, 504):
                     return Response(response.status, response.getheader('ETag', '').strip('"'), content, was_resent)
                 failure = content.decode(errors='replace')
@@ -203,9 +267,18 @@ class Store:
                 code = 'OUTCOME_UNKNOWN' if was_resent and method != 'GET' else 'NOT_DONE'
                 raise RaftkvError(code, f'no node completed the request; {node} failed with: {failure}')
 
+    def _pool(self):
+        """This process's current node and idle connections. On a shared one, it would read another's responses."""
+        process = _current_process()
+        if process not in self._pools:
+            # Inherited connections are not even closed, because a daemon may have reused their descriptors.
+            pool = SimpleNamespace(node=_random.choice(self._nodes), idle={node: [] for node in self._nodes})
+            self._pools.setdefault(process, pool)
+        return self._pools[process]
+
     def _reuse_or_connect(self, node):
         with suppress(IndexError):
-            return self._idle_connections[node].pop()
+            return self._pool().idle[node].pop()
         return self._connect(node)
 
     def _connect(self, node):
@@ -217,7 +290,7 @@ class Store:
         return connection
 
     def _fail_over(self, failed_node):
-        self._node = self._nodes[(self._nodes.index(failed_node) + 1) % len(self._nodes)]
+        self._pool().node = self._nodes[(self._nodes.index(failed_node) + 1) % len(self._nodes)]
         _pause()
 
 
@@ -230,13 +303,22 @@ class Lock:
         # When the last successful request was sent: the TTL may have started long before its response arrived.
         self._renewed_at = renewed_at
         self._ended = threading.Event()
+        self._owner = _current_process()
+
+    def _is_inherited(self):
+        """A child has no renewal thread. It must not set `_ended`, whose mutex that thread may have held."""
+        return self._owner != _current_process()
 
     def is_held(self):
         """False if the lock may have been lost. Stop the work that it protects."""
-        return not self._ended.is_set() and time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
+        if self._is_inherited() or self._ended.is_set():
+            return False
+        return time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
 
     def commit(self, operations):
         """Like Store.commit, but raises LOCK_LOST and changes nothing unless the lock is still held."""
+        if self._is_inherited():
+            raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} belongs to the process that took it before the fork')
         try:
             self._store.commit([self._fence, *operations])
         except RaftkvError as error:
@@ -261,6 +343,8 @@ class Lock:
                 self._renew()
 
     def _release(self):
+        if self._is_inherited():
+            return
         self._ended.set()
         # A failed release must not replace the outcome of the work. The lock then expires.
         with suppress(RaftkvError):
@@ -268,7 +352,8 @@ class Lock:
 
 
 def _read_lines(stream, socket, deadline):
-    while (seconds_left := deadline - time.monotonic()) > 0:
+    owner = _current_process()
+    while owner == _current_process() and (seconds_left := deadline - time.monotonic()) > 0:
         socket.settimeout(min(seconds_left, STREAM_IDLE_SECONDS_MAX))
         line = stream.readline()
         if not line.endswith(b'\n'):
@@ -305,7 +390,7 @@ def _check(key, cas):
 
 
 def _pause():
-    time.sleep(random.uniform(0, RETRY_DELAY_SECONDS_MAX))
+    time.sleep(_random.uniform(0, RETRY_DELAY_SECONDS_MAX))
 
 
 def _expect(response, *statuses):
