@@ -36,19 +36,46 @@ interface RoundReport {
   readonly msPerByte: number;
 }
 
-/** The size of one key's rounds. */
+/**
+ * - `initial`: no round has lost, so the first budget applies too. A key never returns to this phase.
+ * - `backingOff`: follows every loss, until wins have made up for the recent `losses`, of which there is at least one.
+ * - `recovered`: they have. As in `initial`, each win that used its whole budget adds to the next budget.
+ */
+type Phase =
+  | { readonly name: 'initial' | 'recovered'; readonly fullWins: number }
+  | { readonly name: 'backingOff'; readonly losses: number };
+
+function afterLoss(phase: Phase): Phase {
+  return { name: 'backingOff', losses: phase.name === 'backingOff' ? phase.losses + 1 : 1 };
+}
+
+function afterWin(phase: Phase, wasCut: boolean): Phase {
+  if (phase.name !== 'backingOff') return wasCut ? { ...phase, fullWins: phase.fullWins + 1 } : phase;
+  const losses = Math.floor(phase.losses * LOSSES_KEPT_AFTER_WIN);
+  return losses > 0 ? { ...phase, losses } : { name: 'recovered', fullWins: 0 };
+}
+
+/**
+ * The size of one key's rounds. Only `record` changes it. Invariants:
+ *
+ * - A round may take 2 to `ROUND_UPDATES_MAX` updates, and at least `BUDGET_MS_MIN`.
+ * - At the same base time, a loss never raises the budget, and a win lowers no limit.
+ * - A win forgives at least one loss, so n losses are followed by `recovered` after at most n wins.
+ */
 export class RoundSize {
-  updatesMax = ROUND_UPDATES_MAX;
-  /** Zero after the first loss. */
-  #firstBudgetMs: number;
+  readonly #firstBudgetMs: number;
+  #phase: Phase = { name: 'initial', fullWins: 0 };
+  #updatesMax = ROUND_UPDATES_MAX;
   #baseMs = 0;
   #shortestBaseMs = 0;
   #msPerByte = 0;
-  /** Counts recent losses downward from zero, and wins that used the whole budget upward. */
-  #score = 0;
 
   constructor(timeoutMs: number) {
     this.#firstBudgetMs = FIRST_BUDGET_SHARE_OF_TIMEOUT * timeoutMs;
+  }
+
+  get updatesMax(): number {
+    return this.#updatesMax;
   }
 
   /**
@@ -57,13 +84,18 @@ export class RoundSize {
    * @param contendedKeys how many of the client's keys have lost a round and still have calls waiting
    */
   isExhaustedBy(functionsMs: number, bytes: number, kind: RoundKind, contendedKeys: number): boolean {
-    const share = this.#score < 0 ? 1 / (1 - this.#score) : 1 + this.#score;
+    return functionsMs + bytes * this.#msPerByte > this.budgetMs(kind, contendedKeys);
+  }
+
+  budgetMs(kind: RoundKind, contendedKeys: number): number {
+    const phase = this.#phase;
+    const share = phase.name === 'backingOff' ? 1 / (1 + phase.losses) : 1 + phase.fullWins;
+    const firstBudgetMs = phase.name === 'initial' ? this.#firstBudgetMs : 0;
     // Pipelines use one event loop and one connection, so each delays the writes of the others. They therefore divide
     // one budget, which must not grow with that delay.
     const isDivided = kind === 'pipeline' && contendedKeys > 1;
     const baseMs = isDivided ? this.#shortestBaseMs / contendedKeys : this.#baseMs;
-    const budgetMs = Math.max(BUDGET_MS_MIN, this.#firstBudgetMs, share * BUDGET_IN_BASE_TIMES[kind] * baseMs);
-    return functionsMs + bytes * this.#msPerByte > budgetMs;
+    return Math.max(BUDGET_MS_MIN, firstBudgetMs, share * BUDGET_IN_BASE_TIMES[kind] * baseMs);
   }
 
   record({ hasLost, wasCut, isPipeline, settledUpdates, baseMs, msPerByte }: RoundReport): void {
@@ -71,17 +103,15 @@ export class RoundSize {
     this.#shortestBaseMs = Math.min(baseMs, this.#shortestBaseMs || baseMs);
     const doubled = Math.min(2 * settledUpdates, ROUND_UPDATES_MAX);
     if (hasLost) {
-      this.#firstBudgetMs = 0;
-      this.#score = Math.min(this.#score, 0) - 1;
+      this.#phase = afterLoss(this.#phase);
       if (isPipeline) this.#msPerByte = msPerByte;
       // Whatever has stopped this pipeline midway, such as a wrong prediction, may stop the next one as early.
-      if (isPipeline && settledUpdates > 0) this.updatesMax = doubled;
+      if (isPipeline && settledUpdates > 0) this.#updatesMax = doubled;
     } else if (settledUpdates > 0) {
-      if (this.#score < 0) this.#score = Math.trunc(this.#score * LOSSES_KEPT_AFTER_WIN);
-      else if (wasCut) this.#score++;
+      this.#phase = afterWin(this.#phase, wasCut);
       // A stall may have inflated the estimate.
       this.#msPerByte /= 2;
-      this.updatesMax = Math.max(this.updatesMax, doubled);
+      this.#updatesMax = Math.max(this.#updatesMax, doubled);
     }
   }
 }
@@ -89,6 +119,7 @@ export class RoundSize {
 /**
  * The number of pipelines that a client has in flight. A halt withdraws all later ones, so they would resolve only one
  * conflict per round trip. A round that gets no slot uses a plain conditional write, which halts nothing.
+ * The limit is at least 1, so a slot is free whenever no pipeline is in flight.
  */
 export class PipelineSlots {
   #used = 0;

@@ -25,66 +25,120 @@ const GROWTH_FACTOR_MAX = 2;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
+type Load = Pick<Channel<Call>, 'bytesInFlight'>;
+type SentCall = Pick<Call, 'sentAtMs' | 'bytesAhead' | 'byteLength'>;
+
+/**
+ * What the responses show of a backlog on the connection:
+ *
+ * - `none`: no sign of one.
+ * - `late`: the latest response was late, so new calls join the client's queue.
+ * - `draining`: responses are on time again, but that may only be because calls are held back. This lasts until a call
+ *   finds the client's queue empty.
+ */
+type Backlog = 'none' | 'late' | 'draining';
+
+/**
+ * Only the `record` methods change the state. An overload is independent of `Backlog`, and ends by time. Invariants:
+ *
+ * - No call waits for an idle connection, where no response would come to release it.
+ * - Calls are rejected only in an overload, which ends one timeout after the last expiry.
+ * - A call with three quarters of its timeout left is never rejected, so rejections cannot sustain an overload.
+ */
 export class Admission {
   readonly #timeoutMs: number;
-  readonly #lateMs: number;
-  /** The latest response: when it came, how long it took, and the bytes in flight up to and including its request. */
-  #respondedAtMs = Number.NEGATIVE_INFINITY;
-  #responseMs = 0;
-  #responseBytes = 0;
-  /** The response time without a queue. */
-  #baseMs = 0;
-  #jumpedAtMs = Number.NEGATIVE_INFINITY;
-  #isLate = false;
-  /** Whether any response has been late since the queue was last empty. */
-  #wasLate = false;
-  /** The response times of two requests that were never in flight together, so that one pause cannot inflate both. */
-  #sampleMs = 0;
-  #previousSampleMs = 0;
-  #sampledAtMs = Number.NEGATIVE_INFINITY;
+  readonly #times: ResponseTimes;
+  #backlog: Backlog = 'none';
   #overloadedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
-    this.#lateMs = LATE_SHARE_OF_TIMEOUT * timeoutMs;
+    this.#times = new ResponseTimes(timeoutMs);
   }
 
   /**
    * For a call that finds the queue empty. Without a sign of a backlog, a burst is sent at once: earlier, lighter
    * traffic says nothing about the capacity.
    */
-  isOpen({ bytesInFlight }: Channel<Call>, nowMs: number): boolean {
-    if (bytesInFlight === 0) this.#isLate = false;
-    this.#wasLate = this.#isLate;
-    return !this.#isLate && bytesInFlight < UNCHECKED_BYTES_MAX && nowMs >= this.#overloadedUntilMs;
+  isOpen({ bytesInFlight }: Load, nowMs: number): boolean {
+    return this.#backlog !== 'late' && bytesInFlight < UNCHECKED_BYTES_MAX && !this.#isOverloaded(nowMs);
   }
 
-  judge(call: Call, { bytesInFlight }: Channel<Call>, nowMs: number): Verdict {
+  judge(call: Pick<Call, 'skipsQueue' | 'deadlineMs' | 'byteLength'>, { bytesInFlight }: Load, nowMs: number): Verdict {
     if (call.skipsQueue) return 'send';
     const leftMs = call.deadlineMs - nowMs;
-    const isOverloaded = nowMs < this.#overloadedUntilMs;
-    if (isOverloaded && leftMs < this.#neededMs()) return 'reject';
+    const isOverloaded = this.#isOverloaded(nowMs);
+    if (isOverloaded && leftMs < this.#times.neededMs()) return 'reject';
     if (bytesInFlight === 0) return 'send';
-    const isQueueing = isOverloaded || this.#wasLate;
-    if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#responseBytes) return 'wait';
+    const isQueueing = isOverloaded || this.#backlog !== 'none';
+    if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#times.responseBytes) return 'wait';
     const factor = isQueueing ? SAFETY_FACTOR : 1;
-    return factor * this.#estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
+    return factor * this.#times.estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
   }
 
   /** Whether new calls would have to wait long for requests that have all timed out. */
-  isClogged({ bytesInFlight, lastDeadlineMs }: Channel<Call>, nowMs: number): boolean {
-    return this.#isLate && nowMs > lastDeadlineMs && this.#estimateMs(bytesInFlight) > this.#lateMs;
+  isClogged({ bytesInFlight, lastDeadlineMs }: Load & Pick<Channel<Call>, 'lastDeadlineMs'>, nowMs: number): boolean {
+    const times = this.#times;
+    return this.#backlog === 'late' && nowMs > lastDeadlineMs && times.estimateMs(bytesInFlight) > times.lateMs;
   }
 
-  recordResponse({ sentAtMs, bytesAhead, byteLength }: Call, nowMs: number): void {
+  /** Call when a new call finds the client's queue empty, before `isOpen`. */
+  recordEmptyQueue({ bytesInFlight }: Load): void {
+    if (this.#backlog === 'draining' || bytesInFlight === 0) this.#backlog = 'none';
+  }
+
+  recordResponse(call: SentCall, nowMs: number): void {
+    this.#times.record(call, nowMs);
+    if (this.#times.isLate) this.#backlog = 'late';
+    else if (this.#backlog === 'late') this.#backlog = 'draining';
+  }
+
+  /** A call that runs out of time although responses kept coming shows an overload, which then lasts for a timeout. */
+  recordExpiry(nowMs: number): void {
+    if (!this.#times.showsOutage(nowMs)) this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+  }
+
+  #isOverloaded(nowMs: number): boolean {
+    return nowMs < this.#overloadedUntilMs;
+  }
+}
+
+/** Measures responses, and tells queueing from an outage or a slow link. Only `record` changes the state. */
+class ResponseTimes {
+  readonly lateMs: number;
+  readonly #timeoutMs: number;
+  /** The latest response: when it came, how long it took, and the bytes in flight up to and including its request. */
+  #respondedAtMs = Number.NEGATIVE_INFINITY;
+  #responseMs = 0;
+  #responseBytes = 0;
+  /** The response time without a queue. It never exceeds `#responseMs`. */
+  #baseMs = 0;
+  #jumpedAtMs = Number.NEGATIVE_INFINITY;
+  /** The response times of two requests that were never in flight together, so that one pause cannot inflate both. */
+  #sampleMs = 0;
+  #previousSampleMs = 0;
+  #sampledAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+    this.lateMs = LATE_SHARE_OF_TIMEOUT * timeoutMs;
+  }
+
+  get responseBytes(): number {
+    return this.#responseBytes;
+  }
+
+  get isLate(): boolean {
+    return this.#responseMs > this.#baseMs + this.lateMs;
+  }
+
+  record({ sentAtMs, bytesAhead, byteLength }: SentCall, nowMs: number): void {
     const responseMs = nowMs - sentAtMs;
     // A jump is an outage or a slower link. If later requests see one too, the node is short of CPU time.
-    const isJump = responseMs > this.#responseMs + this.#lateMs;
+    const isJump = responseMs > this.#responseMs + this.lateMs;
     if (isJump && nowMs > this.#jumpedAtMs + this.#timeoutMs) this.#jumpedAtMs = nowMs;
     const showsNoQueue = bytesAhead === 0 || (isJump && sentAtMs < this.#jumpedAtMs);
     this.#baseMs = showsNoQueue ? responseMs : Math.min(this.#baseMs, responseMs);
-    this.#isLate = responseMs > this.#baseMs + this.#lateMs;
-    this.#wasLate ||= this.#isLate;
     this.#respondedAtMs = nowMs;
     this.#responseMs = responseMs;
     this.#responseBytes = bytesAhead + byteLength;
@@ -94,28 +148,29 @@ export class Admission {
     this.#sampledAtMs = nowMs;
   }
 
-  /** A call that runs out of time although responses kept coming shows an overload, which then lasts for a timeout. */
-  recordExpiry(nowMs: number): void {
-    const isOutage =
-      nowMs - this.#respondedAtMs > this.#timeoutMs - this.#lateMs || nowMs < this.#jumpedAtMs + this.#lateMs;
-    if (!isOutage) this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+  /** Whether responses have stopped, or have only just resumed. */
+  showsOutage(nowMs: number): boolean {
+    return nowMs - this.#respondedAtMs > this.#timeoutMs - this.lateMs || nowMs < this.#jumpedAtMs + this.lateMs;
   }
 
   /** Assumes that the time grows with the bytes in flight, as it does once the link or the node is saturated. */
-  #estimateMs(bytes: number): number {
+  estimateMs(bytes: number): number {
     if (this.#responseBytes === 0) return Number.POSITIVE_INFINITY;
     return Math.max(Math.min(this.#baseMs, this.#confirmedMs), (this.#responseMs * bytes) / this.#responseBytes);
   }
 
-  get #confirmedMs(): number {
-    return Math.min(this.#responseMs, this.#sampleMs, this.#previousSampleMs);
-  }
-
-  /** The upper limit keeps the queue on the connection short, and lets a new call pass however slow responses are. */
-  #neededMs(): number {
+  /**
+   * The time that a call must have left in an overload. The upper limit keeps the queue on the connection short, and
+   * lets a new call pass however slow responses are.
+   */
+  neededMs(): number {
     const halfMs = this.#timeoutMs / 2;
     // The latest responses may have been much smaller than the next.
-    const neededMs = Math.max(this.#lateMs, RESPONSE_TIMES_NEEDED * this.#confirmedMs);
-    return Math.min(neededMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
+    const wantedMs = Math.max(this.lateMs, RESPONSE_TIMES_NEEDED * this.#confirmedMs);
+    return Math.min(wantedMs, halfMs + Math.min(this.#baseMs, halfMs) / 2);
+  }
+
+  get #confirmedMs(): number {
+    return Math.min(this.#responseMs, this.#sampleMs, this.#previousSampleMs);
   }
 }

@@ -95,7 +95,9 @@ export class Dispatcher {
   #sendOrEnqueue(call: Call, channel: Channel<Call>): void {
     const nowMs = this.#clock.monotonicMs();
     const queue = this.#calls.queues[channel.name];
-    const isOpen = queue.first === undefined && this.#admissions[channel.name].isOpen(channel, nowMs);
+    const admission = this.#admissions[channel.name];
+    if (queue.first === undefined) admission.recordEmptyQueue(channel);
+    const isOpen = queue.first === undefined && admission.isOpen(channel, nowMs);
     if (isOpen && this.#fitsWindow(call)) this.#send(call, channel, nowMs);
     else queue.add(call);
   }

@@ -1,7 +1,8 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { Admission } from '../../../src/client/nodes/admission.ts';
 import { createConnectedNetwork } from './fake-network.ts';
 
-/** The simulator's scenes cover the other rules. Its values are too small for this one. */
+/** The simulator's values are too small for this rule. */
 it('keeps most of a burst of large writes in the client until the node answers', async () => {
   const { nodes, sender, run, timeOf } = await createConnectedNetwork({ roundTripMs: 20 });
   const request = Buffer.from(`touch ${'x'.repeat(1024 * 1024)}`);
@@ -11,3 +12,137 @@ it('keeps most of a burst of large writes in the client until the node answers',
   expect(nodes[0].requests.length - before).toBeLessThan(6);
   expect(await timeOf(burst)).toBeLessThan(50);
 });
+
+/** A response is late after 100 ms in a queue. */
+const TIMEOUT_MS = 800;
+const CALL_BYTES = 100;
+
+/** Events happen in the order of the method calls, and queries at the time of the last one. */
+class Timeline {
+  readonly #admission = new Admission(TIMEOUT_MS);
+  #nowMs = 0;
+
+  wait(ms: number): this {
+    this.#nowMs += ms;
+    return this;
+  }
+
+  /** By default, the request was sent after the previous response. */
+  respond(responseMs: number, bytesAhead = 0, afterMs = responseMs): this {
+    this.wait(afterMs);
+    const call = { sentAtMs: this.#nowMs - responseMs, bytesAhead, byteLength: CALL_BYTES };
+    this.#admission.recordResponse(call, this.#nowMs);
+    return this;
+  }
+
+  expire(): this {
+    this.#admission.recordExpiry(this.#nowMs);
+    return this;
+  }
+
+  emptyQueue(bytesInFlight: number): this {
+    this.#admission.recordEmptyQueue({ bytesInFlight });
+    return this;
+  }
+
+  isOpen(bytesInFlight = CALL_BYTES): boolean {
+    return this.#admission.isOpen({ bytesInFlight }, this.#nowMs);
+  }
+
+  judge(leftMs: number, bytesInFlight: number, skipsQueue = false): string {
+    const call = { deadlineMs: this.#nowMs + leftMs, byteLength: CALL_BYTES, skipsQueue };
+    return this.#admission.judge(call, { bytesInFlight }, this.#nowMs);
+  }
+
+  isClogged(leftMs: number, bytesInFlight: number): boolean {
+    return this.#admission.isClogged({ bytesInFlight, lastDeadlineMs: this.#nowMs + leftMs }, this.#nowMs);
+  }
+}
+
+const steady = (ms = 20) => new Timeline().respond(ms).respond(ms);
+const late = () => steady().respond(100, 400).respond(200, 900);
+const draining = () => late().respond(100, 400);
+const overloaded = () => steady().expire();
+
+describe('a new call', () => {
+  it.each([
+    ['before any response', new Timeline()],
+    ['while responses are on time', steady().respond(120, 900)],
+    ['once responses are on time again', draining()],
+    ['once a late connection is idle', late().emptyQueue(0)],
+    ['if a slow response had nothing ahead of it', steady().respond(100).respond(200)],
+    ['after a pause', steady().respond(300, 900)],
+    ['after two pauses that are a timeout apart', steady().respond(300, 900).wait(800).respond(500, 900)],
+    ['if a call expired while no responses came', steady().wait(701).expire()],
+    ['if a call expired just after a pause', steady().respond(300).wait(99).expire()],
+    ['one timeout after the last expiry', overloaded().wait(TIMEOUT_MS)],
+  ])('is sent at once %s', (_, timeline) => expect(timeline.isOpen()).toBe(true));
+
+  it.each([
+    ['after a late response', late()],
+    ['while a late connection is busy', late().emptyQueue(CALL_BYTES)],
+    ['if a request after a pause is much slower still', steady().respond(300, 900).respond(500, 900)],
+    ['if the requests in a pause also queued', steady().respond(300, 100).respond(380, 200, 80).respond(460, 300, 80)],
+    [
+      'if responses are late for a link that has become faster',
+      steady(90).respond(20, 100).respond(100, 400).respond(150, 900),
+    ],
+    ['if a call expired although responses came', steady().wait(700).expire()],
+    ['if a call expired well after a pause', steady().respond(300).wait(100).expire()],
+    ['until one timeout after the last expiry', overloaded().wait(500).expire().wait(799)],
+  ])('joins the queue %s', (_, timeline) => expect(timeline.isOpen()).toBe(false));
+});
+
+describe('a queued call', () => {
+  it.each([
+    ['the time for the bytes in flight and its own', steady(), 900, 200],
+    ['half as much again after a late response', late(), 900, 300],
+    ['half as much again while the queue drains', draining().respond(100, 400), 900, 300],
+    ['half as much again in an overload', steady().respond(100, 400).expire(), 900, 300],
+    ['no margin once the queue has been empty', draining().emptyQueue(900), 900, 200],
+    ['at least a round trip', steady().respond(40, 9_900).respond(40, 9_900), 100, 20],
+    ['no time for a pause that has passed', steady().respond(300, 9_900), 100, 20],
+  ])('waits unless it has %s', (_, timeline, bytes, neededMs) => {
+    expect([timeline.judge(neededMs - 1, bytes), timeline.judge(neededMs, bytes)]).toEqual(['wait', 'send']);
+  });
+
+  it.each([
+    ['an eighth of the timeout', steady(), 100],
+    ['three response times', steady(50), 150],
+    ['three response times, not counting a pause', steady(50).respond(400).respond(400, 100, 0), 150],
+    ['three of the latest response time, if that is shorter', steady(90).respond(50, 0, 10), 150],
+    ['three response times, not counting one slow overlapping request', steady(90).respond(50).respond(80, 0, 40), 150],
+    ['half of the timeout and of a round trip, if that is less', steady(200), 500],
+    ['three quarters of the timeout, however slow responses are', steady(700), 600],
+  ])('is rejected in an overload unless it has %s', (_, timeline, neededMs) => {
+    timeline.wait(100).expire();
+    expect([timeline.judge(neededMs - 1, 0), timeline.judge(neededMs, 0)]).toEqual(['reject', 'send']);
+  });
+
+  it('at most doubles the bytes in flight during a backlog', () => {
+    expect([late().judge(TIMEOUT_MS, 2_000), late().judge(TIMEOUT_MS, 2_001)]).toEqual(['send', 'wait']);
+  });
+
+  it('waits for the first response', () => expect(new Timeline().judge(TIMEOUT_MS, 1)).toBe('wait'));
+  it('is sent on an idle connection, whatever the estimate', () => expect(late().judge(1, 0)).toBe('send'));
+  it('is always sent if it may skip the queue', () => expect(overloaded().judge(1, 9_000, true)).toBe('send'));
+});
+
+it('a connection is clogged only if it is late, and has many requests that have all timed out', () => {
+  expect(late().isClogged(-1, 501)).toBe(true);
+  expect([late().isClogged(0, 501), late().isClogged(-1, 500), draining().isClogged(-1, 501)]).not.toContain(true);
+});
+
+it.each(Object.entries({ steady, late, draining, overloaded }))(
+  'queries leave a %s connection as it is',
+  (_, create) => {
+    const query = (timeline: Timeline, bytes: number) => [
+      timeline.judge(250, bytes),
+      timeline.isClogged(-1, bytes),
+      timeline.isOpen(bytes),
+    ];
+    const queried = create();
+    query(queried, 0);
+    expect(query(queried, 900)).toEqual(query(create(), 900));
+  },
+);
