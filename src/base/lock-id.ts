@@ -25,3 +25,6 @@ export function hasLockId(itemText: string): boolean {
 export function isLock(item: { readonly value: string; readonly expiresAtMs: number }): boolean {
   return Number.isFinite(item.expiresAtMs) && hasLockId(item.value);
 }
+
+/** The longest turn in a lock's queue. It bounds how long one frozen waiter delays the others. */
+export const TURN_MS_MAX = 2_000;

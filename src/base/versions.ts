@@ -26,7 +26,7 @@ interface VersionSupport {
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
   protocolMin: 5,
-  protocolMax: 8,
+  protocolMax: 9,
   logLevels: [FIRST_LEVEL, 5, 6, 7, 8],
 };
 

@@ -83,6 +83,7 @@ export function assembleClient(
     urgent: itemMethods(run, commands.withOptions({ isUrgent: true }), upkeep),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
+    countWaiters: (key) => run('get', key, () => commands.countWaiters(key)),
     emitError: observer.onError,
     findOutage,
   });

@@ -4,6 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { ticketsKeyOf } from '../base/lock-tickets.ts';
 import { BAD_LINE, upgradeRequired } from '../memcached/reply-texts.ts';
 import type { IncrOptions, Item, SetOptions, WriteOptions } from './api.ts';
 import {
@@ -16,6 +17,7 @@ import {
   checkOptions,
   checkSetOptions,
   INCR_OPTION_RULES,
+  KEY_BYTES_MAX,
   needsBase64,
   SET_OPTION_RULES,
   toBytes,
@@ -35,7 +37,7 @@ import type { SendOptions } from './nodes/call.ts';
 import type { RequestEffect, Send } from './nodes/failover.ts';
 import { ClientClosed, refusedError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import type { NewItem } from './wrappers.ts';
+import { asNewItem, type NewItem } from './wrappers.ts';
 
 /** One command of a transaction. */
 export interface Command {
@@ -153,7 +155,8 @@ export class Commands {
 
   add(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
     checkOptions(options, ADD_RULES);
-    return this.store(key, buildWrite(toBytes(value), options), null);
+    const write = buildWrite(toBytes(value), options);
+    return this.store(key, asNewItem(options)?.yields ? { ...write, yields: true } : write, null);
   }
 
   cas(key: string, value: string | Uint8Array, unique: string, options: SetOptions = {}): Promise<boolean> {
@@ -191,6 +194,13 @@ export class Commands {
     return this.#metaDelete(decodeListedKey(key) ?? key, `${key} b`, unique);
   }
 
+  /** Counts the clients that wait for a held lock in the leader's queue. */
+  async countWaiters(key: string): Promise<number> {
+    const stored = checkListedKey(key, this.#keyPrefix);
+    const { line } = await this.#send('read', [stored], `me ${metaKey(stored)}`);
+    return Number(/ waiters=(\d+)$/.exec(line)?.[1] ?? 0);
+  }
+
   async incr(key: string, by: number | bigint = 1, options: IncrOptions = {}): Promise<bigint> {
     checkOptions(options, INCR_RULES);
     const stored = this.toPrefixedKey(key);
@@ -215,12 +225,13 @@ export class Commands {
   }
 
   /** See `ClientInternals.createItem`. */
-  createItem(key: string, { command, value, ttlSeconds, unlessExists }: NewItem): Promise<string | null> {
-    const write = buildWrite(value, { ttlSeconds });
+  createItem(key: string, { command, value, ttlSeconds, yields }: NewItem): Promise<string | null> {
+    const write = { ...buildWrite(value, { ttlSeconds }), yields };
     const parts = storeCommand(this.toPrefixedKey(key), write, command === 'add' ? null : undefined, this.#clock);
     const commands: Command[] = [{ key, parts }];
-    if (unlessExists !== undefined)
-      commands.push({ key: unlessExists, parts: [`check ${this.toPrefixedKey(unlessExists)} 0`] });
+    const tickets = ticketsKeyOf(this.#keyPrefix + key);
+    if (yields && Buffer.byteLength(tickets) <= KEY_BYTES_MAX)
+      commands.push({ key: ticketsKeyOf(key), parts: [`check ${tickets} 0`] });
     return this.tryCommit(commands).then((outcome) => (outcome.isCommitted ? outcome.unique : null));
   }
 

@@ -25,6 +25,8 @@ export interface Write {
    * `required`, and uses `ttlSeconds` if it is `preferred`.
    */
   readonly keepTtl: 'no' | 'preferred' | 'required';
+  /** Whether an `add` fails rather than overtake a waiter. Older nodes ignore this. */
+  readonly yields?: boolean | undefined;
 }
 
 export function buildWrite(value: Uint8Array, { flags = 0, ttlSeconds = 0, keepTtl }: SetOptions): Write {
@@ -53,13 +55,13 @@ export function buildReplacementWrite(item: Item | null, value: Uint8Array, opti
  */
 export function storeCommand(
   key: string,
-  { value, flags, ttlSeconds, keepTtl }: Write,
+  { value, flags, ttlSeconds, keepTtl, yields }: Write,
   unique: string | null | undefined,
   clock: Clock,
 ): [string, Uint8Array] {
   const exptime = keepTtl === 'required' && unique !== null ? 'keep' : ttlToExptime(ttlSeconds, clock);
   const fields = `${key} ${flags} ${exptime} ${value.length}`;
-  if (unique === null) return [`add ${fields}`, value];
+  if (unique === null) return [`add ${fields}${yields ? ' wait=0' : ''}`, value];
   if (unique === undefined) return [`set ${fields} ${keepTtl === 'preferred' ? 'keepttl' : 'keepold'}`, value];
   return [`cas ${fields} ${unique}${keepTtl === 'preferred' ? ' keepttl' : ''}`, value];
 }

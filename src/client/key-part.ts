@@ -22,7 +22,7 @@ export function keyPart(text: string | number | bigint): string {
   if (typeof text === 'bigint' || Number.isFinite(text)) return keyPart(`${text}`);
   if (typeof text !== 'string')
     throw new RaftkvError('REQUEST_INVALID', `keyPart needs text or a finite number, not ${previewValue(text)}`);
-  // The lock `a` keeps its queue under `a.waiting`, which must not be the key of another lock.
+  // The lock `a` may have tickets in `a.waiting`, which must not be the key of another lock.
   const escaped = text.replace(ESCAPED_IN_PART, encodeURIComponent).replaceAll('.waiting', '%2Ewaiting');
   if (text !== '' && !/\p{Surrogate}/u.test(text) && Buffer.byteLength(escaped) <= PART_BYTES_MAX) return escaped;
   return truncateUtf8(escaped, PART_BYTES_MAX - DIGEST_SUFFIX_BYTES) + digestSuffixOf(text);

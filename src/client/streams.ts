@@ -16,6 +16,7 @@ import { SharedStreams } from './nodes/shared-streams.ts';
 import { watchStream } from './nodes/watch-stream.ts';
 import { subscribe } from './subscription.ts';
 import { createJsonDecoder, createSubscriptionView } from './subscription-view.ts';
+import { asTurn } from './wrappers.ts';
 
 const FOLLOW_OPTION_RULES: OptionRules<FollowOptions> = { signal: SIGNAL_RULE, exact: BOOLEAN_RULE };
 const WATCH_OPTION_RULES: OptionRules<{ signal: AbortSignal }> = { signal: asRequired(SIGNAL_RULE) };
@@ -72,7 +73,12 @@ export class Streams {
     checkOptions(options, FOLLOW_OPTION_RULES);
     const { signal, exact = false } = options;
     const stored = exact ? checkListedKey(prefix, this.#keyPrefix) : checkPrefix(prefix, this.#keyPrefix);
-    return subscribe(this.#sharedStreams, stored, { isExact: exact, signal, isOptional });
+    return subscribe(this.#sharedStreams, stored, {
+      isExact: exact,
+      signal,
+      isOptional,
+      turn: exact ? asTurn(options) : undefined,
+    });
   }
 }
 

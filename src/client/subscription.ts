@@ -12,7 +12,7 @@ import { decodeListedKey, encodePrefixArgument, parseListedItem } from './listin
 import { Mirror } from './mirror.ts';
 import { notDoneError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import type { SharedStream } from './nodes/shared-connection.ts';
+import type { SharedStream, TurnRequest } from './nodes/shared-connection.ts';
 import type { SharedStreams } from './nodes/shared-streams.ts';
 import { IdleTimer } from './nodes/timers.ts';
 import { checkUnused } from './unused-arguments.ts';
@@ -22,6 +22,7 @@ interface SubscribeOptions {
   readonly signal: AbortSignal | undefined;
   /** For callers that can poll instead: the subscription opens no connection of its own, and ends without an event. */
   readonly isOptional: boolean;
+  readonly turn?: TurnRequest | undefined;
 }
 
 /**
@@ -90,8 +91,11 @@ class SubscriptionState {
     this.#options = options;
     this.#stream = {
       mayFallBack: !options.isOptional,
+      turn: options.turn,
       createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}`,
       onSubscribed: () => {
+        // A turn may take any time to come.
+        if (options.turn?.isQueued) this.#initialLoad?.timer.stop();
         this.mirror.discardStaged();
         this.#waitersOfNextSync = new Set([...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]);
         this.#startSync();

@@ -7,8 +7,9 @@
  * also delay any call, so a call that depends on another is made only after that has returned.
  */
 import { RaftkvError } from '../base/errors.ts';
-import type { CallOptions, Client, Copy, Item, RaftkvClient } from './api.ts';
+import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
 import { type Failure, isTransactionsUnsupported } from './nodes/outcomes.ts';
+import type { TurnRequest } from './nodes/shared-connection.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
@@ -20,6 +21,8 @@ const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
+/** Marks the options of a `follow` that waits for a turn, and its signal, in case a wrapper passes on only that. */
+const TURN = Symbol.for('raftkv.Turn');
 
 /** Takes the place of such a `cas` once it has reached the client. */
 type Renewal = (touch: () => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
@@ -31,8 +34,8 @@ export interface NewItem {
   readonly ttlSeconds: number;
   /** Cancels the write only until it is sent. After that, the caller needs the result to delete the item. */
   readonly signal?: AbortSignal | undefined;
-  /** A key whose existence prevents the write. */
-  readonly unlessExists?: string | undefined;
+  /** Makes an `add` fail if others are waiting for the key, in the leader's queue or with tickets. */
+  readonly yields?: boolean;
 }
 
 /** What locks, holds and counters need beyond the public methods. */
@@ -47,6 +50,7 @@ interface ClientInternals {
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
   /** Reads a counter, and increments it unless `validate` throws. It takes its place among the key's calls at once. */
   incrIfValid(key: string, by: bigint, validate: (text: string | null) => void, options?: CallOptions): Promise<bigint>;
+  countWaiters(key: string): Promise<number>;
   emitError(error: RaftkvError): void;
   findOutage(): Failure | null;
 }
@@ -82,6 +86,15 @@ export function markNewItem(item: NewItem): object {
 
 export function asNewItem(writeOptions: object | undefined): NewItem | undefined {
   return writeOptions && Reflect.get(Object(writeOptions), NEW_ITEM);
+}
+
+export function followTurn(client: Client, key: string, turn: TurnRequest, signal: AbortSignal): Promise<Copy> {
+  const mark = { [TURN]: turn };
+  return client.follow(key, { exact: true, signal: Object.assign(signal, mark), ...mark });
+}
+
+export function asTurn(options: FollowOptions): TurnRequest | undefined {
+  return Reflect.get(options, TURN) ?? Reflect.get(options.signal ?? {}, TURN);
 }
 
 function isOriginal(client: Client): client is RaftkvClient {

@@ -3,7 +3,7 @@ import type { Clock } from '../base/clock.ts';
 import type { Client } from '../client/api.ts';
 import { closeSignalOf } from '../client/wrappers.ts';
 import { HeldItems } from './held-items.ts';
-import { QueueStalls } from './queue-stalls.ts';
+import { RecentKeys } from './recent-keys.ts';
 
 export interface Context {
   readonly client: Client;
@@ -11,7 +11,10 @@ export interface Context {
   /** See `closeSignalOf`. */
   readonly closeSignal: AbortSignal;
   readonly heldItems: HeldItems;
-  readonly stalls: QueueStalls;
+  /** The locks that were just handed over to this client, each with the time that taking it took. */
+  readonly handovers: RecentKeys<number>;
+  /** The locks that `tryLock` took, and that were just released. */
+  readonly releases: RecentKeys<true>;
 }
 
 export function createContext(client: Client, clock: Clock): Context {
@@ -20,6 +23,7 @@ export function createContext(client: Client, clock: Clock): Context {
     clock,
     closeSignal: closeSignalOf(client),
     heldItems: new HeldItems(client, clock),
-    stalls: new QueueStalls(),
+    handovers: new RecentKeys(clock),
+    releases: new RecentKeys(clock),
   };
 }

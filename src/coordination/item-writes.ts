@@ -1,7 +1,8 @@
 /** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
 import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
-import type { Client } from '../client/api.ts';
+import { ticketsKeyOf } from '../base/lock-tickets.ts';
+import type { Client, Item } from '../client/api.ts';
 import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import {
   ignoreTransactionsUnsupported,
@@ -26,8 +27,7 @@ const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvErr
 
 /**
  * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
- * value, if a condition failed, or if `unlessExists` cannot be checked because the client is a wrapper or the cluster
- * has no transactions.
+ * value, or if a condition failed.
  */
 export async function createItem(context: Context, key: string, item: NewItem): Promise<string | false | null> {
   const { client } = context;
@@ -37,7 +37,7 @@ export async function createItem(context: Context, key: string, item: NewItem): 
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
     if (unique !== undefined) return unique ?? false;
-    if (item.unlessExists !== undefined) return false;
+    if (item.yields && (await readTickets(client, key)) !== null) return false;
     if ((await write()) === false) return false;
   } catch (error) {
     if (!(command === 'add' && isOutcomeUnknown(error))) throw error;
@@ -74,6 +74,21 @@ export async function deleteItem(
       if (isRetry) await pause(RETRY_DELAY_MS, closeSignal, clock);
     }
   }
+}
+
+/** Unused tickets would make every later call yield. A waiter who is still there takes a new one. */
+export async function discardTickets(client: Client, key: string): Promise<void> {
+  const tickets = await readTickets(client, key).catch(() => null);
+  // An item without a TTL is the application's.
+  if (tickets && tickets.ttlSeconds !== null) await client.delete(ticketsKeyOf(key), tickets.unique).catch(() => {});
+}
+
+/** A lock with a very long key has no tickets. */
+function readTickets(client: Client, key: string): Promise<Item | null> {
+  return client.getItem(ticketsKeyOf(key)).catch((error: unknown) => {
+    if (error instanceof RaftkvError && error.code === 'NOT_DONE') throw error;
+    return null;
+  });
 }
 
 async function deleteOnce(client: Deleter, key: string, item: OwnItem): Promise<boolean> {

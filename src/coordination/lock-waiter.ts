@@ -52,10 +52,7 @@ class WaitingCalls {
     this.#context = context;
     this.#key = key;
     this.#competitor = new Competitor(context, key);
-    this.#turns = new TurnQueue(() => {
-      this.#competitor.stop();
-      onIdle();
-    });
+    this.#turns = new TurnQueue(onIdle);
   }
 
   async acquire(request: LockRequest): Promise<FencedLock> {
@@ -83,7 +80,7 @@ class WaitingCalls {
         this.#failureController = new AbortController();
       }
       if (!this.#turns.hasWaiters) await this.#cancelAcquisition();
-      // A caller that retries at once keeps its ticket. At the back of a long queue, it would only time out again.
+      // A caller that retries at once keeps its place. At the back of a long queue, it would only time out again.
       this.#turns.leave((becomeIdle) => this.#context.clock.endOfIteration(becomeIdle));
       throw error;
     }
@@ -119,8 +116,6 @@ class WaitingCalls {
   }
 
   #keepTurnWhileHeld(lease: LockLease): FencedLock {
-    // A leader may hold its lock for days, and need not follow the queue meanwhile.
-    if (!this.#turns.hasWaiters) this.#competitor.stopWatching();
     let hasTurn = true;
     const leave = () => {
       if (hasTurn) this.#turns.leave();
@@ -128,8 +123,6 @@ class WaitingCalls {
     };
     lease.onLost = leave;
     if (!lease.isHeld()) leave();
-    return lease.toLock(async () => {
-      if (await lease.release().finally(leave)) await this.#competitor.leavingQueue;
-    });
+    return lease.toLock(() => lease.release().finally(leave));
   }
 }

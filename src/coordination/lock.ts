@@ -15,9 +15,8 @@ import { checkUnused } from '../client/unused-arguments.ts';
 import { readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
-import { createItem, deleteItem } from './item-writes.ts';
+import { createItem, deleteItem, discardTickets } from './item-writes.ts';
 import { releaseMethods } from './release.ts';
-import { awaitHandoff, readQueue } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. `Lock & Fenced` also has `transact`. */
 export interface Lock {
@@ -34,8 +33,7 @@ export interface Lock {
    */
   readonly signal: AbortSignal;
   /**
-   * Releases the lock. Resolves at once if it is lost. After `tryLock`, waits up to half a second for a waiting client
-   * to take over.
+   * Releases the lock. Resolves at once if it is lost.
    * @throws RaftkvError as `Client` does. The lock then expires, and the work done under it must not be repeated.
    */
   release(): Promise<void>;
@@ -76,6 +74,8 @@ export interface LockRequest extends WaitOptions {
 const SAFE_TTL_FRACTION = 0.9;
 /** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
 const RELEASE_GRACE_MS = 500;
+/** The backoff while `tryLock` leaves a free lock to its waiters: from about one handover, to half a second in total. */
+const YIELD_MS = { min: 8, max: 256 };
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
 /** `taken` if someone else holds the lock. `expired` if the attempt took too long, for example during an outage. */
@@ -83,39 +83,45 @@ type Attempt = LockLease | 'taken' | 'expired';
 
 /** Implements `tryLock`. */
 export async function takeLock(context: Context, key: string, request: LockRequest): Promise<FencedLock | null> {
-  const first = await takeLease(context, key, request);
+  const take = context.releases.take(key) ? takeAfterWaiters : takeLease;
+  const first = await take(context, key, request);
   // Returning null would make the caller skip work that nobody else is doing.
   const lease = first === 'expired' ? await takeLease(context, key, request) : first;
   if (lease === 'expired')
     throw outcomeUnknownError(`the lock ${previewValue(key)} expired twice while it was being taken`);
   if (lease === 'taken' && request.trace) request.trace.contendedKey = key;
   if (lease === 'taken') return null;
-  // `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters.
-  return lease.toLock(async () => {
-    const reading = lease.isHeld() ? readQueue(context.client, key) : null;
-    const queue = (await lease.release()) ? await reading : null;
-    if (queue?.item) await awaitHandoff(context, key, queue.item.unique).catch(() => {});
-  });
+  return lease.toLock(() => lease.release().finally(() => context.releases.add(key, true)));
 }
 
-/** See `createItem` for `unlessExists`. */
-export async function takeLease(
-  context: Context,
-  key: string,
-  request: LockRequest,
-  unlessExists?: string,
-): Promise<Attempt> {
+/**
+ * `tryLock` skips the queue, so a caller that takes the lock again at once would starve the waiters. But they may have
+ * died, and a free lock must not be reported as taken.
+ */
+async function takeAfterWaiters(context: Context, key: string, request: LockRequest): Promise<Attempt> {
+  const { client, clock } = context;
+  for (let ms = YIELD_MS.min; ms <= YIELD_MS.max; ms *= 2) {
+    const attempt = await takeLease(context, key, request, true);
+    if (attempt !== 'taken' || (await unlessAborted(client.getItem(key), request.signal)) !== null) return attempt;
+    await pause(ms, request.signal, clock);
+  }
+  void discardTickets(client, key);
+  return takeLease(context, key, request);
+}
+
+/** See `NewItem` for `yields`. */
+export async function takeLease(context: Context, key: string, request: LockRequest, yields = false): Promise<Attempt> {
   const { signal, trace } = request;
   signal?.throwIfAborted();
   if (trace) trace.attempts = (trace.attempts ?? 0) + 1;
-  const taking = createLease(context, key, request, unlessExists);
+  const taking = createLease(context, key, request, yields);
   try {
     const lease = await unlessAborted(taking, signal);
     signal?.throwIfAborted();
     return lease;
   } catch (error) {
     // After an abort, the write in flight may still take the lock.
-    const released = taking.then((lease) => lease instanceof LockLease && lease.release());
+    const released = taking.then((lease) => (lease instanceof LockLease ? lease.release() : undefined));
     await awaitRelease(released, signal, context.clock);
     throw error;
   }
@@ -136,12 +142,12 @@ async function createLease(
   context: Context,
   key: string,
   { ttlSeconds, value: label, signal }: LockRequest,
-  unlessExists?: string,
+  yields: boolean,
 ): Promise<Attempt> {
   const sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
-  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, unlessExists });
+  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields });
   if (!unique) return unique === false ? 'taken' : 'expired';
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
@@ -223,19 +229,18 @@ export class LockLease {
     }, options);
   };
 
-  /** Returns whether it freed the lock. A renewal in flight is conditional, and so cannot bring the item back. */
-  async release(): Promise<boolean> {
+  /** A renewal in flight is conditional, and so cannot bring the item back. */
+  async release(): Promise<void> {
     const wasHeld = this.isHeld();
     if (wasHeld) this.#end('released');
     const deletion = deleteItem(this.#context, this.#key, this.#item);
     if (this.#state === 'lost' && !this.#context.closeSignal.aborted) {
       // The item may still exist, but an error from an unreachable cluster would hide the LOCK_LOST.
       deletion.catch(() => {});
-      return false;
+      return;
     }
     const isDeleted = await deletion;
     if (wasHeld && !isDeleted) this.#markLost(ITEM_CHANGED);
-    return isDeleted;
   }
 
   async #renew(): Promise<void> {

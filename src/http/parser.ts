@@ -3,6 +3,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import type { ListingRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../requests/request.ts';
+import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
@@ -286,6 +287,7 @@ export class HttpParser<User = unknown> extends Request {
     this.exptimeSeconds = exptimeSeconds;
     this.argHigh = 0;
     this.argLow = 0;
+    if (query.has('waitMs') || query.has('waitedMs')) return this.#readWaitingAdd(query, consumed);
     if (ifNoneMatch !== '') {
       return ifNoneMatch === '*' && ifMatch === ''
         ? this.complete(Command.add, consumed)
@@ -296,6 +298,15 @@ export class HttpParser<User = unknown> extends Request {
     const refusal = this.#readCas();
     if (refusal !== null) return this.replyWith(refusal, consumed);
     return this.complete(keepsTtl ? Command.casKeepTtlOrFail : Command.cas, consumed);
+  }
+
+  #readWaitingAdd(query: ReadonlyMap<string, string>, consumed: number): number {
+    const { ifMatch, ifNoneMatch } = this.responseOptions;
+    const wait = parseWait(`${query.get('waitMs')},${query.get('waitedMs') ?? 0}`);
+    if (wait === null || ifNoneMatch !== '*' || ifMatch !== '') return this.replyWith(BAD_WAIT, consumed);
+    if (wait.limitMs > 0 && this.valueEnd - this.valueStart > WAITING_VALUE_BYTES_MAX)
+      return this.replyWith(TOO_LARGE_TO_WAIT, consumed);
+    return this.complete(Command.add, consumed, wait);
   }
 
   #readDelete(consumed: number): number {
@@ -433,6 +444,15 @@ const BAD_KEEP_TTL = badRequestReply(
   'keepTtl must be true or false, and cannot be combined with ttl or the condition *',
   'Send keepTtl=true alone, or with an ETag in If-Match.',
 );
+const BAD_WAIT = badRequestReply(
+  `waitMs must be a whole number from 0 to ${WAIT_MS_MAX}, and needs the condition If-None-Match: *`,
+  'To wait longer, repeat the request, and pass the whole milliseconds waited so far as waitedMs.',
+);
+const TOO_LARGE_TO_WAIT = errorReply({
+  status: 413,
+  error: `a request that waits can have a value of at most ${WAITING_VALUE_BYTES_MAX} bytes`,
+  remedy: 'Keep the data in another item than the lock.',
+});
 const BAD_TTL = badRequestReply(
   'ttl must be a positive integer number of seconds',
   'Omit it for an item that does not expire.',

@@ -1,3 +1,5 @@
+import { WAIT_MS_MAX } from '../requests/wait.ts';
+
 /** The routes of the HTTP API. The parser dispatches on them, and openapi.ts generates their description. */
 
 /** A query parameter or a header. */
@@ -64,6 +66,16 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         keepTtl: {
           description: 'Keeps the expiration time of an existing item. Not with ttl or the condition *.',
           schema: { type: 'boolean' },
+        },
+        waitMs: {
+          description:
+            "With If-None-Match: *, waits up to this long in the key's lock queue, and stores the item at its turn. After a 412, the request never takes effect. With 0, it fails if the item exists or has waiters.",
+          schema: { type: 'integer', minimum: 0, maximum: WAIT_MS_MAX },
+        },
+        waitedMs: {
+          description:
+            'With waitMs, how long earlier requests for this lock have waited. It keeps their place in the queue.',
+          schema: { type: 'integer', minimum: 0 },
         },
       },
       fields: {

@@ -5,6 +5,7 @@ const encodeHelp = (text: string) => Buffer.from(`${text}\nEND\n`.replaceAll('\n
 export const HELP = encodeHelp(`raftkv speaks the memcached protocol. Commands are lowercase.
   set <key> <flags> <ttl> <bytes>        store the value on the next line
   add <key> <flags> <ttl> <bytes>        like set, if the key does not exist
+  add ... <bytes> wait=<ms>              like add, but wait in line for a lock
   cas <key> <flags> <ttl> <bytes> <cas>  like set, if unchanged since gets
   get <key>...                           read values
   gets <key>...                          like get; the last number is <cas>

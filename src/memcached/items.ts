@@ -79,13 +79,21 @@ export function encodeKey(key: string): string {
 }
 
 /** Writes the reply to `me`: the same facts about one item as in a listing, with times relative to now. */
-export function writeDebugLine(output: Output, key: string, shownKey: string, item: ReplyItem, nowMs: number): void {
+export function writeDebugLine(
+  output: Output,
+  key: string,
+  shownKey: string,
+  item: ReplyItem,
+  nowMs: number,
+  waiters: number,
+): void {
   const { expiresAtMs, accessedAtSeconds, cas } = item;
   const left = expiresAtMs === Number.POSITIVE_INFINITY ? -1 : ttlSecondsLeft(expiresAtMs, nowMs);
   const idle = secondsSinceAccess(accessedAtSeconds, nowMs);
   output.latin1(
-    `ME ${shownKey} exp=${left} la=${idle} cas=${cas} fetch=${formatWasFetched(item)} cls=1 size=${itemSizeBytes(key, item)}\r\n`,
+    `ME ${shownKey} exp=${left} la=${idle} cas=${cas} fetch=${formatWasFetched(item)} cls=1 size=${itemSizeBytes(key, item)}`,
   );
+  output.latin1(waiters > 0 ? ` waiters=${waiters}\r\n` : '\r\n');
 }
 
 /** Returns whole seconds, rounded up. */

@@ -1,7 +1,8 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import type { Argument } from '../requests/arguments.ts';
+import type { Argument, WaitRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import type { Output, ReplyItem } from '../requests/output.ts';
+import { parseWait } from '../requests/wait.ts';
 import { encodedKey, writeTimeToLive } from './items.ts';
 import { decodeKey } from './meta-flags.ts';
 import { BAD_KEY_ENCODING, BAD_LINE, DUPLICATE_FLAG, INVALID_FLAG } from './replies.ts';
@@ -18,7 +19,7 @@ const EMPTY_KEY = Buffer.alloc(0);
 const NUL_BYTE = Buffer.alloc(1);
 
 /**
- * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I of `follow` and the L of
+ * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I and W of `follow` and the L of
  * `list`. Returns what `RequestParser.parse` does.
  */
 export function readListing(
@@ -35,12 +36,14 @@ export function readListing(
   let value: string | null = null;
   /** The I of `follow`, or the L of `list`. */
   let number: number | null = null;
+  let turn: WaitRequest | null | undefined;
   const numberFlag = command === Command.follow ? 'I' : 'L';
   for (let i = 2; i < tokens.count; i++) {
     const flag = buffer.toString('latin1', tokens.start(i), tokens.end(i));
     const letter = flag.charAt(0);
     if (
       shown.includes(letter) ||
+      (letter === 'W' && turn !== undefined) ||
       (letter === argument && value !== null) ||
       (letter === numberFlag && number !== null)
     ) {
@@ -48,11 +51,13 @@ export function readListing(
     }
     if (letter === argument) value = flag.slice(1);
     else if (letter === numberFlag && NUMBER_PATTERN.test(flag.slice(1))) number = Number(flag.slice(1));
+    else if (letter === 'W' && command === Command.follow) turn = parseWait(flag.slice(1));
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
   if (numberFlag === 'L' && number === 0) return request.replyWith(INVALID_FLAG, consumed);
   const isExact = shown.includes('o');
+  if (turn === null || (turn && (number === null || !isExact))) return request.replyWith(INVALID_FLAG, consumed);
   const isEncoded = shown.includes('b');
   const key = prefix === ALL_KEYS_WILDCARD && !isExact ? EMPTY_KEY : parseKeyArgument(prefix, isEncoded);
   const after = argument === 'A' && value !== null ? parseKeyArgument(value, isEncoded) : EMPTY_KEY;
@@ -68,6 +73,7 @@ export function readListing(
     isExact,
     from,
     position,
+    ...(turn && { turn }),
     ...(number !== null && (numberFlag === 'I' ? { id: number } : { itemsMax: number })),
   });
 }

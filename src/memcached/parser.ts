@@ -1,7 +1,8 @@
 import { VALUE_DIGEST_PATTERN } from '../base/value-digest.ts';
-import type { SessionRequest } from '../requests/arguments.ts';
+import type { SessionRequest, WaitRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request } from '../requests/request.ts';
+import { parseWait, WAITING_VALUE_BYTES_MAX, waitOf } from '../requests/wait.ts';
 import { HELP } from './help.ts';
 import { readListing, readSubscriptionId, readUnfollow } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
@@ -12,6 +13,7 @@ import {
   BAD_EXPTIME,
   BAD_LINE,
   BAD_SLAB_CLASS,
+  BAD_WAIT,
   CANNOT_BE_NUMBERED,
   END,
   ERROR,
@@ -21,6 +23,7 @@ import {
   OBJECT_TOO_LARGE,
   OK,
   SHUTDOWN_REFUSED,
+  TOO_LARGE_TO_WAIT,
   VERSION,
 } from './replies.ts';
 import { statsCommandOf } from './stats-subject.ts';
@@ -96,7 +99,8 @@ export class RequestParser extends TextRequest {
     const ignoresNumber = command === Command.reply || command === Command.noop || command === Command.notice;
     if (consumed === 0 || ignoresNumber) return consumed;
     this.number = number;
-    if (canBeNumbered(this)) return consumed;
+    // A write that waits would hold up its session.
+    if (canBeNumbered(this) && waitOf(this) === null) return consumed;
     this.noreply = false;
     return this.replyWith(CANNOT_BE_NUMBERED, consumed);
   }
@@ -223,12 +227,32 @@ export class RequestParser extends TextRequest {
     if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.replyWith(BAD_LINE, next - start);
     const variant = this.#readStorageFields(command, buffer);
     if (variant === null) return this.rejectDataBlock(BAD_LINE, bytes, next - start);
+    const wait = this.#readWait(command, buffer);
+    if (wait === null) return this.rejectDataBlock(BAD_WAIT, bytes, next - start);
+    if (wait && wait.limitMs > 0 && bytes > WAITING_VALUE_BYTES_MAX)
+      return this.rejectDataBlock(TOO_LARGE_TO_WAIT, bytes, next - start);
     if (this.itemBytes(bytes) > this.limits.itemBytesMax) {
       const dropsOldValue = variant === Command.set;
       if (!dropsOldValue) return this.rejectDataBlock(OBJECT_TOO_LARGE, bytes, next - start);
       return this.completeAndSkipBlock(Command.setTooLarge, bytes, next - start);
     }
-    return this.readDataBlock(variant, bytes, buffer, start, next, end);
+    const consumed = this.readDataBlock(variant, bytes, buffer, start, next, end);
+    if (wait) this.argument = wait;
+    return consumed;
+  }
+
+  /**
+   * Returns undefined without the option, and null if it is malformed. Other unknown options are ignored, as in
+   * memcached, but a `set` that ignored this one would overwrite the lock that it was meant to wait for.
+   */
+  #readWait(command: Command, buffer: Buffer): WaitRequest | null | undefined {
+    const { tokens } = this;
+    let index = 5;
+    while (index < tokens.count && !startsWith(buffer, tokens.start(index), tokens.end(index), 'wait')) index++;
+    if (index >= tokens.count) return undefined;
+    if (command !== Command.add || tokens.count > (this.noreply ? 7 : 6)) return null;
+    const word = buffer.toString('latin1', tokens.start(5), tokens.end(5));
+    return word.startsWith('wait=') ? parseWait(word.slice('wait='.length)) : null;
   }
 
   /** Returns the command, or the variant of it that the line selects; null if a field is invalid. */

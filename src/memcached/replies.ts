@@ -1,4 +1,5 @@
 /** The constant replies, encoded once. */
+import { WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import * as texts from './reply-texts.ts';
 
 const encodeReplyLine = (text: string) => Buffer.from(`${text}\r\n`, 'latin1');
@@ -38,7 +39,7 @@ export const AUTHENTICATION_FAILURE = encodeReplyLine('CLIENT_ERROR authenticati
 export const BAD_TOKEN_FORMAT = encodeReplyLine('CLIENT_ERROR bad authentication token format');
 export const BAD_TERMINATION = encodeReplyLine('CLIENT_ERROR bad command line termination');
 export const DUPLICATE_FLAG = encodeReplyLine('CLIENT_ERROR duplicate flag');
-export const INVALID_FLAG = encodeReplyLine('CLIENT_ERROR invalid flag');
+export const INVALID_FLAG = encodeReplyLine(texts.INVALID_FLAG);
 /** The reply to most invalid `ma` requests. */
 export const INVALID_OR_DUPLICATE_FLAG = encodeReplyLine('CLIENT_ERROR invalid or duplicate flag');
 export const BAD_TOKEN = encodeReplyLine('CLIENT_ERROR bad token in command line format');
@@ -56,6 +57,15 @@ export const NO_SPARE_PAGES = encodeReplyLine('NOSPARE source class has no spare
 export const SHUTDOWN_REFUSED = encodeReplyLine('SERVER_ERROR: shutdown not enabled');
 export const OBJECT_TOO_LARGE = encodeReplyLine(texts.OBJECT_TOO_LARGE);
 export const OUT_OF_MEMORY = encodeReplyLine(texts.OUT_OF_MEMORY);
+export const BAD_WAIT = encodeReplyLine(
+  `CLIENT_ERROR bad wait; usage: add <key> <flags> <ttl> <bytes> wait=<ms>[,<waited ms>], with at most ${WAIT_MS_MAX} ms`,
+);
+export const TOO_LARGE_TO_WAIT = encodeReplyLine(
+  `CLIENT_ERROR an add that waits can have at most ${WAITING_VALUE_BYTES_MAX} bytes`,
+);
+export const TOO_MANY_WAITERS = encodeReplyLine(
+  'SERVER_ERROR too many waiting requests; try again later, or on another node',
+);
 export const TOO_MANY_WATCHERS = encodeReplyLine('WATCHER_TOO_MANY log watcher limit reached');
 export const TOO_MANY_CONNECTIONS = encodeReplyLine(texts.TOO_MANY_CONNECTIONS);
 export const TOO_MANY_USER_SUBSCRIPTIONS = encodeReplyLine(texts.TOO_MANY_USER_SUBSCRIPTIONS);

@@ -36,3 +36,4 @@ export const QUOTA_EXCEEDED_PREFIX = 'quota exceeded: ';
 export function upgradeRequired(action: string): string {
   return `SERVER_ERROR cannot ${action}: an upgrade is not finished`;
 }
+export const INVALID_FLAG = 'CLIENT_ERROR invalid flag';

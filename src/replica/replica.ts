@@ -15,6 +15,7 @@ import type {
 import type { SnapshotInfo } from '../storage/snapshots/types.ts';
 import type { MissingPeer } from '../transport/connection-problems.ts';
 import type { Failure } from './failure.ts';
+import type { LockWaiters } from './lock-waiters.ts';
 import type { StoreView } from './store-view.ts';
 
 /**
@@ -68,6 +69,7 @@ export interface Replica {
   readonly scheduler: BackgroundScheduler;
   status(): ReplicaStatus;
   readonly view: StoreView;
+  readonly lockWaiters: LockWaiters;
   /**
    * Changes the cluster's membership; leader only. Resolves once the change is committed. The leader performs the
    * remaining steps (catch-up, promotion, leaving the joint configuration) automatically, and `members` shows their

@@ -11,6 +11,7 @@ export type Argument =
   | ListingRequest
   | SessionRequest
   | TransactionRequest
+  | WaitRequest
   /** A transaction that has been proposed, and no longer needs its bytes. */
   | { readonly kind: 'proposedTransaction'; readonly commands: readonly Command[] }
   /** `subject` is the rest of the line, such as `detail on`. */
@@ -22,6 +23,14 @@ export type Argument =
   /** The subscription that an `unfollow` or `mn` refers to. */
   | { readonly kind: 'subscription'; readonly id: number }
   | { readonly kind: 'dump'; readonly itemsMax: number };
+
+export interface WaitRequest {
+  readonly kind: 'wait';
+  /** For `add`, how long to wait for the turn. For `follow`, how long the turn lasts. */
+  readonly limitMs: number;
+  /** How long the client's earlier requests have waited, which decides its place. */
+  readonly waitedMs: number;
+}
 
 /** The items that a `list` or `follow` selects. */
 export interface ListingRequest {
@@ -35,6 +44,8 @@ export interface ListingRequest {
   readonly position: string | null;
   /** The id of a subscription that shares its connection with others. */
   readonly id?: number;
+  /** Such a subscription joins the lock queue of its key, and gets a single update, at its turn. */
+  readonly turn?: WaitRequest;
   /** Limits a page of a `list` further. */
   readonly itemsMax?: number;
 }

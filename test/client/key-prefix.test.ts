@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
+import { awaitWaiters } from '../coordination/support.ts';
 import { collect, newStore } from './support.ts';
 
 const PREFIX = 'äpp(1):';
@@ -82,7 +83,7 @@ describe('keyPrefix', () => {
     const { root, app } = await newPrefixedStore();
     const outside = await tryLock(root, `${PREFIX}job`, TTL);
     const waiting = lock(app, 'job', TTL);
-    while ((await root.get(`${PREFIX}job.waiting`)) === null);
+    await awaitWaiters(root, `${PREFIX}job`);
     await outside?.release();
     await waiting;
     await hold(app, 'service', 'x', TTL);

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { keyPart, lock, RaftkvError } from '../../src/library/main.ts';
+import { awaitWaiters } from '../coordination/support.ts';
 import { storeRawKeys } from './raw-keys.ts';
 import { collect, newStore } from './support.ts';
 
@@ -28,7 +29,7 @@ describe('keyPart', () => {
     const acquire = () => lock(newClient({ keyPrefix: 'p'.repeat(45) }), key, { ttlSeconds: 100 });
     const first = await acquire();
     const waiting = acquire();
-    await expect.poll(async () => (await collect(store.keys(''))).join(), { timeout: 10_000 }).toContain('.waiting');
+    await awaitWaiters(store, 'p'.repeat(45) + key);
     await first.release();
     expect((await waiting).token).toBeGreaterThan(first.token);
   });

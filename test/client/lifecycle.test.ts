@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { describe, expect, it, vi } from 'vitest';
 import { Lifecycle } from '../../src/client/lifecycle.ts';
 import type { RaftkvClient } from '../../src/client/main.ts';
-import { holdItem, runForLeadership, takeLock, waitForLock } from '../coordination/support.ts';
+import { awaitWaiters, holdItem, runForLeadership, takeLock, waitForLock } from '../coordination/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
@@ -30,7 +30,7 @@ describe('close', () => {
     };
     const leaders = [1, 2].map(() => runForLeadership(store, 'leader', TTL, work, clock));
     const waiters = Promise.allSettled([1, 2].map(() => waitForLock(store, 'busy', TTL, clock)));
-    while ((await other.get('busy.waiting')) === null);
+    await awaitWaiters(other, 'busy');
     while (!isLeading) await turn();
 
     const closed = store.close(options);

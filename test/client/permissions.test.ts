@@ -10,6 +10,7 @@ import raftkvDriver from '../../src/adapters/unstorage.ts';
 import { connect, type RaftkvClient } from '../../src/client/main.ts';
 import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { Denials } from '../../src/server/access/denials.ts';
+import { awaitWaiters } from '../coordination/support.ts';
 import { serveStore } from '../support/client-port.ts';
 import { credentialsOf, loginsOf, passwordOf, permissionsOf, type UserTable } from '../support/users.ts';
 import { answers, clientOf, dies, fakeNode } from './fake-node.ts';
@@ -39,7 +40,7 @@ const FEATURES: Readonly<Record<string, (store: RaftkvClient, other: RaftkvClien
     const first = await lock(store, 'report', TTL);
     expect(await tryLock(other, 'report', TTL)).toBeNull();
     const waiting = lock(other, 'report', TTL);
-    await vi.waitFor(async () => expect(await store.get('report.waiting')).not.toBeNull(), 60_000);
+    await awaitWaiters(store, 'report');
     await first.release();
     const second = await waiting;
     expect(second.token).toBeGreaterThan(first.token);

@@ -1,9 +1,11 @@
 /** The arguments, results, errors and warnings of the coordination functions. */
+
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { counter, currentLeader, hold, lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { recordWarnings } from '../support/unused-arguments.ts';
+import { awaitWaiters } from './support.ts';
 
 const TTL = { ttlSeconds: 600 };
 
@@ -44,7 +46,7 @@ it('a waiter warns once about an item that never expires', async () => {
   await Promise.all([lock(newClient(), 'held', TTL), store.set('account:1', '{}'), store.set('account:2', '{}')]);
   for (const key of ['held', 'account:1', 'account:2']) {
     const waiting = lock(store, key, TTL);
-    while ((await store.get(`${key}.waiting`)) === null);
+    await awaitWaiters(store, key);
     await Promise.all([store.delete(key), waiting]);
   }
   expect(warn.mock.calls).toEqual([[expect.stringContaining('"account:1"'), { code: 'RAFTKV_LOCK_NEVER_EXPIRES' }]]);

@@ -4,7 +4,6 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { CallTrace, Client } from '../../src/client/api.ts';
 import { hold, tryLock } from '../../src/coordination/main.ts';
-import { joinQueue } from '../../src/coordination/tickets.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
@@ -88,16 +87,14 @@ describe('a lock', () => {
     while ((await store.get('job')) !== null);
   });
 
-  it('leaves the queue of waiters to the next holder if it is released twice', async () => {
+  it('leaves the lock to the next holder if it is released twice', async () => {
     const store = await newLibraryClient();
     const first = await tryLock(store, 'job', TTL);
     await first?.release();
     const second = await tryLock(store, 'job', TTL);
-    await joinQueue(store, 'job');
     await first?.release();
     expect(first?.signal.aborted).toBe(false);
-    expect(await store.get('job.waiting')).not.toBeNull();
-    await store.delete('job.waiting');
+    expect(await store.get('job')).not.toBeNull();
     await second?.release();
   });
 
@@ -197,17 +194,6 @@ describe('a lock', () => {
       await expect(taking).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
       expect(await store.get('job')).toBeNull();
     });
-  });
-
-  it('is released even if its client is closed while it yields to other waiters', async () => {
-    const store = await newLibraryClient();
-    const { lock, time } = await newLock(store);
-    await joinQueue(store, 'job');
-    const released = lock.release();
-    while ((await store.get('job')) !== null);
-    await time.until(() => time.pending() > 0);
-    store.close();
-    await time.settle(released, 1000);
   });
 
   it.each(['has', 'has not'])('is held after an unknown outcome of a write that %s taken effect', async (effect) => {

@@ -1,7 +1,9 @@
 /** The coordination functions, on a clock that the test chooses. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { expect } from 'vitest';
 import type { Clock } from '../../src/base/clock.ts';
 import type { Client } from '../../src/client/api.ts';
+import { internalsOf } from '../../src/client/wrappers.ts';
 import { createContext } from '../../src/coordination/context.ts';
 import * as elections from '../../src/coordination/election.ts';
 import * as holds from '../../src/coordination/hold.ts';
@@ -46,4 +48,10 @@ export async function awaitCalls(action: () => unknown): Promise<void> {
   while (calls.size > 0);
   unsubscribe('tracing:raftkv:call:start', onStart);
   unsubscribe('tracing:raftkv:call:asyncEnd', onEnd);
+}
+
+/** Resolves when at least `count` clients wait in the queue of the held lock `key`. */
+export async function awaitWaiters(client: Client, key: string, count = 1): Promise<void> {
+  const countWaiters = () => internalsOf(client)?.countWaiters(key);
+  await expect.poll(countWaiters, { timeout: 60_000, interval: 5 }).toBeGreaterThanOrEqual(count);
 }

@@ -50,6 +50,7 @@ const SHAPES: Readonly<Record<PeerMessage['kind'], Shape>> = {
   stateDigest: { fields: 3 },
   latencyProbe: { fields: 1 },
   latencyReply: { fields: 5 },
+  lock: { fields: 6 },
   sampleRequest: { fields: 0 },
   sampleReply: { fields: 0, payload: 'configuration' },
 };

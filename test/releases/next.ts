@@ -14,13 +14,13 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * - a new cluster level, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 9;
+export const NEXT_VERSION = 10;
 /** The output of `raftkv --version`: the next minor version. */
 const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${Number(minor) + 1}.0`);
 
 const version: readonly Change[] = [
   { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },
-  { file: 'base/versions.ts', find: `, ${NEXT_VERSION - 1}]`, replace: `, ${NEXT_VERSION - 1}, ${NEXT_VERSION}]` },
+  { file: 'base/versions.ts', find: ', 8]', replace: `, 8, ${NEXT_VERSION}]` },
 ];
 
 const operation: readonly Change[] = [
@@ -77,7 +77,7 @@ const message: readonly Change[] = [
     file: 'replica/peers/wire.ts',
     find: 'sampleRequest: {',
     replace:
-      "greeting: { code: 23, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
+      "greeting: { code: 24, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
   },
   {
     file: 'replica/peers/peer-guard.ts',

@@ -55,6 +55,10 @@ export class CheckedReads implements Replica {
     return this.#replica.get(key);
   }
 
+  get lockWaiters(): Replica['lockWaiters'] {
+    return this.#replica.lockWaiters;
+  }
+
   get scheduler(): BackgroundScheduler {
     return this.#replica.scheduler;
   }

@@ -15,6 +15,8 @@ import {
 } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Failure } from '../../src/replica/failure.ts';
+import { LockQueues } from '../../src/replica/locks/queues.ts';
+import { LocalWaiters } from '../../src/replica/locks/waiters.ts';
 import type {
   Backup,
   CheckOutcome,
@@ -57,6 +59,8 @@ export class FakeReplica implements Replica {
   readonly machine = new StateMachine();
   readonly view = new StoreView(this.machine);
   readonly scheduler: BackgroundScheduler;
+  readonly lockWaiters: LocalWaiters;
+  readonly #lockQueues: LockQueues;
   readonly #options: Required<FakeReplicaOptions>;
   readonly #builder = new BatchBuilder(0);
   #writers: WriteCompletion[] = [];
@@ -76,7 +80,22 @@ export class FakeReplica implements Replica {
       level: highestSupportedLevel(),
       ...options,
     };
-    const { longWorkClock, longWorkMs } = this.#options;
+    const { clock, longWorkClock, longWorkMs } = this.#options;
+    this.lockWaiters = new LocalWaiters(clock, (message) =>
+      queueMicrotask(() => {
+        this.#lockQueues.receive(PROPOSER, message);
+        this.#lockQueues.onTimer(clock.monotonicMs());
+      }),
+    );
+    this.#lockQueues = new LockQueues({
+      state: this.machine,
+      clock: {
+        monotonicMs: () => clock.monotonicMs(),
+        after: (ms, action) => clock.after(ms, action, { unref: true }),
+      },
+      mayStartTurns: () => true,
+      send: (_, message) => this.lockWaiters.receive(message),
+    });
     this.scheduler = new BackgroundScheduler(longWorkClock, longWorkMs, () => false);
     this.machine.apply(createRegistrationBatch(0, PROPOSER, 1), 0, SESSION, null);
     this.machine.raiseLevel(this.#options.level);
@@ -96,7 +115,15 @@ export class FakeReplica implements Replica {
     if (this.machine.level >= AUTHOR_LEVEL) this.#builder.setAuthor(completion.author ?? null);
     this.#builder.add(command);
     this.#writers.push(completion);
+    if (!this.#lockQueues.isEmpty) this.#showToLockQueues(command);
     this.#schedule();
+  }
+
+  /** A leader sees each command when it appends it, before it is applied. */
+  #showToLockQueues(command: WriteCommand): void {
+    const builder = new BatchBuilder(0);
+    builder.add(command);
+    this.#lockQueues.onBatchAppended(builder.seal(PROPOSER, SESSION, 0, 0, 0), 0, this.#sequence + 1, false);
   }
 
   read(completion: ReadCompletion): void {
@@ -158,6 +185,7 @@ export class FakeReplica implements Replica {
     // The state machine skips an invalid batch. A real node would let its writes time out; this one does not wait.
     for (const position of unanswered) completions[position]?.onWriteFailed('timeout');
     this.view.onApplied?.();
+    this.#lockQueues.onEntriesApplied();
   }
 
   /** Advances the cluster time, which lets items expire. */
@@ -166,6 +194,7 @@ export class FakeReplica implements Replica {
     stampBatchTime(payload, 0, this.#options.clock.wallMs());
     this.machine.apply(payload, 0, this.#sequence, null);
     this.view.onApplied?.();
+    this.#lockQueues.onEntriesApplied();
   }
 
   /** Confirms the oldest reads. */

@@ -3,7 +3,7 @@
  * routes the node's lines to them, and never reconnects: `shared-streams.ts` does.
  */
 import { RaftkvError } from '../../base/errors.ts';
-import { TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
+import { INVALID_FLAG, TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
 import { connectionError, describeReply, ERROR_REPLY, isDenial, permissionDeniedError } from './outcomes.ts';
@@ -11,7 +11,16 @@ import type { Reply } from './reply-reader.ts';
 import type { NodeSelector } from './selector.ts';
 import { HEARTBEAT_TIMEOUT_MS, type StreamEvents } from './subscription-stream.ts';
 
+/** Makes a subscription to one key join that key's lock queue, and load only at its turn. */
+export interface TurnRequest {
+  readonly turnMs: number;
+  waitedMs(): number;
+  /** Set by the connection. While false, such as on an older node, the subscription is an ordinary one. */
+  isQueued: boolean;
+}
+
 export interface SharedStream extends StreamEvents {
+  readonly turn?: TurnRequest | undefined;
   /** Whether the subscription may have a connection of its own if it cannot share one. If not, it ends instead. */
   readonly mayFallBack: boolean;
   /** The subscription cannot continue, so the caller must remove it. */
@@ -54,6 +63,8 @@ export class SharedConnection {
   /** For each unanswered request, the id of the subscription that gets the reply; 0 for none. */
   readonly #requesterIds: number[] = [];
   #lastId = 0;
+  /** False once the node has turned out to be too old. */
+  #hasLockQueues = true;
   /** The subscription whose update is arriving. */
   #updatedId = 0;
   /** The last position in a heartbeat, and how many there have been. */
@@ -80,8 +91,11 @@ export class SharedConnection {
     const member = { id: ++this.#lastId, stream, positionCountAtEnd: Number.POSITIVE_INFINITY };
     this.#members.set(stream, member);
     this.#membersById.set(member.id, member);
-    this.#waitingStreams.add(stream);
-    this.#send(`${stream.createRequest()} I${member.id}`, member.id);
+    const turn = this.#hasLockQueues ? stream.turn : undefined;
+    const flag = turn ? ` W${Math.ceil(turn.turnMs)},${Math.floor(turn.waitedMs())}` : '';
+    if (turn) turn.isQueued = true;
+    else this.#waitingStreams.add(stream);
+    this.#send(`${stream.createRequest()} I${member.id}${flag}`, member.id);
     stream.onSubscribed();
   }
 
@@ -91,9 +105,15 @@ export class SharedConnection {
     this.#members.delete(stream);
     this.#membersById.delete(member.id);
     this.#waitingStreams.delete(stream);
+    if (stream.turn) stream.turn.isQueued = false;
     // Also sent after a denial. A partitioned node can deny requests, which must not pass for heartbeats, but it cannot
     // answer this one.
     this.#send(`unfollow ${member.id}`, 0);
+  }
+
+  /** Only an unanswered request reveals a frozen or partitioned node before its heartbeat is overdue. */
+  ping(): void {
+    if (this.state === 'sharing' && this.#requesterIds.length === 0) this.#send(SHARING_PROBE.trimEnd(), 0);
   }
 
   requestSync(stream: SharedStream): void {
@@ -110,8 +130,10 @@ export class SharedConnection {
   /** Passes on the last heartbeat's position only now, so that a heartbeat costs nothing per subscription. */
   close(): void {
     this.#connection.destroy();
-    for (const { stream, positionCountAtEnd } of this.#members.values())
+    for (const { stream, positionCountAtEnd } of this.#members.values()) {
+      if (stream.turn) stream.turn.isQueued = false;
       if (positionCountAtEnd < this.#positionCount) stream.onPosition(this.#position);
+    }
   }
 
   #send(line: string, requesterId: number): void {
@@ -156,6 +178,11 @@ export class SharedConnection {
       if (stream === undefined) return;
       this.remove(stream);
       this.#owner.onRefused(stream, describeReply(line));
+    } else if (line === INVALID_FLAG) {
+      this.#hasLockQueues = false;
+      if (stream?.turn === undefined) return;
+      this.remove(stream);
+      this.add(stream);
     } else if (ERROR_REPLY.test(line)) this.#connection.fail(describeReply(line));
   }
 

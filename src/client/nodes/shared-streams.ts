@@ -22,6 +22,8 @@ const LINGER_MS = 5000;
 const RECONNECT_DELAY_MS = 1000;
 /** How often subscriptions over their user's limit are retried. Like `LINGER_MS`, less than the heartbeat timeout. */
 const RETRY_DELAY_MS = 5000;
+/** Bounds how long a lock's waiter misses its turns because its node is frozen. */
+const PING_INTERVAL_MS = 1000;
 
 export class SharedStreams {
   readonly pool: NodePool;
@@ -30,6 +32,8 @@ export class SharedStreams {
   readonly #fallbacks = new Map<SharedStream, SubscriptionStream>();
   /** The subscriptions that the current connection has refused because of their user's limit. */
   readonly #awaitingRetry = new Set<SharedStream>();
+  readonly #lockWaiters = new Set<SharedStream>();
+  readonly #pingTimer: IdleTimer;
   readonly #retryTimer: IdleTimer;
   readonly #lingerTimer: IdleTimer;
   readonly #reconnectTimer: IdleTimer;
@@ -43,6 +47,10 @@ export class SharedStreams {
     this.#lingerTimer = new IdleTimer(pool.settings.clock, LINGER_MS, () => this.#disconnect());
     this.#reconnectTimer = new IdleTimer(pool.settings.clock, RECONNECT_DELAY_MS, () => this.#connect());
     this.#retryTimer = new IdleTimer(pool.settings.clock, RETRY_DELAY_MS, () => this.#retry());
+    this.#pingTimer = new IdleTimer(pool.settings.clock, PING_INTERVAL_MS, () => {
+      this.#connection?.ping();
+      this.#pingTimer.restart();
+    });
     closing.addEventListener('abort', () => {
       this.#disconnect();
       for (const stream of this.#streams) stream.onEnded(closing.reason);
@@ -52,6 +60,7 @@ export class SharedStreams {
   add(stream: SharedStream): void {
     this.#streams.add(stream);
     this.#lingerTimer.pause();
+    if (stream.turn && this.#lockWaiters.add(stream).size === 1) this.#pingTimer.restart();
     if (this.#closing.aborted) stream.onEnded(this.#closing.reason);
     else if (this.#connection === null) this.#connect();
     else this.#place(stream, this.#connection);
@@ -59,6 +68,7 @@ export class SharedStreams {
 
   remove(stream: SharedStream): void {
     this.#streams.delete(stream);
+    if (this.#lockWaiters.delete(stream) && this.#lockWaiters.size === 0) this.#pingTimer.stop();
     this.#awaitingRetry.delete(stream);
     this.#closeFallback(stream);
     this.#connection?.remove(stream);

@@ -6,6 +6,7 @@ import type { ComponentEvents } from '../component.ts';
 import type { MutableContext } from '../context.ts';
 import { HealthReporter } from '../health/health.ts';
 import { LeaderTransfers } from '../leader-transfers.ts';
+import { LockRouter } from '../locks/router.ts';
 import { Persister } from '../log/persister.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership, MetaWriter, RemovalDetector } from '../membership/membership.ts';
@@ -39,7 +40,9 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
   const expiry = new Expiry(context, loop, clusterClock);
   const readGate = new ReadGate(context, loop, expiry);
   const reads = new ReadPath(context, loop, readGate);
-  const sender = new Sender(context, loop, () => view.hasSubscribers || reads.pendingReadCount > 0, clusterClock);
+  const locks = new LockRouter(context, loop);
+  const wantsEveryCommit = () => view.hasSubscribers || reads.pendingReadCount > 0 || locks.needsEveryCommit;
+  const sender = new Sender(context, loop, wantsEveryCommit, clusterClock);
   const transfers = new LeaderTransfers(context, loop);
   const proposals = new ProposalQueue(context, loop, clusterClock, transfers.placement);
   const writes = new WritePath(context, loop);
@@ -63,11 +66,12 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
     snapshotter,
     snapshotServer: new SnapshotServer(context, loop),
     fetcher: new SnapshotFetcher(context, loop, applier),
-    // Store features beyond Raft: cluster time, item expiration and listings.
+    // Store features beyond Raft: cluster time, item expiration, listings and lock queues.
     clusterClock,
     expiry,
     readGate,
     view,
+    locks,
     // Cluster administration and monitoring.
     connectedPeers,
     peers,

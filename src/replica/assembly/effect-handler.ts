@@ -84,11 +84,12 @@ export class EffectHandler implements LoopHandler {
   }
 
   onIterationEnd(nowMs: number): void {
-    const { writes, proposer, proposals, sender } = this.#components;
+    const { writes, proposer, proposals, sender, locks } = this.#components;
+    locks.flush();
     // Each stage feeds the next, so a leader appends its own clients' writes in the iteration in which they arrived.
     writes.closeBatchIfReady(nowMs);
     proposer.sendToLeader(nowMs);
-    proposals.appendToLog();
+    locks.onBatchesAppended(proposals.appendToLog());
     for (const component of this.#iterationEndListeners) component.onIterationEnd?.(nowMs);
     // This goes last because appends carry the commit index and can make a separate `commit` message unnecessary.
     sender.sendCommits();

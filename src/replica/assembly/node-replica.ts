@@ -51,6 +51,7 @@ export class NodeReplica implements Replica {
   readonly core: CoreView;
   readonly stateMachine: StateMachine;
   readonly view: StoreView;
+  readonly lockWaiters: Replica['lockWaiters'];
   readonly scheduler: BackgroundScheduler;
   /** Collects status samples from peers for the live page. */
   readonly monitor: PeerMonitor;
@@ -81,6 +82,7 @@ export class NodeReplica implements Replica {
     this.logExport = createLogExport(context, this.#loop);
     const { view, monitor, writes } = this.#components;
     this.view = view;
+    this.lockWaiters = this.#components.locks.waiters;
     this.monitor = monitor;
     if (observer === undefined) return;
     this.observeSteps(observer);

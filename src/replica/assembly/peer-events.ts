@@ -26,7 +26,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, peers, stateCheck, monitor, prober } = this.#components;
+    const { proposals, membership, peers, stateCheck, monitor, prober, locks } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
@@ -47,6 +47,9 @@ export class PeerEvents implements TransportEvents {
       case 'latencyProbe':
       case 'latencyReply':
         prober.receive(peer, message);
+        return;
+      case 'lock':
+        locks.receive(peer, message);
         return;
       default:
         this.#receiveForCore(message);

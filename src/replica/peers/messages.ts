@@ -84,6 +84,37 @@ export interface LatencyReply extends LatencyReport {
   readonly sentAtMs: number;
 }
 
+export const LOCK_STEPS = [
+  // To the leader. A node reports all its waiters between `reset` and `synced`.
+  'join',
+  'leave',
+  'attempt',
+  'reset',
+  'synced',
+  // From the leader, which requests that report with `resync`.
+  'turn',
+  'length',
+  'resync',
+] as const;
+
+/** Concerns the lock queues; see `locks/`. The fields that a step does not use are empty or 0. */
+export interface LockMessage {
+  readonly kind: 'lock';
+  readonly step: (typeof LOCK_STEPS)[number];
+  readonly key: string;
+  /** Identifies a waiter on its node. */
+  readonly id: number;
+  readonly waitedMs: number;
+  readonly turnMs: number;
+  /** The number of waiters in the key's queue. */
+  readonly length: number;
+}
+
+export function lockMessage(step: LockMessage['step'], fields: Partial<LockMessage> = {}): LockMessage {
+  const { key = '', id = 0, waitedMs = 0, turnMs = 0, length = 0 } = fields;
+  return { kind: 'lock', step, key, id, waitedMs, turnMs, length };
+}
+
 /** The messages that the Raft core handles. */
 export type CoreMessage = Exclude<Message, HeartbeatReply> | TimedHeartbeatReply;
 
@@ -95,6 +126,7 @@ export type PeerMessage =
   | StateDigestMessage
   | LatencyProbe
   | LatencyReply
+  | LockMessage
   | SampleRequest
   | SampleReply;
 

@@ -70,6 +70,7 @@ export class PeerGuard {
       case 'sampleReply':
       case 'latencyProbe':
       case 'latencyReply':
+      case 'lock':
         break;
       default:
         this.#checkMessage(message);

@@ -1,6 +1,7 @@
 import { cacheSuffixChecksum } from '../../base/checksum.ts';
 import { NODE_ID_MAX } from '../../base/node-names.ts';
 import { COUNTER_VALUE_MAX, readUint64, writeUint64 } from '../../base/uint64.ts';
+import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import {
   DIRECTORY_UNKNOWN,
   decodeConfiguration,
@@ -17,7 +18,7 @@ import {
   type VoteReply,
 } from '../../raft/state/types.ts';
 import type { ReplicaContext } from '../context.ts';
-import { invalidMessageError, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
+import { invalidMessageError, LOCK_STEPS, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
  * Encodes and decodes peer messages (`messages.ts`), one per transport frame. All integers are little-endian, and every
@@ -302,6 +303,22 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       const peers = readNodeIds(frame, 2);
       const roundTripsMs = new Map(peers.map((id, i) => [id, frame.numericField(3 + peers.length + i)]));
       return { kind: 'latencyReply', sentAtMs, isBusy: frame.booleanFlag, declinesLeadership, roundTripsMs };
+    },
+  },
+  lock: {
+    code: 23,
+    encode: ({ step, id, waitedMs, turnMs, length, key }) => [
+      encodeHeader(0, 0, [LOCK_STEPS.indexOf(step), id, waitedMs, turnMs, length, key.length]),
+      Buffer.from(key, 'latin1'),
+    ],
+    decode: (frame) => {
+      const field = (index: number) => frame.numericField(index);
+      const step = LOCK_STEPS[field(0)];
+      const keyEnd = numericFieldOffset(6) + field(5);
+      if (step === undefined || field(5) > KEY_BYTES_MAX || keyEnd > frame.bytes.length)
+        throw invalidMessageError(frame.from, 'has an invalid step or key for a lock queue');
+      const key = frame.bytes.toString('latin1', numericFieldOffset(6), keyEnd);
+      return { kind: 'lock', step, key, id: field(1), waitedMs: field(2), turnMs: field(3), length: field(4) };
     },
   },
 };

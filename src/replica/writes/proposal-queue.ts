@@ -10,6 +10,8 @@ import type { Loop } from '../node-loop.ts';
 import type { Proposal } from '../peers/messages.ts';
 import type { ClusterClock } from '../time/cluster-clock.ts';
 
+const NO_BATCHES: readonly Buffer[] = [];
+
 /**
  * The leader's queue of write batches from all proposers, including its own. At the end of each event loop iteration,
  * the batches are stamped with the cluster time and appended to the log. They stay queued while a new leader lacks
@@ -80,19 +82,20 @@ export class ProposalQueue extends Component {
 
   /**
    * Appends as many queued batches as the log's backlog limit allows. The remainder still counts as pending at the
-   * proposers, which apply backpressure to their clients.
+   * proposers, which apply backpressure to their clients. Returns the appended batches.
    */
-  appendToLog(): void {
+  appendToLog(): readonly Buffer[] {
     const { core } = this;
     // All batches wait during a leadership transfer.
-    if (this.#batches.length === 0 || !acceptsProposals(core)) return;
-    if (this.context.stateMachine.appliedIndex < this.#possibleDuplicatesUpToIndex) return;
+    if (this.#batches.length === 0 || !acceptsProposals(core)) return NO_BATCHES;
+    if (this.context.stateMachine.appliedIndex < this.#possibleDuplicatesUpToIndex) return NO_BATCHES;
     const capacityBytes = proposalCapacityBytes(core);
-    if (capacityBytes <= 0) return;
+    if (capacityBytes <= 0) return NO_BATCHES;
     const timeMs = this.#clusterClock.advance();
-    if (timeMs === null) return;
+    if (timeMs === null) return NO_BATCHES;
     const batches = this.#dequeue(timeMs, capacityBytes);
     if (batches.length > 0) this.loop.step({ kind: 'propose', batches });
+    return batches;
   }
 
   /** Dequeues and timestamps the oldest batches until they reach `capacityBytes`. The last batch may exceed it. */

@@ -42,7 +42,12 @@ export function authorize(command: Command, request: Request, input: Buffer, gra
       return checkKeys(request, input, grants, 'write');
     case 'read':
     case 'readOrWrite':
-      return checkKeys(request, input, grants, 'read');
+      return checkKeys(
+        request,
+        input,
+        grants,
+        command === Command.follow ? accessOf(argumentOf(request, 'listing')) : 'read',
+      );
     case 'anyWrite':
       return grants.write.prefixes.length > 0 ? null : { permission: 'write', target: 'a session' };
     case 'perCommand':
@@ -52,6 +57,11 @@ export function authorize(command: Command, request: Request, input: Buffer, gra
     case 'admin':
       return grants.admin ? null : { permission, target: 'changing the statistics' };
   }
+}
+
+/** A turn delays a lock's other waiters, which a user who may only read must not be able to do. */
+function accessOf({ turn }: ListingRequest): KeyAccess {
+  return turn === undefined ? 'read' : 'write';
 }
 
 function isHealthProbe({ command, hasMoreKeys, keyStart, keyEnd }: Request, input: Buffer): boolean {

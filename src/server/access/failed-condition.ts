@@ -1,7 +1,7 @@
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
-import { type Cas, Op, opTraits, type ResultCode } from '../../kv/operations/operations.ts';
+import { type Cas, Op, opTraits, type ResultCode, type WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { type Command, commandSpecOf } from '../../requests/commands.ts';
 import type { MetaFlags } from '../../requests/meta-flags.ts';
@@ -33,12 +33,13 @@ export function hasFalseCondition(op: Op, request: Request, key: Buffer, view: R
   return meta.mode === 'E' ? isFalse(Op.add, NO_CAS, item) : meta.mode === 'R' && item === undefined;
 }
 
-/** Returns a proposer that replaces a single write by a `cas` that matches no item. */
+/** Replaces a write by a `cas` that matches no item. */
+export function toFailingWrite(write: WriteCommand): WriteCommand {
+  return write.begin(Op.cas, write.source, write.keyStart, write.keyEnd);
+}
+
 export function failingProposer(proposer: Proposer): Proposer {
-  return {
-    propose: (write, completion) =>
-      proposer.propose(write.begin(Op.cas, write.source, write.keyStart, write.keyEnd), completion),
-  };
+  return { propose: (write, completion) => proposer.propose(toFailingWrite(write), completion) };
 }
 
 /** Turns the result of such a `cas` into that of the command that it replaced, also when a session resends it. */

@@ -128,6 +128,7 @@ const GAUGES: MetricTable<number> = {
     'connectionsMax',
     'Maximum number of client connections. Further connections are refused.',
   ),
+  raftkv_lock_waiters: clientMetric('lockWaiters', "Number of this node's clients that wait in a lock's queue."),
   raftkv_followers: subscriberMetric('clients', 'Number of subscriptions to item changes (not Raft followers).'),
   raftkv_followers_lag_bytes: subscriberMetric(
     'lagBytes',

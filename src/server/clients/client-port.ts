@@ -75,6 +75,9 @@ export async function openClientPort(options: ClientPortOptions) {
     get users() {
       return host.userShares.summary();
     },
+    get lockWaiters() {
+      return host.replica.lockWaiters.size;
+    },
     get subscribers() {
       return host.subscribers.summary();
     },

@@ -16,6 +16,7 @@ import { LevelCheck } from './level-check.ts';
 import { PendingReads } from './pending-reads.ts';
 import { ConnectionSession } from './session.ts';
 import { ConnectionTransaction } from './transaction.ts';
+import type { WaitingAdd } from './waiting-add.ts';
 
 interface ClientConnection {
   readonly protocol: Protocol;
@@ -40,6 +41,8 @@ export class ClientState implements Client {
   readonly quotaCheck: QuotaCheck;
   readonly session: ConnectionSession;
   readonly transaction: ConnectionTransaction;
+  /** Set while the request at the front of the input is an `add` that waits. */
+  waitingAdd: WaitingAdd | null = null;
   #stream: Stream | null = null;
   readonly #connection: ClientConnection;
   readonly #services: PortServices;
@@ -132,6 +135,7 @@ export class ClientState implements Client {
     if (user === null || user.grants === null) return true;
     if (user.isRevoked) return false;
     if (!user.grants.isEnforced) return true;
+    if (this.waitingAdd !== null) this.#connection.serveSoon();
     this.transaction.reauthorize(user, user.grants);
     return this.#stream?.reauthorize((selection) => this.denialOf(selection)) ?? true;
   }
@@ -151,6 +155,7 @@ export class ClientState implements Client {
 
   close(): void {
     this.#stream?.close();
+    this.waitingAdd?.close();
     this.transaction.discard();
     this.#services.clusterNotices.removeListener(this.#connection.serveSoon);
   }

@@ -110,7 +110,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     if (this.#client.stream !== null) return 'streaming';
     if (this.#reader.isSkippingDataBlock) return 'skipping';
     if (this.#socket.writableLength > 0) return 'writing';
-    return this.#pipeline.head === null ? 'reading' : 'waiting';
+    return this.#pipeline.head === null && this.#client.waitingAdd === null ? 'reading' : 'waiting';
   }
 
   readonly serveSoon = (): void => this.#host.serveSoon(this);
@@ -122,6 +122,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.lastProgressAt = memory.receivedChunkCount;
     this.nowMs = clock.wallMs();
     if (slowRequests !== null) this.activeAtMs = slowRequests.clock.nowMsAt(this.nowMs);
+    // Waiting for a lock makes neither that request slow, nor those after it.
+    if (this.#client.waitingAdd !== null) this.arrivals.received(this.activeAtMs, 0);
     const notice = this.#client.takeClusterNotice();
     if (notice !== null && !hasInputEnded(this.#inputState)) this.#pipeline.queueReply(notice);
     if (this.#writer.isMidValue) this.#writer.send();
@@ -176,9 +178,9 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
 
   /** Called at regular intervals. Returns how many consecutive checks have found the connection idle. */
   checkIdle(): number {
-    const { stream } = this.#client;
+    const { stream, waitingAdd } = this.#client;
     const { head } = this.#pipeline;
-    const awaitsStream = stream !== null && this.#socket.writableLength === 0;
+    const awaitsStream = (stream ?? waitingAdd) !== null && this.#socket.writableLength === 0;
     const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
@@ -274,6 +276,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   /** Thousands of clients may disconnect at once, so closing their connections is time-sliced. */
   #endInput(): void {
     this.#applyInputEvent('endOfInput');
+    this.#client.waitingAdd?.onInputEnded();
     if (this.continueOrYield()) this.serveSoon();
   }
 
@@ -362,6 +365,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   #advanceStates(): void {
     const { limits, memory } = this.#host;
     const { input } = this.#reader;
+    if (this.#outputState !== 'serving') this.#client.waitingAdd?.onShutdown();
+    else if (hasInputEnded(this.#inputState)) this.#client.waitingAdd?.onInputEnded();
     if (this.#outputState === 'draining' && !hasWaitingRequest(this.#inputState)) this.#applyOutputEvent('refuse');
     if (this.#outputState === 'refusing') this.#scheduleClose();
     if (hasWaitingRequest(this.#inputState)) {

@@ -7,6 +7,7 @@ import { copyArguments, propose, proposeTransaction } from '../requests/proposal
 import { type ConnectionReplyStatus, clusterTagOf, type ReplyContext } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { ClientState } from './client-state.ts';
+import { yieldsToWaiters } from './waiting-add.ts';
 
 /**
  * What each command does once it is admitted. The command table names a command's handler, and the pipeline calls it:
@@ -162,10 +163,12 @@ function failAsWriteIfProposed(slot: Slot): 'reads' | 'writes' {
   return slot.execution === 'proposed' ? 'writes' : 'reads';
 }
 
-function startWrite(slot: Slot, { session, quotaCheck }: ClientState, request: Request, input: Buffer): EarlyReply {
+function startWrite(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply {
+  const { session, quotaCheck, replica } = client;
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
-  propose(slot, request, input, quotaCheck.mustFail ? failingProposer(proposer) : proposer);
+  const mustFail = yieldsToWaiters(request, input, replica) || quotaCheck.mustFail;
+  propose(slot, request, input, mustFail ? failingProposer(proposer) : proposer);
   // The retry of a numbered write gets the remembered result, which has no item, and its reply must be the same.
   if (request.number > 0) slot.found = null;
   return null;

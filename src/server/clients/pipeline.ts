@@ -2,6 +2,7 @@ import type { Job } from '../../base/background-scheduler.ts';
 import type { Failure } from '../../replica/failure.ts';
 import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
+import { waitOf } from '../../requests/wait.ts';
 import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
@@ -11,6 +12,7 @@ import type { StreamSink } from '../streams/stream.ts';
 import type { ClientState } from './client-state.ts';
 import type { PortServices } from './connection-host.ts';
 import { handlerOf } from './handlers.ts';
+import { type Refusal, WaitingAdd } from './waiting-add.ts';
 
 interface PipelineOwner extends Job {
   readonly id: number;
@@ -22,7 +24,7 @@ interface PipelineOwner extends Job {
   readonly traffic: { readonly receivedBytes: number };
   /** Where the current request ends, in bytes since the connection was opened. */
   readonly requestEndOffset: number;
-  serveSoon(): void;
+  readonly serveSoon: () => void;
 }
 
 /**
@@ -86,6 +88,8 @@ export class Pipeline implements SlotOwner {
     const { levelCheck, quotaCheck, stream, transaction } = this.#client;
     if (this.#barrierSlot !== null || levelCheck.isPending || quotaCheck.isPending) return false;
     const request = this.#owner.protocol.parser;
+    if (this.#client.waitingAdd !== null)
+      return this.#resumeWait(this.#client.waitingAdd, request, input, requestBytes);
     const command = stream === null ? request.command : this.#client.commandWhileStreaming(request);
     if (typeof command === 'string') return this.#queueStatus(command, request);
     const status = transaction.tryHandleLocally(request, input);
@@ -94,6 +98,11 @@ export class Pipeline implements SlotOwner {
     if (isRefusing) {
       transaction.discard();
       return this.#queueStatus('stopping', request);
+    }
+    const wait = waitOf(request);
+    if (wait !== null && !wouldDeny(request, input, this.#client)) {
+      this.#client.waitingAdd = new WaitingAdd(request.key(input), wait, this.#host, this.#owner.serveSoon);
+      return this.#resumeWait(this.#client.waitingAdd, request, input, requestBytes);
     }
     // The only request that an open transaction lets through is its `commit`.
     return this.#execute(command, request, input, transaction.isOpen ? transaction.length : requestBytes);
@@ -114,7 +123,9 @@ export class Pipeline implements SlotOwner {
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
       if (!sink.ensureCapacity() || scheduler.isPostponed(this.#owner)) return;
       this.#applyOutcome(slot, context);
-      if (slot.pendingResultCount > 0 || !this.#owner.protocol.writeReply(slot, context)) return;
+      const { waitingAdd } = this.#client;
+      const hasReply = waitingAdd?.slot !== slot || waitingAdd.onResult(slot);
+      if (slot.pendingResultCount > 0 || (hasReply && !this.#owner.protocol.writeReply(slot, context))) return;
       countResult(slot, counters);
       this.#recordIfSlow(slot, slot.failure ?? 'completed', this.#owner.activeAtMs);
       this.#client.pendingReads.remove(slot);
@@ -142,6 +153,33 @@ export class Pipeline implements SlotOwner {
 
   addQueuedBytes(bytes: number): void {
     this.#queuedBytes += bytes;
+  }
+
+  /** Returns false, which leaves the request in the input, until it has a reply. */
+  #resumeWait(waiting: WaitingAdd, request: Request, input: Buffer, bytes: number): boolean {
+    if (waiting.state === 'refused') this.#queueRefusal(waiting.refusal, request, input);
+    else if (waiting.state !== 'answered') {
+      // The HTTP parser itself rejects the request if its password is no longer valid.
+      const isDenied = request.command !== Command.add || wouldDeny(request, input, this.#client);
+      if (!(waiting.state === 'due' || isDenied) || !this.#execute(request.command, request, input, bytes))
+        return false;
+      const slot = this.#queue.tail;
+      if (slot?.execution === 'proposed') {
+        this.#barrierSlot = slot;
+        waiting.onProposed(slot);
+        return false;
+      }
+    }
+    waiting.close();
+    this.#client.waitingAdd = null;
+    return true;
+  }
+
+  #queueRefusal(refusal: Refusal, add: Request, input: Buffer): void {
+    if (refusal === 'tooManyWaiters') this.#queueStatus(refusal, add);
+    else if (refusal === 'notStored')
+      Object.assign(this.#addRequest(Command.add, add, input), { code: refusal, cas: 0 });
+    else this.#queueFailure(refusal, add, input);
   }
 
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */

@@ -3,14 +3,17 @@ import { Op, opTraits } from '../../kv/operations/operations.ts';
 import type { TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { waitOf } from '../../requests/wait.ts';
 import { admit, type Client, isAdmitted } from '../access/admission.ts';
 import { checkTransaction } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
+import { toFailingWrite } from '../access/failed-condition.ts';
 import type { Grants } from '../access/grants.ts';
 import { buildWriteCommand } from '../requests/proposals.ts';
 import type { ConnectionReplyStatus } from '../requests/protocol.ts';
 import type { PortServices } from './connection-host.ts';
 import type { LevelCheck } from './level-check.ts';
+import { yieldsToWaiters } from './waiting-add.ts';
 
 /** Enough for a few small commands. */
 const CAPACITY_BYTES_INITIAL = 256;
@@ -147,8 +150,9 @@ export class ConnectionTransaction {
     const verdict = admit(parser.command, parser, input, this.#client, this.#host);
     if ((typeof verdict === 'object' && verdict.kind !== 'failed') || verdict === 'levelUnknown') return verdict;
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
-    if (op === null || (op === Op.guard && commands.count > 0)) return 'notInTransaction';
+    if (op === null || waitOf(parser) !== null || (op === Op.guard && commands.count > 0)) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);
+    if (yieldsToWaiters(parser, input, this.#host.replica)) toFailingWrite(write);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return 'transactionTooLarge';
     const heldBytes = this.heldBytes;
     commands.add(write);

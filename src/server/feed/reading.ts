@@ -52,7 +52,14 @@ export interface MeasuredComponents {
   transport: Pick<TcpTransport, 'stats'> | null;
   clients: Pick<
     ClientPort,
-    'counters' | 'connections' | 'connectionsMax' | 'subscribers' | 'acceptedConnections' | 'users' | 'quotas'
+    | 'counters'
+    | 'connections'
+    | 'connectionsMax'
+    | 'lockWaiters'
+    | 'subscribers'
+    | 'acceptedConnections'
+    | 'users'
+    | 'quotas'
   > | null;
   /** The certificate used for new connections; null if no port uses TLS. */
   identity: TlsIdentity | null;

@@ -87,6 +87,7 @@ export function createHttpProtocol(
 function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'tooManyConnections') return TOO_MANY_CONNECTIONS_REPLY;
   if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
+  if (status === 'tooManyWaiters') return notDoneReply('too many requests are waiting for a lock on this node');
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
   if (typeof status === 'object' && status.kind === 'needsUpgrade')

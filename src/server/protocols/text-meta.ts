@@ -88,8 +88,9 @@ function writeMiss(slot: Slot, context: ReplyContext): void {
 function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boolean {
   const item = replica.get(slot.key);
   const encoded = replyOptionsOf(slot).flags === 'b';
+  const waiters = replica.lockWaiters.queueLength(slot.key);
   if (item === undefined) output.latin1('EN\r\n');
-  else writeDebugLine(output, slot.key, encoded ? `${encodedKey(slot.key)} b` : slot.key, item, nowMs);
+  else writeDebugLine(output, slot.key, encoded ? `${encodedKey(slot.key)} b` : slot.key, item, nowMs, waiters);
   return true;
 }
 

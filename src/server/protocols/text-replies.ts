@@ -72,6 +72,7 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
   tooManySubscriptions: replies.TOO_MANY_SUBSCRIPTIONS,
   tooManyUserSubscriptions: replies.TOO_MANY_USER_SUBSCRIPTIONS,
   tooManyConnections: replies.TOO_MANY_CONNECTIONS,
+  tooManyWaiters: replies.TOO_MANY_WAITERS,
   tooManyWatchers: replies.TOO_MANY_WATCHERS,
   stopped: replies.NODE_HAS_STOPPED,
 };

@@ -97,6 +97,7 @@ export type ExtensionStatus =
   | 'subscriptionIdInUse'
   | 'tooManySubscriptions'
   | 'tooManyUserSubscriptions'
+  | 'tooManyWaiters'
   | 'tooManyWatchers'
   /** The shutdown notice. */
   | 'stopped'

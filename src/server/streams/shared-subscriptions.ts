@@ -1,4 +1,6 @@
-import type { ListingRequest } from '../../requests/arguments.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { Replica } from '../../replica/replica.ts';
+import type { ListingRequest, WaitRequest } from '../../requests/arguments.ts';
 import type { User } from '../access/credentials.ts';
 import type { PageFormat } from '../requests/page.ts';
 import type { PortMemory } from '../sharing/memory.ts';
@@ -26,6 +28,8 @@ export interface SharedFormat {
 }
 
 interface Services {
+  readonly clock: Clock;
+  readonly replica: Pick<Replica, 'lockWaiters'>;
   readonly subscribers: Subscribers;
   readonly sharedFormat: SharedFormat;
   readonly memory: Pick<PortMemory, 'add'>;
@@ -50,6 +54,8 @@ export class SharedSubscriptions implements Stream, SharedConnection {
   readonly #copies = new Set<Subscriber>();
   /** The subscribers that have lost their permission, and get this message instead of their next update. */
   readonly #denials = new Map<Subscriber, string>();
+  /** The subscribers that get one update, at their turn for a lock, each with the function that leaves its queue. */
+  readonly #lockWaiters = new Map<Subscriber, () => void>();
   /** The subscriber that has left the queue, until its update is sent. */
   #current: Subscriber | null = null;
   #copiedBytes = 0;
@@ -89,8 +95,19 @@ export class SharedSubscriptions implements Stream, SharedConnection {
     this.#subscribersById.set(id, subscriber);
     subscribers.sharedConnections.add(this);
     memory.add(SUBSCRIPTION_BYTES);
-    this.#enqueue(subscriber);
+    if (request.turn === undefined) this.#enqueue(subscriber);
+    else this.#awaitTurn(subscriber, request.key.toString('latin1'), request.turn);
     return 'ok';
+  }
+
+  #awaitTurn(subscriber: Subscriber, key: string, { limitMs, waitedMs }: WaitRequest): void {
+    const { clock, replica } = this.#services;
+    const onTurn = () => {
+      this.#enqueue(subscriber);
+      this.wake();
+    };
+    const sinceMs = clock.monotonicMs() - waitedMs;
+    this.#lockWaiters.set(subscriber, replica.lockWaiters.join({ key, sinceMs, turnMs: limitMs, onTurn }));
   }
 
   /** Returns false if there is no such subscription. */
@@ -99,7 +116,9 @@ export class SharedSubscriptions implements Stream, SharedConnection {
     const subscriber = this.#subscribersById.get(id);
     if (subscriber === undefined) return false;
     this.#subscribersById.delete(id);
-    for (const collection of [this.#queue, this.#copies, this.#denials]) collection.delete(subscriber);
+    this.#lockWaiters.get(subscriber)?.();
+    for (const collection of [this.#queue, this.#copies, this.#denials, this.#lockWaiters])
+      collection.delete(subscriber);
     if (this.#current === subscriber) this.#current = null;
     if (this.#subscribersById.size === 0) subscribers.sharedConnections.delete(this);
     userShares.removeSubscription(this.#user);
@@ -110,7 +129,7 @@ export class SharedSubscriptions implements Stream, SharedConnection {
 
   onChanged(subscriber: Subscriber): void {
     // Otherwise steady writes could keep a closing connection open forever.
-    if (!this.#isFinishing) this.#enqueue(subscriber);
+    if (!this.#isFinishing && !this.#lockWaiters.has(subscriber)) this.#enqueue(subscriber);
   }
 
   onHeartbeat(): void {
@@ -123,7 +142,7 @@ export class SharedSubscriptions implements Stream, SharedConnection {
   sync(id: number | null): void {
     const subscriber = id === null ? undefined : this.#subscribersById.get(id);
     if (id === null) this.#resumeCopying();
-    if (subscriber === undefined) return;
+    if (subscriber === undefined || this.#lockWaiters.has(subscriber)) return;
     subscriber.mustSendPosition = true;
     this.#enqueue(subscriber);
   }

@@ -5,7 +5,7 @@ import { COUNTER_VALUE_MAX, writeUint64 } from '../../../src/base/uint64.ts';
 import { createVoterConfiguration, DIRECTORY_UNKNOWN } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry, EntryKind, Message } from '../../../src/raft/state/types.ts';
-import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
+import { LOCK_STEPS, type PeerMessage } from '../../../src/replica/peers/messages.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import { isPeerProtocolError } from '../../../src/transport/peer-socket.ts';
 
@@ -65,6 +65,12 @@ const MESSAGES: Arbitraries = {
     isBusy: fc.boolean(),
     declinesLeadership: fc.boolean(),
     roundTripsMs: fc.array(fc.tuple(fc.integer({ min: 1, max: 64 }), number)).map((pairs) => new Map(pairs)),
+  }),
+  lock: fc.record({
+    kind: fc.constant('lock'),
+    step: fc.constantFrom(...LOCK_STEPS),
+    key: bytes.map((key) => key.toString('latin1')),
+    ...{ id: number, waitedMs: number, turnMs: number, length: number },
   }),
   sampleRequest: fc.record({ kind: fc.constant('sampleRequest') }),
   sampleReply: fc.record({ kind: fc.constant('sampleReply'), bytes }),

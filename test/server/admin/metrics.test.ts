@@ -54,12 +54,22 @@ describe('/metrics', () => {
     const parts = {
       ...NO_PARTS,
       replica,
-      clients: { connections: 4, connectionsMax: 10, counters, subscribers, acceptedConnections: 4, users, quotas: [] },
+      clients: {
+        connections: 4,
+        connectionsMax: 10,
+        counters,
+        subscribers,
+        acceptedConnections: 4,
+        users,
+        quotas: [],
+        lockWaiters: 7,
+      },
     };
     const text = await formatMetrics(createMetricsReader(parts, sourcesWith())());
     expect(samples(text, 'raftkv_is_leader')).toEqual(['raftkv_is_leader 1']);
     expect(samples(text, 'raftkv_peer_lag')).toEqual(['raftkv_peer_lag_entries{peer="2"} 6']);
     expect(samples(text, 'raftkv_followers')).toEqual(['raftkv_followers 3', 'raftkv_followers_lag_bytes 80']);
+    expect(samples(text, 'raftkv_lock_waiters')).toEqual(['raftkv_lock_waiters 7']);
     expect(samples(text, 'raftkv_client_connections ')).toEqual(['raftkv_client_connections 4']);
     expect(samples(text, 'raftkv_user_connections_max')).toEqual(['raftkv_user_connections_max{user="batch"} 3']);
     expect(samples(text, 'raftkv_keys_read_total{result="hit"')).toEqual(['raftkv_keys_read_total{result="hit"} 5']);

@@ -40,13 +40,15 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
   const load = createRequire(import.meta.url);
   function runSeed(seed: number): RunResult {
     const program = programOf(seed);
+    const baselinePaths = program.fleet === 'mixed' ? paths.filter((path) => basename(path, '.cjs') === BASELINE) : [];
     const [candidate, ...references] = paths.map((path, position): Runner => {
       const name = basename(path, '.cjs');
       const offset = position > 0 && path === paths[0] ? SELF_SCHEDULE_OFFSET : 0;
+      const libraries = [path, ...baselinePaths].map((each): Library => load(each));
       const outcomes = new Map<string, Outcome>();
       const run = (schedule: number, eventsMax = EVENTS_MAX) => {
         const id = `${schedule} ${eventsMax}`;
-        const outcome = outcomes.get(id) ?? execute(program, load(path) as Library, offset + schedule, eventsMax);
+        const outcome = outcomes.get(id) ?? execute(program, libraries, offset + schedule, eventsMax);
         if (!outcomes.has(id)) onRun?.(name, outcome);
         outcomes.set(id, outcome);
         return outcome;

@@ -25,14 +25,17 @@ export interface Outcome {
 /** After the last call, abandoned requests and releases get this many timeouts to take effect. */
 const SETTLE_TIMEOUTS = 3;
 
-/** `schedule` seeds all that the program leaves to chance: delays, the leader, each client's node, and jitter. */
-export function execute(program: Program, lib: Library, schedule: number, eventsMax: number): Outcome {
+/**
+ * @param libraries the clients use these in turn
+ * @param schedule seeds all that the program leaves to chance: delays, each client's node, and jitter
+ */
+export function execute(program: Program, libraries: readonly Library[], schedule: number, eventsMax: number): Outcome {
   const world = new World(null);
   const outcome = withSimulatedPlatform(world, () => {
-    Object.assign(lib.systemClock, systemClock);
+    for (const lib of libraries) Object.assign(lib.systemClock, systemClock);
     const random = new Random(program.seed, 100 + schedule);
     const service = setUpService(world, program, random.fork(0));
-    const participants = startClients(world, service, program, lib, random);
+    const participants = startClients(world, service, program, libraries, random);
     const result = runProgram(world, service, program, participants, random, eventsMax);
     if (program.hasTls) closeTlsClient(world, participants);
     return result;
@@ -83,7 +86,13 @@ function closeTlsClient(world: World, [first, ...others]: readonly Participant[]
   world.run(Infinity, () => isClosed);
 }
 
-function startClients(world: World, service: Service, program: Program, lib: Library, random: Random): Participant[] {
+function startClients(
+  world: World,
+  service: Service,
+  program: Program,
+  libraries: readonly Library[],
+  random: Random,
+): Participant[] {
   const { clients, link, hasTls, isBalanced, timeoutMs, wrapper } = program;
   const nodes = isBalanced ? [BALANCED_HOST] : service.nodes.map(hostOf);
   const options = { nodes, discovery: false, timeoutMs, ...LOGIN };
@@ -93,6 +102,8 @@ function startClients(world: World, service: Service, program: Program, lib: Lib
     // TLS handshakes queue per library, which the simulated processes share, so only one of them uses TLS.
     const acceptsTls = hasTls && index === 0;
     Object.assign(process.link, link, { acceptsTls });
+    if (program.fleet === 'older nodes') process.link.hideLockQueues();
+    const lib = libraries[index % libraries.length] as Library;
     process.call(() => {
       const store = lib.connect({ ...options, ...(acceptsTls && { tls: {} }) });
       participants.push({ index, process, stores: createStores(lib, wrap(store, wrapper, process)) });

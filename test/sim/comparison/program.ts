@@ -47,6 +47,8 @@ export interface Program {
   readonly seed: number;
   readonly clients: number;
   readonly timeoutMs: number;
+  /** In a `mixed` fleet, every other client is the last release's. `older nodes` have no lock queues. */
+  readonly fleet: 'uniform' | 'mixed' | 'older nodes';
   readonly isBalanced: boolean;
   readonly hasTls: boolean;
   readonly wrapper: (typeof WRAPPERS)[number] | null;
@@ -171,6 +173,7 @@ function generateProgram(seed: number, random: Random): Program {
     writer: main.isShared && random.chance(0.75) ? { everyMs, isRegular: random.chance(0.5) } : null,
     fault: random.chance(0.35) ? { kind: random.pick(FAULTS), ...interval() } : null,
     pause: random.chance(0.15) ? interval() : null,
+    fleet: random.pick(['uniform', 'uniform', 'mixed', 'older nodes'] as const),
   };
 }
 
@@ -218,6 +221,7 @@ export function formatProgram(program: Program): string {
     fault && `// at ${fault.atMs} ms: ${fault.kind} (${fault.forMs} ms)`,
     pause && `// at ${pause.atMs} ms: the application blocks for ${pause.forMs} ms`,
     `connect({ nodes: ${isBalanced ? '[balancer]' : 'allNodes'}, timeoutMs: ${timeoutMs}${hasTls ? ', tls' : ''} });`,
+    program.fleet === 'uniform' ? null : `// fleet: ${program.fleet}`,
     program.wrapper && `// a wrapper ${program.wrapper}`,
     ...flows.flatMap(formatFlow),
   ];

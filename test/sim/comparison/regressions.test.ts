@@ -29,9 +29,10 @@ async function run(flows: readonly Partial<Flow>[], environment: Partial<Program
       pause: null,
       wrapper: null,
     },
+    fleet: 'uniform',
     ...environment,
   };
-  const outcome = await outsideMicrotask(() => execute(program, library, 0, GENEROUS_EVENTS_MAX));
+  const outcome = await outsideMicrotask(() => execute(program, [library], 0, GENEROUS_EVENTS_MAX));
   expect(outcome).toMatchObject({ isFinished: true, brokenPromise: null });
   expect(outcome.flows.flatMap(({ failure }) => failure ?? [])).toEqual([]);
   return { bytes: outcome.bytes, ...outcome.flows.at(-1) };

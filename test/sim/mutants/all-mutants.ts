@@ -9,6 +9,7 @@ import { clientMutants } from './client-mutants.ts';
 import { coordinationMutants } from './coordination-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
+import { lockQueueMutants } from './lock-queue-mutants.ts';
 import { memberMutants } from './member-mutants.ts';
 import { mirrorMutants } from './mirror-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
@@ -46,6 +47,7 @@ export const allMutants: readonly Mutant[] = [
   ...callMutants,
   ...backlogMutants,
   ...coordinationMutants,
+  ...lockQueueMutants,
   ...adapterMutants,
   ...pipeliningMutants,
   ...programMutants,

@@ -140,7 +140,7 @@ this.context.wal.append({`,
     fault: 'appends resent batches before knowing which are already in the log',
     file: 'replica/writes/proposal-queue.ts',
     within: 'appendToLog',
-    find: 'if (this.context.stateMachine.appliedIndex < this.#possibleDuplicatesUpToIndex) return;',
+    find: 'if (this.context.stateMachine.appliedIndex < this.#possibleDuplicatesUpToIndex) return NO_BATCHES;',
     replace: '',
   },
   {

@@ -50,6 +50,6 @@ export const programMutants: readonly Mutant[] = [
     file: 'client/nodes/failover.ts',
     find: 'if (nowMs > call.deadlineMs)',
     replace: '',
-    comparison: true,
+    test: 'test/sim/applications/overload.test.ts',
   },
 ];

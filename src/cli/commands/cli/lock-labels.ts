@@ -1,21 +1,33 @@
 /** Explains the items of application locks, whose raw values mean nothing to an operator. */
 import { previewValue } from '../../../base/errors.ts';
 import { hasLockId, lockValueOf } from '../../../base/lock-id.ts';
-import type { Item } from '../../../client/api.ts';
-import { parseQueue, queueKeyOf, timeoutKeyOf } from '../../../coordination/tickets.ts';
+import { parseTickets, ticketsKeyOf } from '../../../base/lock-tickets.ts';
+import type { Client, Item } from '../../../client/api.ts';
+import { internalsOf } from '../../../client/wrappers.ts';
 import { pluralize } from '../../terminal/output.ts';
+
+/** Returns the line that follows the description of an item, or nothing if nobody waits for it. */
+export async function describeWaiters(client: Client, key: string, item: Item | null): Promise<string> {
+  // Only an item that can be a lock is worth a request, and the item is worth showing even if that fails.
+  const count =
+    item?.ttlSeconds &&
+    (await internalsOf(client)
+      ?.countWaiters(key)
+      .catch(() => 0));
+  return count ? `\n  ${pluralize(count, 'waiting client')}` : '';
+}
 
 /** Returns null for an ordinary item. */
 export function describeLockItem(key: string, item: Item): string | null {
   if (item.ttlSeconds === null) return null;
   const value = item.value.toString();
   if (hasLockId(value)) {
-    if (key.endsWith(timeoutKeyOf(''))) return "part of a lock queue: a slow waiter's request for more time";
+    if (key.endsWith(`${ticketsKeyOf('')}.slow`)) return "part of a lock queue: a slow waiter's request for more time";
     const holder = lockValueOf(value) === '' ? 'an unnamed holder' : previewValue(lockValueOf(value));
     return `a lock held by ${holder}; it does not expire while the holder keeps renewing it`;
   }
-  if (!key.endsWith(queueKeyOf(''))) return null;
-  const { served, issued } = parseQueue(item);
+  if (!key.endsWith(ticketsKeyOf(''))) return null;
+  const { served, issued } = parseTickets(value);
   // An application's own counter, such as `jobs.waiting`, is too small to have a served ticket.
   if (served === 0 || issued < served) return null;
   return `a lock queue with ${pluralize(issued - served, 'waiting client')}, including any that have given up`;

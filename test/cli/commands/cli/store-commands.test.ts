@@ -14,9 +14,7 @@ import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.t
 import { parseRequest, type StoreRequest } from '../../../../src/cli/commands/cli/words.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
 import { assembleClient } from '../../../../src/client/client.ts';
-import { createContext } from '../../../../src/coordination/context.ts';
 import { lock } from '../../../../src/coordination/main.ts';
-import { joinQueue, requestTicketTimeout } from '../../../../src/coordination/tickets.ts';
 import { storeRawKeys } from '../../../client/raw-keys.ts';
 import { serveStore } from '../../../support/client-port.ts';
 import { turn } from '../../../support/text-client.ts';
@@ -257,9 +255,9 @@ it('labels locks and their queues, but not data that resembles them', async () =
   await lock(client, 'named', { ...ttl, value: 'web-2 \u001b[2J' });
   await Promise.all([
     lock(client, 'unnamed', ttl),
-    joinQueue(client, 'named'),
-    joinQueue(client, 'named'),
-    requestTicketTimeout(createContext(client, systemClock), 'named', 200),
+    // As clients up to 1.0.0-rc.1 write them.
+    client.set('named.waiting', `${(5n << 32n) + 7n}`, ttl),
+    lock(client, 'named.waiting.slow', { ...ttl, value: '200' }),
     client.set('jobs.waiting', '7', ttl),
     client.set('id', crypto.randomUUID(), ttl),
   ]);

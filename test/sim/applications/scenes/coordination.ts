@@ -9,9 +9,8 @@ import {
   lock,
   tryLock,
 } from '../../../../src/coordination/main.ts';
-import { advanceQueue, joinQueue, readQueue } from '../../../../src/coordination/tickets.ts';
 import { OwnError } from '../application.ts';
-import { ALL_NODES, collect, outcomeOf, range, type Scene, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
+import { ALL_NODES, outcomeOf, range, type Scene, type Scripts, SETTLE_MS, whenAborted } from './scene.ts';
 
 /** What the client's reference and the locks guide promise for locks, elections, ephemeral keys and counters. */
 
@@ -26,6 +25,9 @@ function timeoutSignal(s: Scene, ms: number): AbortSignal {
   void s.sleep(ms).then(() => controller.abort(new OwnError('timed out')));
   return controller.signal;
 }
+
+/** Older nodes share no queue. */
+const keepsOrder = (s: Scene) => s.stage.cluster.version === 'newest';
 
 const lockScripts: Scripts = {
   async 'a free lock costs one round trip each way, and renewals keep its version'(s) {
@@ -160,6 +162,7 @@ const lockScripts: Scripts = {
   },
 
   async 'waiters are served in order, even a distant one or after one that gave up'(s) {
+    if (!keepsOrder(s)) return;
     const { random } = s;
     const [held] = await Promise.all([random.pick([lock, tryLock])(s.other, 'a', LONG), s.warmUp()]);
     const [order, controller] = [[] as string[], new AbortController()];
@@ -183,28 +186,8 @@ const lockScripts: Scripts = {
     s.equal('what is left', [...(await s.other.list('')).keys()], []);
   },
 
-  async 'a waiter far back in a fast queue is not notified of every handover, but is in time for its own'(s) {
-    const [ticketCount, handoverMs] = [80, 30];
-    const [held] = await Promise.all([lock(s.other, 'a', LONG), s.warmUp()]);
-    await Promise.all(range(ticketCount).map(() => joinQueue(s.other, 'a')));
-    const queue = await readQueue(s.other, 'a');
-    let updateCount = 0;
-    const follow: Client['follow'] = async (key, options) => {
-      const mirror = await s.store.follow(key, options);
-      void collect(mirror).then(({ length }) => (updateCount += length));
-      return mirror;
-    };
-    const waiting = lock({ ...s.store, follow }, 'a', LONG);
-    await s.sleep();
-    for (let left = ticketCount; left > 0; left--)
-      await Promise.all([advanceQueue(s.other, 'a', queue, queue.served + 1), s.sleep(handoverMs)]);
-    await held.release();
-    await s.ends('the handover', waiting, 'done', SETTLE_MS);
-    await s.sleep();
-    s.between('the notifications', updateCount, 1, ticketCount / 3);
-  },
-
   async 'a loop of tryLock does not starve a waiter'(s) {
+    if (!keepsOrder(s)) return;
     const [held] = await Promise.all([tryLock(s.other, 'a', LONG), s.warmUp()]);
     s.link.roundTripMs = 20;
     const waiting = lock(s.store, 'a', LONG);
@@ -214,7 +197,7 @@ const lockScripts: Scripts = {
     await waiting;
   },
 
-  async 'a lock works without a queue, if its key is long or the quota is full'(s) {
+  async 'a lock can be awaited if its key is long or the quota is full'(s) {
     const key = s.random.pick(['a', 'a'.repeat(245 - s.keyPrefix.length)]);
     const held = await lock(s.other, key, LONG);
     if (key === 'a') await s.setQuota(400);
@@ -276,6 +259,7 @@ const lockScripts: Scripts = {
   },
 
   async 'a caller that retries as soon as it has timed out keeps its place'(s) {
+    if (!keepsOrder(s)) return;
     const [held] = await Promise.all([lock(s.other, 'a', LONG), s.warmUp()]);
     const order: string[] = [];
     const use = (signal?: AbortSignal) => lock(s.client, 'a', { ...LONG, signal }, () => order.push('first'));
@@ -287,14 +271,15 @@ const lockScripts: Scripts = {
     s.equal('the order', order, ['first', 'second']);
   },
 
-  async 'callers with a short timeout get past many abandoned tickets'(s) {
-    await Promise.all([s.warmUp(), ...range(60).map(() => joinQueue(s.other, 'a'))]);
+  async 'callers with a short timeout get past the abandoned tickets of earlier clients'(s) {
+    await Promise.all([s.warmUp(), s.other.set('a.waiting', '60', LONG)]);
     const use = () => outcomeOf(lock(s.client, 'a', { ...LONG, signal: timeoutSignal(s, 300) }, () => {}));
-    for (const _ of range(2)) await use().then(() => s.sleep(10));
-    s.equal('the third call', await use(), 'done');
+    for (const _ of range(3)) await use().then(() => s.sleep(10));
+    s.equal('the fourth call', await use(), 'done');
   },
 
   async 'a loop of lock does not keep overtaking a waiter that finds the lock free'(s) {
+    if (!keepsOrder(s)) return;
     const { store, other } = s;
     let overtakeCount = 0;
     // The rival gets in just before each of the waiter's writes, and is gone before its next read.

@@ -54,6 +54,8 @@ export class Scene {
   readonly client: Client;
   /** Plays another application: it has another user, and bypasses the link. */
   readonly other: RaftkvClient;
+  /** Called when the script has ended. */
+  readonly cleanups: (() => void)[] = [];
   readonly #property: string;
   readonly #name: string;
   readonly #clients: RaftkvClient[] = [];
@@ -75,6 +77,7 @@ export class Scene {
     await this.app.call(`"${this.#name}"`, () =>
       script(this).catch((error: unknown) => this.#check(false, () => `failed with ${describe(error)}`)),
     );
+    for (const cleanup of this.cleanups) cleanup();
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 
@@ -90,9 +93,9 @@ export class Scene {
     return client;
   }
 
-  connectOther(): RaftkvClient {
-    const { nodes, passwords } = this.stage.cluster;
-    const address = `${hostOf(this.random.pick(nodes))}:${DIRECT_PORT}`;
+  connectOther(node = this.random.pick(this.stage.cluster.nodes)): RaftkvClient {
+    const { passwords } = this.stage.cluster;
+    const address = `${hostOf(node)}:${DIRECT_PORT}`;
     return this.connect({ nodes: [address], user: 'operator', password: passwords['operator'] });
   }
 

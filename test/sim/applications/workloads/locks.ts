@@ -58,7 +58,7 @@ class ContendedLock {
   readonly #removals: { readonly fromMs: number; untilMs: number }[] = [];
   /** When each holder got the lock. */
   readonly #grantsMs: number[] = [];
-  /** Whether any call has had a signal, and so may have held the lock briefly or left a ticket. */
+  /** Whether any call has had a signal, and so may have held the lock briefly. */
   #hasAborts = false;
   #lastToken = 0n;
   #lastReleaseMs = 0;
@@ -211,18 +211,19 @@ class ContendedLock {
     app.check('completion', wasTaken, () => `tryLock returned null, although ${this.key} was free`);
   }
 
-  /** "Waiters are served in order: they queue within a client, and clients queue in the item `<key>.waiting`." */
+  /** "Waiters are served in order: they queue within a client, and clients queue on the leader." */
   #checkWasFair(claim: Claim): void {
     const { app, startMs } = claim;
+    const hasOneQueue = this.#stage.cluster.version === 'newest';
     this.#lastServedStartMs = Math.max(this.#lastServedStartMs, startMs);
     if (!this.#stage.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
     if (this.#stage.isCalmSince(0) && this.#removals.length === 0 && !this.#hasAborts) {
       const freeSinceMs = Math.max(startMs, this.#lastReleaseMs);
       app.checkWithin('independence', `taking the free ${this.key}`, freeSinceMs, HANDOFF_MS + this.#slackMs);
-      // A call that is alone in its client has a ticket after a few round trips.
+      // A call that is alone in its client is queued after a few round trips.
       const isAlone = !this.#claims.some((other) => other !== claim && other.app === app && other.endMs >= startMs);
       const laterMs = Math.round(this.#lastServedStartMs - startMs);
-      if (isAlone)
+      if (isAlone && hasOneQueue)
         app.check('no starvation', laterMs <= this.#slackMs, () => `a call ${laterMs} ms later got in first`);
     }
     const rivals = this.#claims.filter((other) => other.startMs <= startMs && other.endMs >= startMs);
@@ -230,7 +231,8 @@ class ContendedLock {
     // Each call of its client waits for one round of the clients, and `tryLock` can get in between any two holders.
     const grantsMax = 2 * (localCount + 1) * this.#stage.applications.length;
     const grants = this.#grantsMs.filter((ms) => ms > startMs).length;
-    app.check('no starvation', grants <= grantsMax, () => `${grants} others got ${this.key} while it waited`);
+    if (hasOneQueue)
+      app.check('no starvation', grants <= grantsMax, () => `${grants} others got ${this.key} while it waited`);
   }
 
   #wasRemovedSince(sinceMs: number): boolean {

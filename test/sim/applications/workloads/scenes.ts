@@ -47,7 +47,9 @@ export const scenes = (stage: Stage): Workload => playing(stage, 9, SCRIPTS);
 /** These need the cluster to themselves. */
 export const loadScenes = (stage: Stage): Workload => playing(stage, 1, listScripts({ load: loadScripts }));
 
-export const overloadScenes =
-  (overload = overloadScripts) =>
+export const soloScenes =
+  (property: string, scripts: Scripts) =>
   (stage: Stage): Workload =>
-    playing(stage, 1, listScripts({ overload }));
+    playing(stage, 1, listScripts({ [property]: scripts }));
+
+export const overloadScenes = (scripts = overloadScripts) => soloScenes('overload', scripts);

@@ -1,0 +1,22 @@
+export interface Waiter {
+  readonly key: string;
+  /** When the client began to wait, by this node's monotonic clock. */
+  readonly sinceMs: number;
+  /** How long the other waiters give it to use its turn. */
+  readonly turnMs: number;
+  /** Called once, and never from within `join`. It must defer any work. */
+  onTurn(): void;
+}
+
+/** What the client port sees of the lock queues (docs/internals/design/locks.md). */
+export interface LockWaiters {
+  /** The number of this node's clients that are waiting. */
+  readonly size: number;
+  readonly hasQueues: boolean;
+  /** Counts the waiters on all nodes. It may be outdated, so it must never decide more than their order. */
+  queueLength(key: string): number;
+  /** Returns a function that leaves the queue, or gives up the turn. */
+  join(waiter: Waiter): () => void;
+  /** Call for each `add` that ignores the key's queue. The leader learns from these of clients that cannot queue. */
+  reportAttempt(key: string): void;
+}

@@ -1,0 +1,125 @@
+/**
+ * The queue of one key, on the leader (docs/internals/design/locks.md). It is advisory: a *turn* only tells a waiter to
+ * send its `add`. A wrong turn therefore costs a write or some delay, but never gives a lock two holders.
+ */
+import type { Clock } from '../../base/clock.ts';
+import { TURN_MS_MAX } from '../../base/lock-id.ts';
+import { ticketsKeyOf } from '../../base/lock-tickets.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import type { NodeId } from '../../raft/state/types.ts';
+import { OpenTurns } from './open-turns.ts';
+
+export interface QueuedWaiter {
+  readonly node: NodeId;
+  readonly id: number;
+  readonly sinceMs: number;
+  readonly turnMs: number;
+}
+
+export interface QueueHost {
+  readonly state: Pick<StateMachine, 'get' | 'appliedIndex'>;
+  readonly clock: Pick<Clock, 'monotonicMs' | 'after'>;
+  /** False while nodes have yet to report waiters who may be older than those known. */
+  mayStartTurns(): boolean;
+  notify(waiter: QueuedWaiter): void;
+  onChanged(queue: LockQueue): void;
+}
+
+interface Turn {
+  /** Null for an open turn, which belongs to whoever takes it. */
+  readonly waiters: Set<QueuedWaiter> | null;
+  /** Until this entry is applied, the stored item is that of the previous holder. */
+  readonly releaseIndex: number;
+  readonly startMs: number;
+  readonly cancelTimer: () => void;
+}
+
+export class LockQueue {
+  readonly key: string;
+  readonly #host: QueueHost;
+  /** Whoever has waited longest is first. */
+  readonly #waiters: QueuedWaiter[] = [];
+  readonly #openTurns = new OpenTurns();
+  #turn: Turn | null = null;
+  #wasLastTurnOpen = false;
+  /** The last entry that deletes the key. */
+  #releaseIndex = 0;
+  /** How many waiters have missed their turns since the lock was last taken. */
+  #missedCount = 0;
+  /** How many of the waiters that were last called have yet to send their `add`. Any other is an outsider's. */
+  #expectedAttempts = 0;
+
+  constructor(key: string, host: QueueHost) {
+    this.key = key;
+    this.#host = host;
+  }
+
+  get length(): number {
+    return this.#waiters.length + (this.#turn?.waiters?.size ?? 0);
+  }
+
+  add(waiter: QueuedWaiter): void {
+    this.#waiters.splice(this.#waiters.findLastIndex(({ sinceMs }) => sinceMs <= waiter.sinceMs) + 1, 0, waiter);
+  }
+
+  remove(waiter: QueuedWaiter): void {
+    const index = this.#turn?.waiters?.delete(waiter) ? -1 : this.#waiters.indexOf(waiter);
+    if (index >= 0) this.#waiters.splice(index, 1);
+  }
+
+  recordAttempt(): void {
+    if (this.#expectedAttempts > 0) this.#expectedAttempts--;
+    else this.#openTurns.recordAttempt(this.#host.clock.monotonicMs());
+  }
+
+  /** A turn need not wait until the release commits, because the waiter's `add` comes after it in the log. */
+  recordRelease(index: number): void {
+    this.#releaseIndex = index;
+  }
+
+  /** Ends a turn that was used or given up, and starts the next if the lock is free. Call after any change. */
+  advance(): void {
+    const turn = this.#turn;
+    const isUsed = turn !== null && this.#isHeldAfter(turn.releaseIndex);
+    if (isUsed || this.length === 0) this.#missedCount = 0;
+    if (isUsed || turn?.waiters?.size === 0) this.endTurn();
+    const isDue = this.#turn === null && this.#waiters.length > 0 && !this.#isHeldAfter(this.#releaseIndex);
+    if (isDue && this.#host.mayStartTurns()) this.#startTurn();
+    this.#host.onChanged(this);
+  }
+
+  endTurn(): void {
+    if (this.#turn?.waiters === null) this.#openTurns.recordEnd(this.#turn.startMs, this.#host.clock.monotonicMs());
+    this.#turn?.cancelTimer();
+    this.#turn = null;
+  }
+
+  #isHeldAfter(index: number): boolean {
+    const { state } = this.#host;
+    return state.appliedIndex >= index && state.get(this.key) !== undefined;
+  }
+
+  #startTurn(): void {
+    const { clock, state } = this.#host;
+    const startMs = clock.monotonicMs();
+    // Two open turns in a row would let outsiders that hold the lock for long starve the queue.
+    const openMs = this.#wasLastTurnOpen ? 0 : this.#openTurns.dueMs(startMs, state.get(ticketsKeyOf(this.key)));
+    this.#wasLastTurnOpen = openMs > 0;
+    // Calling as many as have missed their turns gets past 100 frozen waiters in eight turns.
+    const called = this.#waiters.splice(0, openMs > 0 ? 0 : Math.max(1, this.#missedCount));
+    const turnMs = called.reduce((longestMs, waiter) => Math.max(longestMs, waiter.turnMs), openMs);
+    const cancelTimer = clock.after(Math.min(turnMs, TURN_MS_MAX), () => this.#handleMissedTurn());
+    const waiters = openMs > 0 ? null : new Set(called);
+    this.#turn = { waiters, releaseIndex: this.#releaseIndex, startMs, cancelTimer };
+    this.#expectedAttempts = called.length;
+    for (const waiter of called) this.#host.notify(waiter);
+  }
+
+  #handleMissedTurn(): void {
+    const waiters = this.#turn?.waiters;
+    if (waiters) this.#missedCount += waiters.size;
+    else this.#openTurns.recordMiss(this.#host.state.get(ticketsKeyOf(this.key)));
+    this.endTurn();
+    this.advance();
+  }
+}

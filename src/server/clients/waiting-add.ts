@@ -1,0 +1,165 @@
+/**
+ * An `add` that waits for its turn (docs/internals/design/locks.md). The request stays in the connection's input until
+ * it is answered, and each attempt runs it like a new one. Permissions and quotas therefore apply at the time of the
+ * write. It is refused only between attempts, so a refused request can never store its item later.
+ *
+ *   due ─▶ proposed ─▶ answered
+ *    ▲        │ not stored
+ *    │ turn   ▼
+ *    ├───── queued
+ *    │ free   │ the time is up, or the client has gone
+ *    │        ▼
+ *    └──── confirming ─▶ refused
+ */
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica } from '../../replica/replica.ts';
+import type { WaitRequest } from '../../requests/arguments.ts';
+import { Command } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import type { Slot } from '../requests/slots.ts';
+import type { PortServices } from './connection-host.ts';
+
+/** The node itself uses the turn, so only a frozen node or a very slow commit misses this. */
+const TURN_MS = 500;
+/** A node that is cut off would otherwise keep its clients waiting for a lock that has long been free. */
+const QUORUM_CHECK_INTERVAL_MS = 5_000;
+
+export type Refusal = 'notStored' | 'tooManyWaiters' | Failure;
+
+type Services = Pick<PortServices, 'clock' | 'replica' | 'limits' | 'waitingAdds'>;
+
+/** Returns whether a write must fail, because it has `wait=0` and others wait. Any other `add` goes ahead. */
+export function yieldsToWaiters(request: Request, input: Buffer, replica: Replica): boolean {
+  const { lockWaiters } = replica;
+  if (request.command !== Command.add || !lockWaiters.hasQueues) return false;
+  const key = request.key(input);
+  // The `cas` that replaces the write would match an item whose CAS value a client has set to 0.
+  if (request.argument?.kind === 'wait' && request.argument.limitMs === 0)
+    return lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;
+  lockWaiters.reportAttempt(key);
+  return false;
+}
+
+export class WaitingAdd {
+  state: 'due' | 'proposed' | 'queued' | 'confirming' | 'refused' | 'answered' = 'due';
+  refusal: Refusal = 'notStored';
+  /** The attempt in flight. */
+  slot: Slot | null = null;
+  readonly #key: string;
+  readonly #sinceMs: number;
+  readonly #deadlineMs: number;
+  readonly #services: Services;
+  readonly #onChanged: () => void;
+  #hasQueued = false;
+  #isAbandoned = false;
+  #leaveQueue = () => {};
+  #cancelTimer = () => {};
+
+  constructor(key: string, { limitMs, waitedMs }: WaitRequest, services: Services, onChanged: () => void) {
+    const nowMs = services.clock.monotonicMs();
+    this.#key = key;
+    this.#sinceMs = nowMs - waitedMs;
+    this.#deadlineMs = nowMs + limitMs;
+    this.#services = services;
+    this.#onChanged = onChanged;
+    if (services.replica.lockWaiters.queueLength(key) > 0) this.#enqueue();
+  }
+
+  onProposed(slot: Slot): void {
+    this.slot = slot;
+    this.state = 'proposed';
+  }
+
+  /** Returns whether the result of the attempt is the reply. */
+  onResult({ failure, code }: Slot): boolean {
+    this.slot = null;
+    if (failure === null && code === 'notStored' && this.#remainingMs > 0 && !this.#isAbandoned) this.#enqueue();
+    else this.close();
+    return this.state === 'answered';
+  }
+
+  /** A half-closed connection looks like that of a killed client, which must not be given the lock. */
+  onInputEnded(): void {
+    this.#isAbandoned = true;
+    if (this.state === 'queued' || (this.state === 'due' && this.#hasQueued)) this.#confirmRefusal();
+  }
+
+  onShutdown(): void {
+    if (this.state === 'queued') this.#refuse('stopping');
+  }
+
+  close(): void {
+    this.state = 'answered';
+    this.#leave();
+  }
+
+  get #remainingMs(): number {
+    return this.#deadlineMs - this.#services.clock.monotonicMs();
+  }
+
+  #enqueue(): void {
+    const { replica, limits, waitingAdds } = this.#services;
+    // The other half of the connections stays free for holders, who could otherwise not renew or release their locks.
+    if (!waitingAdds.has(this) && waitingAdds.size >= limits.connectionsMax / 2) {
+      this.#refuse('tooManyWaiters');
+      return;
+    }
+    const onTurn = () => {
+      if (this.state === 'queued') this.#enter('due');
+    };
+    // Joins before it gives up a lost turn, so that no younger waiter is called in between.
+    const leaveQueue = replica.lockWaiters.join({ key: this.#key, sinceMs: this.#sinceMs, turnMs: TURN_MS, onTurn });
+    this.#leave();
+    this.#leaveQueue = leaveQueue;
+    this.#hasQueued = true;
+    this.state = 'queued';
+    waitingAdds.add(this);
+    this.#startTimer();
+  }
+
+  #startTimer(): void {
+    const { clock, replica } = this.#services;
+    const isLast = this.#remainingMs <= QUORUM_CHECK_INTERVAL_MS;
+    this.#cancelTimer = clock.after(isLast ? Math.max(0, this.#remainingMs) : QUORUM_CHECK_INTERVAL_MS, () => {
+      if (this.state !== 'queued') return;
+      if (isLast) return this.#confirmRefusal();
+      this.#startTimer();
+      replica.read({ onReadReady() {}, onReadFailed: this.#handleOutage });
+    });
+  }
+
+  /** Without the read, an outage would look like a held lock. */
+  #confirmRefusal(): void {
+    const { replica } = this.#services;
+    this.state = 'confirming';
+    this.#leave();
+    const onReadReady = () => {
+      if (this.state !== 'confirming') return;
+      const isFree = replica.get(this.#key) === undefined && replica.lockWaiters.queueLength(this.#key) === 0;
+      this.#enter(isFree && !this.#isAbandoned ? 'due' : 'refused');
+    };
+    replica.read({ onReadReady, onReadFailed: this.#handleOutage });
+  }
+
+  readonly #handleOutage = (failure: Failure): void => {
+    if (this.state === 'queued' || this.state === 'confirming') this.#refuse(failure);
+  };
+
+  #refuse(refusal: Refusal): void {
+    this.refusal = refusal;
+    this.#leave();
+    this.#enter('refused');
+  }
+
+  #enter(state: 'due' | 'refused'): void {
+    this.state = state;
+    this.#onChanged();
+  }
+
+  #leave(): void {
+    this.#cancelTimer();
+    this.#leaveQueue();
+    this.#leaveQueue = () => {};
+    this.#services.waitingAdds.delete(this);
+  }
+}
