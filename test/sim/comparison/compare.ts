@@ -20,7 +20,7 @@ import { formatProgram, type Program, programOf } from './program.ts';
 import { type Contest, confirmFindings } from './schedules.ts';
 
 /** If this release is among the references, the regressions that it has against earlier ones are accepted. */
-export const BASELINE = '1.0.0-rc.1';
+const BASELINE = '1.0.0-rc.1';
 /** The baseline has a regression too, unless the candidate is worse than it by this factor. */
 const BASELINE_FACTOR_MAX = 1.25;
 /** Leaves out the programs that are slow to simulate with both clients. */
