@@ -285,6 +285,8 @@ const lockScripts: Scripts = {
     // The rival gets in just before each of the waiter's writes, and is gone before its next read.
     const add: Client['add'] = async (key, ...rest) => {
       if (key !== 'a' || overtakeCount > 5) return store.add(key, ...rest);
+      // A node lets newcomers pass until it has heard of the queue.
+      await s.sleep(2);
       const rival = await lock(other, 'a', { ...LONG, signal: timeoutSignal(s, 80) }).catch(() => null);
       if (rival !== null) overtakeCount++;
       return store.add(key, ...rest).finally(rival?.release);
