@@ -78,6 +78,9 @@ const RELEASE_GRACE_MS = 500;
 const YIELD_MS = { min: 8, max: 256 };
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
+/** The monotonic time before which a lock cannot expire, by its signal. `raftkv lock` stops its command ahead of it. */
+export const earliestExpiries = new WeakMap<AbortSignal, number>();
+
 /** `taken` if someone else holds the lock. `expired` if the attempt took too long, for example during an outage. */
 type Attempt = LockLease | 'taken' | 'expired';
 
@@ -272,6 +275,7 @@ export class LockLease {
     const { ttlSeconds } = this.#item;
     const at = (ms: number, callback: () => void) => clock.after(Math.max(0, ms - clock.monotonicMs()), callback);
     this.#cancelDeadline();
+    earliestExpiries.set(this.#lostController.signal, sentMs + ttlSeconds * 1000);
     this.#deadlineMs = sentMs + ttlSeconds * 1000 * SAFE_TTL_FRACTION;
     this.#cancelDeadline = at(this.#deadlineMs, () => this.#expire());
     this.#cancelRenewal = at(sentMs + renewalIntervalMs(ttlSeconds), () => this.#renew());
