@@ -47,7 +47,7 @@ export interface LoadedConfig {
   /** Warnings for the caller to show: settings that are allowed but most likely a mistake. */
   readonly warnings: readonly string[];
   /**
-   * The subset of `warnings` for client commands: unknown environment variables. The remaining warnings only matter to
+   * The subset of `warnings` for client commands: unused environment variables. The remaining warnings only matter to
    * whoever runs the nodes.
    */
   readonly usageWarnings: readonly string[];
@@ -75,7 +75,12 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
 
   const checked = checkConfig(raw, file, origins, dirname(path));
   const config = Object.freeze({ ...checked.config, file: path });
-  const usageWarnings = fromEnvironment.warnings;
+  const usageWarnings = [
+    ...fromEnvironment.warnings,
+    ...APPLICATION_ENV_VARIABLES.filter((name) => environment[name]).map(
+      (name) => `environment: ${name} has no effect, because this command uses ${file}`,
+    ),
+  ];
   const warnings = [...usageWarnings, ...overridden, ...duplicateWarnings(text, file), ...checked.warnings];
   return { config, file: path, warnings, usageWarnings };
 }
@@ -217,8 +222,19 @@ function deepFreeze<T extends object>(value: T): T {
  */
 
 const ENV_VARIABLE_PREFIX = 'RAFTKV_';
-/** Variables that the CLI reads itself. They are not configuration fields. */
-const CLI_ONLY_ENV_VARIABLES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
+/** Variables with which a command connects as an application does, without a configuration file. */
+const APPLICATION_ENV_VARIABLES = ['RAFTKV_URL', 'RAFTKV_CREDENTIALS', 'RAFTKV_PASSWORD'];
+/** Variables that the CLI reads itself, or sets for the commands that it runs. They are not configuration fields. */
+const CLI_ONLY_ENV_VARIABLES = [
+  'RAFTKV_CONFIG',
+  'RAFTKV_ID',
+  ...APPLICATION_ENV_VARIABLES,
+  'RAFTKV_LOCK_KEY',
+  'RAFTKV_LOCK_TOKEN',
+  'RAFTKV_FOLLOW_KEY',
+  'RAFTKV_FOLLOW_COUNT',
+  'RAFTKV_RUN_IDS',
+];
 
 interface EnvironmentVariable {
   readonly name: string;

@@ -89,6 +89,36 @@ export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): Tls
   throw failure;
 }
 
+/** Like `readOperatorTls`, for the client port. It accepts any certificate from the CA, and may need none. */
+export function readClientTls(tls: TlsConfig, config: Config): Partial<TlsIdentity> {
+  const { ca, clientCert, clientKey } = tls;
+  if (clientCert !== undefined && clientKey !== undefined && existsSync(clientKey))
+    return readTls(ca, clientCert, clientKey).identity;
+  try {
+    return readOperatorTls(tls, config);
+  } catch (error) {
+    if (tls.clients === 'mutual') throw error;
+    return { ca: readCaBundle(ca) };
+  }
+}
+
+/**
+ * Loads an application's files. The certificate need not come from `ca`, because the server may be a proxy.
+ * @throws RaftkvError TLS_INVALID
+ */
+export function readApplicationTls(files: Record<keyof TlsIdentity, string | undefined>): Partial<TlsIdentity> {
+  const { ca, cert: certFile, key: keyFile } = files;
+  const trust = ca === undefined ? {} : { ca: readCaBundle(ca) };
+  if (certFile === undefined || keyFile === undefined) return trust;
+  const cert = withTlsFileError(certFile, () => readPem(certFile));
+  const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
+  if (!key.includes('PRIVATE KEY')) throw tlsFileError(keyFile, 'has no private key; set RAFTKV_TLS_CLIENT_KEY');
+  const [own] = withTlsFileError(certFile, () => parseCertificates(cert));
+  if (!withTlsFileError(keyFile, () => own?.checkPrivateKey(createPrivateKey(key))))
+    throw tlsFileError(keyFile, `is not the key of ${certFile}`);
+  return { ...trust, cert: Buffer.from(cert), key: Buffer.from(key) };
+}
+
 /** Reads CA certificates for verifying servers outside the cluster. @throws RaftkvError TLS_INVALID */
 export function readCaBundle(file: string): Buffer {
   return Buffer.from(withTlsFileError(file, () => readPem(file)));
