@@ -105,7 +105,11 @@ escapeNonAscii(`${OUT}/node.cjs`);
 const launchers = await build({
   ...commonJs,
   outExtension: { '.js': '.cjs' },
-  entryPoints: { 'node-main': 'build/cli/node-main.js', 'child-main': 'build/library/child-main.js' },
+  entryPoints: {
+    'node-main': 'build/cli/node-main.js',
+    'child-main': 'build/library/child-main.js',
+    'watchdog-main': 'build/cli/processes/watchdog-main.js',
+  },
 });
 const pages = [await buildPage(`${OUT}/page.html`), await buildLessons(`${OUT}/learn.html`)];
 

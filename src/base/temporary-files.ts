@@ -88,6 +88,12 @@ export class TemporaryFile {
     return bytes.toString('latin1');
   }
 
+  /** Returns a descriptor from which a child process can read the text, once. */
+  descriptor(): number {
+    this.flush();
+    return this.#fd;
+  }
+
   clear(): void {
     withExplainedErrors(() => ftruncateSync(this.#fd));
     this.#writtenBytes = 0;

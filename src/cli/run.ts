@@ -1,5 +1,6 @@
 import { resolve } from 'node:path';
 import { CommanderError, Help, type Option } from 'commander';
+import { RaftkvError } from '../base/errors.ts';
 import { describeVersion } from '../base/package.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
@@ -19,9 +20,12 @@ export function newProgram(): Command {
     .showHelpAfterError('(raftkv --help lists the commands)')
     .exitOverride()
     .hook('preAction', (_, command) => {
-      const { config, json } = command.opts();
+      const { config, json, detailedExitCodes } = command.opts();
       invocation.config = command.getOptionValueSource('config') === 'default' ? undefined : config;
+      invocation.hasConfigOption = command.getOptionValueSource('config') === 'cli';
+      invocation.usesUrl = false;
       invocation.isJson = json;
+      invocation.hasDetailedExitCodes = detailedExitCodes;
     })
     .configureOutput({ writeErr: (text) => printError(text.trimEnd()) });
 }
@@ -41,13 +45,14 @@ export async function runCommandLine(program: Command, args: readonly string[]):
     const equivalent = suggestCommandFor(name);
     if (equivalent !== undefined)
       program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
+    invocation.literalArgumentCount = args.includes('--') ? args.length - args.indexOf('--') - 1 : 0;
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
     // Commander has already printed its own errors.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
     const description = describeError(error);
-    printError([description, ...describePathVariables(description)].join('\n'));
+    printError([description, ...describePathVariables(description), ...describeApplicationAccess(error)].join('\n'));
     return exitCodeOf(error);
   }
 }
@@ -55,8 +60,20 @@ export async function runCommandLine(program: Command, args: readonly string[]):
 /** Names the variables that supplied the paths in an error, because the user may not know that they are set. */
 function describePathVariables(description: string): string[] {
   return Object.entries(process.env).flatMap(([name, value = '']) => {
-    const path = name.startsWith('RAFTKV_') ? unquote(value) : '';
+    const path = /^RAFTKV_(?!URL$|PASSWORD$)/.test(name) ? unquote(value) : '';
     const [start = ''] = resolve(expandHome(path)).split('{id}');
     return path !== '' && description.includes(start) ? `Note: ${name} is set to ${JSON.stringify(value)}.` : [];
   });
+}
+
+/** The remedies of these errors assume a configuration file, or the options of the library. */
+function describeApplicationAccess(error: unknown): string[] {
+  const code = error instanceof RaftkvError ? error.code : undefined;
+  if (code === 'TLS_REFUSED' && invocation.usesUrl)
+    return [
+      'Note: with a URL, TLS is set up by raftkvs://, RAFTKV_TLS_CA, RAFTKV_TLS_CLIENT_CERT and RAFTKV_TLS_CLIENT_KEY.',
+    ];
+  const variable = ['RAFTKV_CREDENTIALS', 'RAFTKV_URL'].find((name) => process.env[name]);
+  if (code !== 'CONFIG_NOT_FOUND' || variable === undefined || invocation.config !== undefined) return [];
+  return [`Note: ${variable} is not enough for this command, which needs the operator's configuration.`];
 }

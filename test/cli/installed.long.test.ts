@@ -150,6 +150,25 @@ const COMMANDS: Steps = {
     subscriber.interrupt();
     // Like `tail -f`, it ends by the signal, which `script` reports as a shell does.
     expect(await subscriber.exited()).toBe(session.isTerminal ? 130 : 'SIGINT');
+    const reloader = session.start('raftkv cli follow --exact greeting -- cat');
+    await reloader.waitFor(/^hello/);
+    reloader.interrupt();
+    expect(await reloader.exited()).toBe(session.isTerminal ? 130 : 'SIGINT');
+  },
+  async lock(session) {
+    session.write(
+      'ask',
+      '#!/bin/sh\necho "name?"\nread name\necho "$name has $RAFTKV_LOCK_KEY"\nexec sleep 600\n',
+      0o700,
+    );
+    const holder = session.start('raftkv lock --ttl 600 lock:a -- ask');
+    await holder.waitFor(/name\?/);
+    holder.type('ada\n');
+    await holder.waitFor(/ada has lock:a/);
+    expect(await session.start('raftkv lock --wait 0 lock:a -- true').exited()).toBe(75);
+    holder.interrupt();
+    expect(await holder.exited()).toBe(session.isTerminal ? 130 : 'SIGINT');
+    await session.run('raftkv lock --wait 0 lock:a -- raftkv cli get greeting', /^hello/);
   },
   async top(session) {
     const top = session.start('raftkv top');

@@ -39,11 +39,11 @@ export async function loadClientOptions(
     ...(authFile !== undefined && (await readOperatorLogin(authFile))),
   };
   if (tls === undefined || tls.clients === 'plain') return access;
-  const { readOperatorTls } = await import('../../config/tls-files.ts');
+  const { readClientTls } = await import('../../config/tls-files.ts');
   return {
     ...access,
     tls: {
-      ...readOperatorTls(tls, config),
+      ...readClientTls(tls, config),
       checkServerIdentity: identityCheck(config.cluster, [...new Set([...config.nodes, ...nodes])]),
     },
   };

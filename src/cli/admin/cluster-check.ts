@@ -57,6 +57,27 @@ export function createVerifiers(config: Config): (node: StatusTarget) => (server
   };
 }
 
+interface NameVerifier {
+  name(): string | undefined;
+  verify(server: TextConnection, endpoint: string): Promise<void>;
+}
+
+/** Without a configuration, every address must be a node, and report the same cluster name as the first that responds. */
+export function createNameVerifier(): NameVerifier {
+  let name: string | undefined;
+  return {
+    name: () => name,
+    async verify(server, endpoint) {
+      const stats = await readStats(server, 'stats raftkv');
+      const cluster = stats.get('cluster') ?? name;
+      name ??= cluster;
+      if (stats.has('node_id') && cluster === name) return;
+      const problem = cluster === name ? NOT_A_NODE : `the server is in cluster ${cluster}, but another is in ${name}`;
+      throw new RaftkvError('WRONG_CLUSTER', `${endpoint}: ${problem}`, 'List only the client ports of one cluster.');
+    },
+  };
+}
+
 function describeNode(server: TextConnection, stats: ReadonlyMap<string, string>): ReachedNode {
   const [directory, config] = ['data_directory', 'config_file'].map((name) => decodeURI(stats.get(name) ?? ''));
   const files = directory ? { directory, config: config || undefined, isDeployed: stats.has('deployed') } : undefined;

@@ -49,7 +49,8 @@ const IDLE_TIMEOUT_MS = 15_000;
 
 export const NODE_REMEDIES = {
   connection: 'Run `raftkv status` to see which nodes are up and ready.',
-  login: 'Set RAFTKV_AUTH_FILE to a file containing one line, user:password.',
+  login:
+    'Set RAFTKV_AUTH_FILE to a file containing one line, user:password, or correct the login of --url or --credentials.',
 };
 const COPY_SOURCE_REMEDIES = {
   connection:

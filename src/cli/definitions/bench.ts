@@ -2,22 +2,22 @@ import { InvalidArgumentError, Option } from 'commander';
 import { parseAddress } from '../../client/arguments.ts';
 import { OPERATIONS, type WeightedOperation } from '../commands/bench/workload.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { integerParser, listParser, nodeOption, withConfigOption } from '../terminal/options.ts';
+import { integerParser, listParser, nodeOption, withTargetOptions } from '../terminal/options.ts';
 
 const parseMix = listParser(parseWeightedOperation);
 
 export function addBenchCommand(program: Command): void {
-  withConfigOption(program.command('bench'))
+  withTargetOptions(program.command('bench'))
     .summary('measure throughput and latency')
     .description(
       "Sends requests over many connections to all nodes of the cluster, or to any other server that speaks memcached's text " +
         'protocol, and measures throughput and latency. It uses its own keys and removes them afterward.',
     )
     .addOption(nodeOption('use only this node').conflicts('server'))
-    .option(
-      '--server <host:port>',
-      'use this server instead of the configured nodes; can be repeated',
-      listParser(parseServer),
+    .addOption(
+      new Option('--server <host:port>', 'use this server instead of the configured nodes; can be repeated')
+        .argParser(listParser(parseServer))
+        .conflicts(['url', 'credentials']),
     )
     .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
     .option('--warmup <seconds>', 'duration of the warm-up before the measurement', integerParser(0, 3_600), 2)
@@ -36,6 +36,7 @@ export function addBenchCommand(program: Command): void {
     .option('--keys <number>', 'number of items', integerParser(1, 100_000_000), 10_000)
     .option('--value-bytes <number>', 'size of each value in bytes', integerParser(1, 128 * 1024 * 1024), 100)
     .jsonOption()
+    .warnIfUnused(['--config'], 'with --server', ({ server }) => server !== undefined)
     .examples(`
   $ raftkv bench                                   nine reads for each write, through all nodes
   $ raftkv bench --mix set=1 --pipeline 16

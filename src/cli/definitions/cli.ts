@@ -1,8 +1,9 @@
+import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { parseId, withConfigOption } from '../terminal/options.ts';
+import { parseId, withTargetOptions } from '../terminal/options.ts';
 
 export function addCliCommand(program: Command): void {
-  withConfigOption(program.command('cli'))
+  withTargetOptions(program.command('cli'))
     .summary('read and write items')
     .description(
       'Runs one command against the store through any available node. Without a command, it starts a shell or reads commands from ' +
@@ -12,6 +13,7 @@ export function addCliCommand(program: Command): void {
       '[command...]',
       'get, set, add, cas, delete, incr, decr, touch, keys, list, follow, watch or help, and its arguments',
     )
+    .complete([...ITEM_COMMANDS, 'help'])
     .jsonOption()
     .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
@@ -19,6 +21,8 @@ export function addCliCommand(program: Command): void {
     .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)
     .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
+    .option('--exact', 'for follow: only the item with exactly this key, instead of a prefix', false)
+    .option('--detailed-exit-codes', 'exit with 1 only if the answer is no, and with other codes for failures', false)
     .examples(`
   $ raftkv cli                                     start an interactive shell
   $ raftkv cli set a hello --ttl 60
@@ -27,8 +31,11 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli get photo > copy.jpg                write only the raw value
   $ raftkv cli delete --prefix batch:
   $ raftkv cli watch                               stream the writes of all clients
+  $ raftkv cli follow --exact motd -- ./reload.sh  run a command now and after each change
   $ raftkv cli help set
 
-Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.`)
+Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.
+With --detailed-exit-codes, a failure exits with 65 (rejected), 69 (not done; retry) or 76 (outcome unknown).
+See docs/guides/shell-scripts.md.`)
     .action(lazyAction(async () => (await import('../commands/cli/cli.ts')).cliCommand));
 }

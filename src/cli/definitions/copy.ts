@@ -1,10 +1,10 @@
 import { unquote } from '../../base/user-input.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { withConfigOption } from '../terminal/options.ts';
+import { withTargetOptions } from '../terminal/options.ts';
 
 /** Defines `raftkv copy`. */
 export function addCopyCommand(program: Command): void {
-  withConfigOption(program.command('copy'))
+  withTargetOptions(program.command('copy'))
     .summary('import items from memcached or another cluster')
     .description(
       'Copies all items from a running server into the cluster, preserving their flags and remaining TTL. It is safe to run ' +

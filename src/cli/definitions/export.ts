@@ -2,11 +2,11 @@ import { Option } from 'commander';
 import { TIME_FORMATS } from '../../replay/times.ts';
 import { markPipeAsFailed } from '../files/pipe-output.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { withConfigOption } from '../terminal/options.ts';
+import { withTargetOptions } from '../terminal/options.ts';
 import { archiveOption, atOption, offlineOption } from './history-options.ts';
 
 export function addExportCommand(program: Command): void {
-  withConfigOption(program.command('export'))
+  withTargetOptions(program.command('export'))
     .summary('write items to a JSON Lines file')
     .description(
       'Writes the items of one consistent moment as JSON Lines, sorted by key, with their flags and expiration times. ' +
@@ -18,13 +18,16 @@ export function addExportCommand(program: Command): void {
       new Option(
         '--backup <file>',
         'read a file written by `raftkv snapshot save` instead of the cluster; - for standard input',
-      ).conflicts(['at', 'archive']),
+      ).conflicts(['at', 'archive', 'url', 'credentials']),
     )
     .addOption(
-      atOption("export a past moment, from the archive or the nodes' own files; `latest` for the end of the archive"),
+      atOption(
+        "export a past moment, from the archive or the nodes' own files; `latest` for the end of the archive",
+      ).conflicts(['url', 'credentials']),
     )
     .addOption(archiveOption())
     .addOption(offlineOption())
+    .warnIfUnused(['--offline'], 'with --backup', ({ backup }) => backup !== undefined)
     .rejectRepeats('--prefix')
     .examples(`
   $ raftkv export items.jsonl

@@ -1,9 +1,9 @@
 import { Option } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { withConfigOption } from '../terminal/options.ts';
+import { withTargetOptions } from '../terminal/options.ts';
 
 export function addImportCommand(program: Command): void {
-  withConfigOption(program.command('import'))
+  withTargetOptions(program.command('import'))
     .summary('load items from an export, Consul or etcd')
     .description(
       'Loads items into a running cluster. It validates the whole file before the first write, keeps existing items ' +

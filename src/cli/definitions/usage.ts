@@ -1,6 +1,6 @@
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { SEPARATORS_DEFAULT } from '../terminal/key-prefixes.ts';
-import { integerParser, withConfigOption } from '../terminal/options.ts';
+import { integerParser, withTargetOptions } from '../terminal/options.ts';
 
 const TOP_DEFAULT = 10;
 /** The tree has three levels of this many prefixes each, so this bounds its memory. */
@@ -10,7 +10,7 @@ const SECONDS_MAX = 3_600;
 
 /** Defines `raftkv usage`. */
 export function addUsageCommands(program: Command): void {
-  withConfigOption(program.command('usage'))
+  withTargetOptions(program.command('usage'))
     .summary('show what fills the store, and the busiest keys')
     .description(
       'Shows the items and bytes by key prefix, how much of them never expires, the largest items, the quotas, and ' +

@@ -1,5 +1,5 @@
 import type { Command, Option } from 'commander';
-import { PATH_PLACEHOLDER } from '../terminal/command.ts';
+import { PATH_PLACEHOLDER, Command as RaftkvCommand } from '../terminal/command.ts';
 
 /**
  * Generates tab completion scripts for bash, zsh and fish from the command definitions, so they always cover every
@@ -28,10 +28,12 @@ interface CompletionScope {
 function collectScopes(command: Command, path: string): CompletionScope[] {
   const help = command.createHelp();
   const commands = help.visibleCommands(command);
+  const completions = command instanceof RaftkvCommand ? command.completions : [];
   const scope = {
     path,
     words: [
       ...commands.map((each) => [each.name(), each.summary() || each.description()] as const),
+      ...completions.map((word) => [word, 'command'] as const),
       ...command.registeredArguments.flatMap(({ argChoices = [], description }) =>
         argChoices.map((choice) => [choice, description] as const),
       ),
@@ -39,7 +41,12 @@ function collectScopes(command: Command, path: string): CompletionScope[] {
     options: help.visibleOptions(command),
     takesFiles: command.registeredArguments.some((argument) => PATH_PLACEHOLDER.test(argument.name())),
   };
-  return [scope, ...commands.flatMap((each) => collectScopes(each, `${path} ${each.name()}`.trim()))];
+  const afterCompletions = completions.map((word) => ({ ...scope, path: `${path} ${word}`, words: [] }));
+  return [
+    scope,
+    ...afterCompletions,
+    ...commands.flatMap((each) => collectScopes(each, `${path} ${each.name()}`.trim())),
+  ];
 }
 
 /**

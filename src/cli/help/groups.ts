@@ -3,7 +3,7 @@ import type { Command } from '../terminal/command.ts';
 
 /** The headings of `raftkv --help` and their commands, in the order in which a new user needs them. */
 const GROUPS = {
-  'Get started:': ['spawn', 'cli', 'status', 'init'],
+  'Get started:': ['spawn', 'cli', 'lock', 'status', 'init'],
   'Deploy and manage:': ['node', 'bundle', 'certs', 'permissions', 'member', 'upgrade'],
   'Monitor and diagnose:': ['top', 'usage', 'slowlog', 'check', 'bench', 'log'],
   'Back up and recover:': ['snapshot', 'archive', 'changes', 'undo', 'recover'],

@@ -1,6 +1,6 @@
 /** Maps commands that users of other stores are likely to try to their raftkv equivalents. */
 
-const ITEM_COMMANDS = [
+export const ITEM_COMMANDS = [
   'get',
   'set',
   'add',
@@ -17,6 +17,7 @@ const ITEM_COMMANDS = [
 
 const COMMANDS_BY_GUESS: readonly (readonly [guesses: readonly string[], command: string])[] = [
   ...ITEM_COMMANDS.map((name) => [[name], `cli ${name}`] as const),
+  [['flock', 'mutex', 'elect'], 'lock'],
   [['put'], 'cli set'],
   [['del', 'rm'], 'cli delete'],
   [['ls', 'scan'], 'cli keys'],

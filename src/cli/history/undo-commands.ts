@@ -48,7 +48,7 @@ function isSelectedByIdsAlone({ change, since, until, lastEntry }: SelectionOpti
  * @param sinceMs the cluster time before the first write, if it is known
  */
 export function revertCommand(
-  source: ArchiveOptions,
+  source: Partial<ArchiveOptions>,
   sinceMs: number | undefined,
   sessions: ReadonlySet<number | null>,
 ): string | null {
@@ -66,11 +66,11 @@ export function sessionIdOf(name: string): number | null {
 type OptionValue = string | number | boolean | undefined;
 
 function formatCommand(
-  { config, archive }: ArchiveOptions,
+  { config, archive }: Partial<ArchiveOptions>,
   options: Readonly<Record<string, OptionValue | readonly OptionValue[]>>,
 ): string {
   // --apply comes last, where it is easy to remove and where a truncated copy loses it.
-  const all = { ...options, config: resolve(config), archive: archive && resolve(archive), apply: true };
+  const all = { ...options, config: config && resolve(config), archive: archive && resolve(archive), apply: true };
   const words = Object.entries(all).flatMap(([name, values]) => [values].flat().flatMap((v) => formatOption(name, v)));
   return `raftkv undo ${words.join(' ')}`;
 }

@@ -3,11 +3,13 @@ import {
   type ErrorOptions,
   InvalidArgumentError,
   type Option,
+  type OptionValues,
   Command as PlainCommand,
 } from 'commander';
 import { previewValue } from '../../base/errors.ts';
 import { normalizePath, unquote } from '../../base/user-input.ts';
-import { printError } from './output.ts';
+import { printError, UsageError } from './output.ts';
+import { invocation } from './suggested-commands.ts';
 
 /** Matches the argument names and option placeholders that denote a file or directory. */
 export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
@@ -18,6 +20,8 @@ export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
  */
 export class Command extends PlainCommand {
   declare readonly commands: readonly Command[];
+  /** Offered by tab completion as the first argument. Unlike `choices`, they do not restrict it. */
+  completions: readonly string[] = [];
   private unrepeatableFlags: readonly string[] = [];
 
   override createCommand(name?: string): Command {
@@ -27,6 +31,20 @@ export class Command extends PlainCommand {
   /** Appends examples to the help. @param text one example per line, optionally followed by notes */
   examples(text: string): this {
     return this.addHelpText('after', `\nExamples:${text}`);
+  }
+
+  complete(words: readonly string[]): this {
+    this.completions = words;
+    return this;
+  }
+
+  /** Warns if one of `flags` is given although `isUnused`. Released versions accept that, so it is not an error. */
+  warnIfUnused(flags: readonly string[], when: string, isUnused: (options: OptionValues) => boolean): this {
+    return this.hook('preAction', () => {
+      for (const option of isUnused(this.opts()) ? this.options : [])
+        if (flags.includes(option.long ?? '') && this.getOptionValueSource(option.attributeName()) === 'cli')
+          printWarning(`${option.long} has no effect ${when}`);
+    });
   }
 
   jsonOption(): this {
@@ -83,7 +101,21 @@ export function printWarning(warning: string): void {
 }
 
 export function describeRepeat(flag: string, earlier: string, later: string): string {
+  // A URL may contain a password.
+  if (flag === '--url') return `${flag} takes one value, but got several`;
   return `${flag} takes one value, but got ${previewValue(earlier)} and ${previewValue(later)}`;
+}
+
+/**
+ * Returns the command to run from the last operands. It must follow `--`, or its options could have been parsed as
+ * raftkv's. A key that starts with a dash needs a `--` of its own, and then the second one is among the operands.
+ * @throws UsageError
+ */
+export function splitOffCommand(operands: readonly string[], usage: string): readonly string[] {
+  const followsSeparator = operands.length === invocation.literalArgumentCount;
+  const argv = followsSeparator ? operands : operands[0] === '--' ? operands.slice(1) : [];
+  if (!argv[0]) throw new UsageError(`usage: ${usage}`);
+  return argv;
 }
 
 /** @throws InvalidArgumentError if the path is blank, as when a script's variable is not set */

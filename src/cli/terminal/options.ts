@@ -20,6 +20,8 @@ export const CLUSTER_NAME = 'demo';
 export const UNIT_DATA_DIR = '/var/lib/raftkv';
 /** Long enough that renewal is rare, short enough that a leaked key eventually expires. */
 export const CERTIFICATE_DAYS_DEFAULT = 365;
+/** How long a user's command may take to stop before it gets SIGKILL, as with `docker stop`. */
+export const STOP_GRACE_SECONDS = 10;
 
 /** The options of every command that runs nodes. */
 export interface CommonOptions extends Flags {
@@ -43,6 +45,16 @@ export function withConfigOption(command: Command): Command {
   return command.addOption(
     new Option('-c, --config <file>', 'cluster configuration file').env('RAFTKV_CONFIG').default(CONFIG_FILE_DEFAULT),
   );
+}
+
+/** For commands that need only the client port. `admin/client-target.ts` reads the variables. */
+export function withTargetOptions(command: Command): Command {
+  return withConfigOption(command)
+    .option('--url <url>', 'connect without a configuration file, to raftkv[s]://user@host1,host2 (env: RAFTKV_URL)')
+    .option(
+      '--credentials <directory>',
+      "connect with an application's clients/USER directory (env: RAFTKV_CREDENTIALS)",
+    );
 }
 
 export function withCommonOptions(command: Command): Command {

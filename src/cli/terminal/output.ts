@@ -2,7 +2,8 @@ import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable, printableLines } from '../../base/printable.ts';
-import { withRunnableCommands } from './suggested-commands.ts';
+import { CommandError, detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from './exit-codes.ts';
+import { invocation, withRunnableCommands } from './suggested-commands.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -18,7 +19,7 @@ export class UsageError extends Error {}
 export function describeError(thrown: unknown): string {
   if (thrown instanceof UsageError) return `raftkv: ${thrown.message}`;
   const error = explainFileError(thrown) ?? thrown;
-  if (error instanceof RaftkvError) {
+  if (error instanceof RaftkvError || error instanceof CommandError) {
     const remedy = error.remedy === '' ? '' : `\n${error.remedy}`;
     return `raftkv: ${error.message}${remedy}\n(${error.code})`;
   }
@@ -35,7 +36,9 @@ export function rethrowWithRemedy(code: ErrorCode, remedy: string): (error: unkn
 }
 
 export function exitCodeOf(error: unknown): number {
-  return error instanceof UsageError ? EXIT_USAGE : EXIT_FAILURE;
+  if (error instanceof UsageError) return EXIT_USAGE;
+  if (error instanceof CommandError) return error.exitCode;
+  return invocation.hasDetailedExitCodes ? detailedExitCodeOf(error) : EXIT_FAILURE;
 }
 
 /** Prints a command's report. Use `printData` for stored items, in which commands must not be rewritten. */
@@ -73,7 +76,7 @@ function handleOutputError(error: NodeJS.ErrnoException): void {
     return;
   }
   printError(describeError(explainFileError(error, 'the output') ?? error));
-  process.exit(EXIT_FAILURE);
+  process.exit(invocation.hasDetailedExitCodes ? EXIT_OUTCOME_UNKNOWN : EXIT_FAILURE);
 }
 
 /** Longer error lines are truncated, since messages may echo arbitrarily long input. Any valid path still fits. */

@@ -6,6 +6,7 @@ import { thisPlatform } from '../../base/platform.ts';
 import { isSpawned, onParentExit, onSpawnerCommands } from '../../node/messages.ts';
 import { isOutOfDescriptors } from '../../storage/disk/disk.ts';
 import { processExists } from '../../storage/lock/system.ts';
+import { SIGNAL_EXIT_CODE_BASE } from './exit-codes.ts';
 
 /**
  * Decides, for every command, what a signal, a closed terminal and an exited parent mean. Commands only say how they
@@ -34,15 +35,13 @@ const LISTENERS = (Object.keys(SERVER) as NodeJS.Signals[]).map((signal) => [sig
 export const FORWARDED_SIGNAL_MS_MAX = 1_000;
 /** Polling interval, since there is no event for a parent's exit. A command keeps writing until the next check. */
 const PARENT_CHECK_INTERVAL_MS = 250;
-/** Shells report death by a signal as this exit code plus the signal's number. */
-const SIGNAL_EXIT_CODE_BASE = 128;
 /** The controlling terminal. Opening it fails if the process has none. */
 const OWN_TERMINAL = '/dev/tty';
 const STANDARD_STREAMS = [0, 1, 2];
 
 interface GracefulHandler {
   readonly actions: SignalActions;
-  stop(reason: string): void;
+  stop(reason: string, signal: NodeJS.Signals): void;
   /** Called for each further signal that is not a forwarded copy. */
   repeat(signal: NodeJS.Signals): void;
   reload?(): void;
@@ -71,6 +70,10 @@ export function watchLauncher(): void {
   updateListeners();
 }
 
+export function launchTerminal(): typeof terminal {
+  return terminal;
+}
+
 /** Runs `cleanup` before a request to stop terminates the process. Returns a function that unregisters it. */
 export function beforeInterruption(cleanup: () => void): () => void {
   cleanups.add(cleanup);
@@ -81,11 +84,12 @@ export function beforeInterruption(cleanup: () => void): () => void {
   };
 }
 
-/**
- * The first request to stop only runs `stop`, and a repeated signal terminates. Returns a function that undoes this.
- */
-export function onFirstInterruption(stop: (reason: string) => void): () => void {
-  return setGracefulHandler({ actions: COMMAND, stop, repeat: terminate });
+/** The first request to stop only runs `stop`, and a repeated signal `repeat`. Returns a function that undoes this. */
+export function onFirstInterruption(
+  stop: GracefulHandler['stop'],
+  repeat: GracefulHandler['repeat'] = terminate,
+): () => void {
+  return setGracefulHandler({ actions: COMMAND, stop, repeat });
 }
 
 /**
@@ -99,7 +103,7 @@ export function installSignalHandlers(
 ): void {
   const actions = kind === 'spawner' ? SPAWNER : isSpawned() ? SPAWNED : SERVER;
   watchLauncher();
-  setGracefulHandler({ actions, stop, repeat: stop, reload });
+  setGracefulHandler({ actions, stop: (reason) => stop(reason), repeat: stop, reload });
   if (kind === 'spawner' || process.send === undefined) return;
   onSpawnerCommands({ stop: () => requestStop('spawner stopping'), reload });
   onParentExit(() => requestStop(isSpawned() ? 'spawner exited' : 'parent exited'));
@@ -143,14 +147,15 @@ function requestStop(reason: string, signal: NodeJS.Signals = 'SIGTERM'): void {
   if (graceful === undefined) terminate(signal);
   else if (graceful.stoppedAtMs === undefined) {
     graceful.stoppedAtMs = systemClock.monotonicMs();
-    graceful.stop(reason);
+    graceful.stop(reason, signal);
   } else if (reason === signal && systemClock.monotonicMs() - graceful.stoppedAtMs > FORWARDED_SIGNAL_MS_MAX) {
     // Only a signal repeats the request. npm may exit, or the terminal close, because of the first one.
     graceful.repeat(signal);
   }
 }
 
-function terminate(signal: NodeJS.Signals): void {
+/** Runs the cleanups, and dies by `signal`. */
+export function terminate(signal: NodeJS.Signals): void {
   // While this listener is installed, a forwarded copy of the signal cannot cut the cleanups short.
   const ignore = () => {};
   process.on(signal, ignore);

@@ -7,15 +7,27 @@ import { shellQuote } from '../../base/shell.ts';
 /** Listed here because `raftkv node` does not load the other commands. Without options, "raftkv node" is a noun. */
 const WITH_CONFIG =
   '(?:archive|member|permissions|snapshot|upgrade) [a-z]+|node(?= --)|' +
-  'bench|bundle|certs|changes|check|cli|copy|export|import|recover|slowlog|spawn|status|top|undo|usage';
+  'bench|bundle|certs|changes|check|cli|copy|export|import|lock|recover|slowlog|spawn|status|top|undo|usage';
 const WITHOUT_CONFIG = 'completion|init|log|man|snapshot inspect|--help|--version';
 const COMMAND = new RegExp(
   `(?<=^|[\\s\`("])(?<!npx )raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,
   'g',
 );
 
-/** `config` is set if the user chose a file. */
-export const invocation: { config?: string; isJson?: boolean } = {};
+interface Invocation {
+  /** Set if the user chose a file. */
+  config?: string;
+  /** Whether `config` comes from the command line, and not from a variable. */
+  hasConfigOption?: boolean;
+  /** Whether the command connects with a URL, and takes its certificates from variables. */
+  usesUrl?: boolean;
+  isJson?: boolean;
+  hasDetailedExitCodes?: boolean;
+  /** The number of arguments after the first `--`, which Commander does not report. */
+  literalArgumentCount?: number;
+}
+
+export const invocation: Invocation = {};
 
 /** Leaves the text unchanged unless a person is likely to read it, because scripts may match it. */
 export function withRunnableCommands(text: string): string {

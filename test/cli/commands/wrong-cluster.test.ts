@@ -26,6 +26,14 @@ function writeConfig(settings: object): string {
   return file;
 }
 
+/** After `--`, the option would belong to the command that is run. */
+function withConfig(args: readonly string[], config: string): string[] {
+  const end = args.includes('--') ? args.indexOf('--') : args.length;
+  return [...args.slice(0, end), '--config', config, ...args.slice(end)];
+}
+
+const failureCodeOf = (line: string) => (line.startsWith('lock ') ? 65 : 1);
+
 const ADDRESS = `--host ${HOST} --client-port ${closedPort(1)} --peer-port ${closedPort(2)} --admin-port ${closedPort(3)}`;
 const COMMAND_LINES = [
   'status',
@@ -34,6 +42,8 @@ const COMMAND_LINES = [
   'cli get probe',
   'cli keys',
   'cli watch',
+  'cli follow probe -- true',
+  'lock probe -- true',
   'copy --from SOURCE',
   'copy --from SOURCE --dry-run',
   'usage',
@@ -91,9 +101,9 @@ describe('a command whose configuration has the ports of another cluster', { tag
     const places: Record<string, string> = { SOURCE: `${HOST}:${(await serveStore()).port}`, BACKUP: backup };
     const before = await cluster.status(1);
     const args = line.split(' ').map((word) => places[word] ?? word);
-    const { code, stdout, stderr } = await runCommandInProcess([...args, '--config', config]);
+    const { code, stdout, stderr } = await runCommandInProcess(withConfig(args, config));
     expect(stdout + stderr).toContain('the server is node 1 of cluster test');
-    expect(code).toBe(1);
+    expect(code).toBe(failureCodeOf(line));
     if (line !== 'status') expect(stdout).toBe('');
     expect(existsSync(backup)).toBe(false);
     expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
@@ -129,8 +139,8 @@ describe('a command in another project with the same cluster name and ports', ()
     const places: Record<string, string> = { SOURCE: `${HOST}:${(await serveStore()).port}`, BACKUP: backup };
     const before = await cluster.status(1);
     const args = line.split(' ').map((word) => places[word] ?? word);
-    const { code, stdout, stderr } = await runCommandInProcess([...args, '--config', cloneWith(stopped.directory(1))]);
-    expect([code, stdout]).toEqual([1, '']);
+    const { code, stdout, stderr } = await runCommandInProcess(withConfig(args, cloneWith(stopped.directory(1))));
+    expect([code, stdout]).toEqual([failureCodeOf(line), '']);
     expect(stderr).toContain('another cluster named test');
     expect(stderr).toContain('(WRONG_CLUSTER)');
     expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
@@ -209,7 +219,7 @@ describe('the cluster check on a client port', () => {
   });
 
   it.each([
-    ['check', 'abcd', 0, /^$/],
+    ['check', 'abcd', 0, /^none\n$/],
     ['shop', 'abcd', 1, /node 1 of cluster shop/],
     ['check', '1234', 1, /cluster id abcd, but the admin port reports 1234ef/],
   ])('queries the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
@@ -227,7 +237,9 @@ describe('the cluster check on a client port', () => {
   it('warns once and continues if the admin port of an older node is unreachable', async () => {
     const { port } = await serveStore();
     const { code, stderr } = await runCommandInProcess(['cli', 'keys', '--config', configOf([port])]);
-    expect(stderr).toMatch(/^raftkv: warning: cannot verify that this is cluster check: .*connection refused\)\n$/);
+    expect(stderr).toMatch(
+      /^raftkv: warning: cannot verify that this is cluster check: .*connection refused\)\nnone\n$/,
+    );
     expect(code).toBe(0);
   });
 });

@@ -46,6 +46,11 @@ for (const shell of SHELLS) {
   // On Windows, `bash` may be the launcher of WSL, which does not pass arguments on intact.
   const isMissing = !platformHas('POSIX shell') || spawnSync(shell, ['-c', 'true']).error !== undefined;
   describe.skipIf(isMissing)(`the completion of ${shell}${isMissing ? ', which is not installed' : ''}`, () => {
+    it('offers the commands of cli, but not in place of a key', () => {
+      expect(complete(shell, 'raftkv', 'cli', 'de')).toEqual(['decr', 'delete']);
+      expect(complete(shell, 'raftkv', 'cli', 'get', 'de')).toEqual([]);
+    });
+
     it('offers commands and subcommands', () => {
       expect(complete(shell, 'raftkv', 's')).toEqual(['slowlog', 'snapshot', 'spawn', 'status']);
       expect(complete(shell, 'raftkv', 'member', '')).toEqual([

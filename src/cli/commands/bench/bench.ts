@@ -1,10 +1,10 @@
 import { parseAddress } from '../../../client/arguments.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { selectNodes } from '../../admin/members.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
-import { EXIT_FAILURE, EXIT_OK, pluralize, print } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, pluralize, print, UsageError } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
 import { onFirstInterruption } from '../../terminal/signals.ts';
 import { createGenerator, formatAddress } from './generator.ts';
@@ -14,8 +14,7 @@ import { createWorkload, type WeightedOperation } from './workload.ts';
 
 /** `raftkv bench`: measures the throughput and latency of a cluster, or of any memcached-compatible server. */
 
-export interface BenchOptions {
-  readonly config: string;
+export interface BenchOptions extends TargetOptions {
   readonly node?: number;
   /** Server addresses to use instead of the configured nodes. */
   readonly server?: readonly string[];
@@ -62,7 +61,8 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
     });
     line.end();
     const { count, errors } = summarize(measurement).total;
-    if (json) print(`${JSON.stringify({ ...options, ...summarize(measurement) })}\n`);
+    // The URL may contain a password.
+    if (json) print(`${JSON.stringify({ ...options, url: undefined, ...summarize(measurement) })}\n`);
     else print(`${describeSetup(servers, measurement.seconds, options)}\n\n${describeResult(measurement)}\n`);
     return errors === 0 && count > 0 ? EXIT_OK : EXIT_FAILURE;
   } finally {
@@ -71,10 +71,12 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
   }
 }
 
-async function resolveServers({ config: file, node, server }: BenchOptions): Promise<ServerAccess[]> {
+async function resolveServers({ node, server, ...options }: BenchOptions): Promise<ServerAccess[]> {
   if (server !== undefined) return server.map((each) => ({ address: parseAddress(each), tls: null, login: null }));
-  const config = loadClientConfig(file);
-  const nodes = await loadNodeAccess(config, await selectNodes(config, node));
+  const { config, nodes: listed } = await loadClientTarget(options);
+  if (config === null && node !== undefined)
+    throw new UsageError('--node needs --config; list only that node in --url');
+  const nodes = config === null ? [...listed] : await loadNodeAccess(config, await selectNodes(config, node));
   await verifyCluster(nodes);
   return nodes;
 }

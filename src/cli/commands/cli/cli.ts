@@ -1,17 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { isatty } from 'node:tty';
-import { systemClock, systemRandom } from '../../../base/clock.ts';
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
-import { assembleClient } from '../../../client/client.ts';
 import type { Config } from '../../../config/schema.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
-import { loadClientOptions, loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
-import { createVerifyingDial, verifyCluster } from '../../admin/cluster-check.ts';
+import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { newestStatus } from '../../admin/members.ts';
 import { fetchAllStatuses } from '../../admin/node-status.ts';
+import { printWarning, splitOffCommand } from '../../terminal/command.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -22,10 +19,13 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
+import { invocation } from '../../terminal/suggested-commands.ts';
 import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
+import { runOnChanges } from './follow-command.ts';
 import { listKeys } from './keys.ts';
-import { type Ask, runLines, runShell } from './shell.ts';
+import { type Ask, runLines, runShell, type ShellContext } from './shell.ts';
 import {
+  checkRequest,
   describeCommands,
   runStoreCommand,
   type StoreContext,
@@ -33,20 +33,20 @@ import {
   takesValue,
 } from './store-commands.ts';
 import { ShellTransaction } from './transaction.ts';
-import type { StoreRequest } from './words.ts';
+import { flagsOf, type StoreRequest, warnOfUnusedFlags } from './words.ts';
 
 /**
  * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
  * it starts an interactive shell on a terminal, or otherwise runs each line of standard input as a command.
  */
 
-export interface CliOptions {
-  readonly config: string;
+export interface CliOptions extends TargetOptions {
   readonly json: boolean;
   readonly ttl?: number;
   readonly keepTtl?: boolean;
   readonly keyBase64?: boolean;
   readonly prefix?: boolean;
+  readonly exact?: boolean;
   readonly yes?: boolean;
   readonly file?: string;
 }
@@ -57,31 +57,45 @@ const STANDARD_INPUT = 0;
 
 /** Returns the exit code, which indicates failure if a command fails, finds nothing or changes nothing. */
 export async function cliCommand(words: readonly string[], options: CliOptions): Promise<number> {
+  const flags = [...flagsOf(requestOf(words, options)), ...(options.file === undefined ? [] : ['--file'])];
   // `help` works without a configuration file.
   if (words[0] === 'help') {
+    warnOfUnusedFlags([...flags, ...(options.json ? ['--json'] : [])], 'with help');
     printData(`${describeCommands(words[1])}\n`);
     return EXIT_OK;
   }
-  if (words.length === 0 && (options.prefix || options.yes))
-    throw new UsageError('--prefix and --yes belong to a command: delete --prefix <prefix> --yes');
-  const config = loadClientConfig(options.config);
-  const nodes = await loadNodeAccess(config);
-  await verifyCluster(nodes);
-  const settings = { ...(await loadClientOptions(config)), timeoutMs: TIMEOUT_MS, discovery: false };
-  const { client, base64Items } = assembleClient(settings, systemClock, systemRandom, {
-    dial: createVerifyingDial(nodes),
-    isOperator: true,
-  });
+  if (words.length === 0) {
+    if (options.prefix || options.yes)
+      throw new UsageError('--prefix and --yes belong to a command: delete --prefix <prefix> --yes');
+    if (options.exact) throw new UsageError('--exact belongs to a command: follow --exact <key>');
+    warnOfUnusedFlags(flags, 'without a command; put it on each line that needs it');
+  }
+  if (words[0] === 'follow' && words.length > 2) return followWithCommand(words, options);
+  if (words[0] === 'follow' && invocation.literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
+    printWarning('the word after -- is taken as the prefix; to run a command, put a prefix before --');
+  return runCommands(words, options, await loadClientTarget(options));
+}
+
+async function followWithCommand(words: readonly string[], options: CliOptions): Promise<number> {
+  const [name = '', prefix = '', ...rest] = words;
+  const argv = splitOffCommand(rest, 'follow [--exact] <prefix> -- <command> [<argument>...]');
+  checkRequest(await buildRequest([name, prefix], options));
+  const target = await loadClientTarget(options);
+  const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
+  const { json, exact = false } = options;
+  return runOnChanges(client, { prefix, exact, json, argv, environment: target.environment })
+    .catch(rethrowWithoutLibraryRemedy)
+    .finally(() => client.close());
+}
+
+async function runCommands(words: readonly string[], options: CliOptions, target: ClientTarget): Promise<number> {
+  const { client, base64Items } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
+  const { nodes, cluster, config } = target;
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);
-  const target = {
-    nodes,
-    cluster: config.cluster,
-    configFile: options.config,
-    readClusterTimeMs: () => readClusterTimeMs(config),
-  };
+  const store = { nodes, cluster, configFile: config?.file, readClusterTimeMs: () => readClusterTimeMs(config) };
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
-    const remove = (prefix: string) => deletePrefix({ ...target, prefix, signal, confirm: confirmation(request, ask) });
+    const remove = (prefix: string) => deletePrefix({ ...store, prefix, signal, confirm: confirmation(request, ask) });
     const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
     return runAndPrint(context, request, options.json, valueSuffix);
   };
@@ -92,18 +106,35 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const run = async () => {
     const ask = isatty(STANDARD_INPUT) && canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
-    const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
-    return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);
+    const context = { cluster, keys, onFailure, run: runWith('\n') };
+    return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, forScript(context, transaction));
   };
   try {
     const exitCode = await run();
-    if (transaction.items === null && !transaction.hasFailed) return exitCode;
+    if (!transaction.isPending) return exitCode;
     await transaction.abort();
     printError('nothing was changed, because the transaction ended without `commit`');
-    return EXIT_FAILURE;
+    return Math.max(exitCode, EXIT_FAILURE);
   } finally {
     client.close();
   }
+}
+
+/**
+ * A script cannot react to a reply, so a failed `add` aborts its transaction. A missing item counts only if the
+ * transaction does not commit: otherwise, a caller that retries on failure would repeat committed writes.
+ */
+function forScript(context: ShellContext, transaction: ShellTransaction): ShellContext {
+  let deferredCode = EXIT_OK;
+  const run: ShellContext['run'] = async (request, signal) => {
+    const [name] = request.words;
+    const exitCode = await context.run(request, signal);
+    if (!transaction.isPending) return name === 'abort' ? Math.max(deferredCode, exitCode) : exitCode;
+    if (name === 'add' && exitCode !== EXIT_OK) await context.onFailure?.(name);
+    deferredCode = name === 'begin' ? exitCode : Math.max(deferredCode, exitCode);
+    return EXIT_OK;
+  };
+  return { ...context, run };
 }
 
 function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeletion['confirm'] {
@@ -113,20 +144,27 @@ function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeleti
 }
 
 /** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */
-async function readClusterTimeMs(config: Config): Promise<number | undefined> {
+async function readClusterTimeMs(config: Config | null): Promise<number | undefined> {
+  if (config === null) return undefined;
   const access = await loadOperatorAccess(config).catch(() => null);
   return access === null ? undefined : newestStatus(await fetchAllStatuses(access, config.nodes))?.clusterTimeMs;
 }
 
+function requestOf(
+  words: readonly string[],
+  { ttl, keepTtl, keyBase64, prefix, exact, yes }: CliOptions,
+): StoreRequest {
+  return { words, ttlSeconds: ttl, keepTtl, keyBase64, prefix, exact, yes };
+}
+
 /** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
 async function buildRequest(words: readonly string[], options: CliOptions): Promise<StoreRequest> {
-  const { ttl, keepTtl, keyBase64, prefix, yes, file } = options;
-  const flags = { ttlSeconds: ttl, keepTtl, keyBase64, prefix, yes };
+  const { file } = options;
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
-  if (file === undefined && !isFromStdin) return { words, ...flags };
+  if (file === undefined && !isFromStdin) return requestOf(words, options);
   // A synchronous read of standard input would keep PID 1 from handling signals.
   const fileValue = file === undefined || file === '-' ? await buffer(process.stdin) : readFileSync(file);
-  return { words: isFromStdin ? words.slice(0, -1) : words, ...flags, fileValue };
+  return { ...requestOf(isFromStdin ? words.slice(0, -1) : words, options), fileValue };
 }
 
 /** Runs one command and prints its result. `valueSuffix` is appended to a raw value when stdout is not a terminal. */
@@ -145,11 +183,15 @@ async function runAndPrint(
       if (reasonOf(error) === 'CONNECTIONS_FULL') throw error;
       return rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.')(error);
     });
-  const { text, value, isSuccess } = result;
+  const { text, value, isSuccess, parts = [{ text, isData: isSuccess }], detailedExitCode } = result;
   if (asJson) show(result);
   else if (value !== undefined && !process.stdout.isTTY) printBytes(Buffer.concat([value, Buffer.from(valueSuffix)]));
-  else if (isSuccess) show(result);
-  else printError(text);
+  else
+    for (const part of parts) {
+      if (part.isData) printData(`${part.text}\n`);
+      else printError(part.text);
+    }
+  if (invocation.hasDetailedExitCodes && detailedExitCode !== undefined) return detailedExitCode;
   return isSuccess ? EXIT_OK : EXIT_FAILURE;
 }
 

@@ -8,7 +8,8 @@ import { connectNodes, runBulkWrite } from '../../admin/bulk-write.ts';
 import { listPage, MORE_PAGES, parseListingLine } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
-import { describeError, printError, printWildcardHint } from '../../terminal/output.ts';
+import { detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from '../../terminal/exit-codes.ts';
+import { describeError, EXIT_USAGE, printError, printWildcardHint } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { formatKey } from './keys.ts';
 import type { StoreResult } from './store-commands.ts';
@@ -23,7 +24,8 @@ export interface PrefixDeletion {
   readonly prefix: string;
   readonly nodes: readonly ServerAccess[];
   readonly cluster: string;
-  readonly configFile: string;
+  /** Absent on an application's machine. */
+  readonly configFile?: string | undefined;
   /** Returns undefined if this user cannot find out. */
   readClusterTimeMs(): Promise<number | undefined>;
   /** Null if there is no terminal to ask on. */
@@ -54,15 +56,17 @@ export async function deletePrefix(job: PrefixDeletion): Promise<StoreResult> {
   }
   const amount = `${formatCountWithNoun(matches.items, 'item')} (${bytesText(matches.bytes)})`;
   printError(`Cluster ${cluster} has ${amount} with the prefix ${formatKey(prefix)}`);
-  if (confirm === null) return unchanged('nothing was deleted; pass --yes to confirm');
+  if (confirm === null)
+    return { ...unchanged('nothing was deleted; pass --yes to confirm'), detailedExitCode: EXIT_USAGE };
   if (!(await confirm('Delete all items with this prefix?'))) return unchanged('nothing was deleted');
-  const { deleted, problem, undoCommand } = await deleteMatches(job, matches);
+  const { deleted, problem, failure, undoCommand } = await deleteMatches(job, matches);
   if (problem !== '') printError(problem);
   const undo = undoCommand === null ? '' : `; to undo this, run:\n  ${undoCommand}`;
   return {
     text: `deleted ${formatCountWithNoun(deleted, 'item')}${deleted === 0 ? '' : undo}`,
     json: { done: problem === '', matched: matches.items, deleted, undoCommand },
     isSuccess: problem === '',
+    ...(problem !== '' && { detailedExitCode: deleted === 0 ? detailedExitCodeOf(failure) : EXIT_OUTCOME_UNKNOWN }),
   };
 }
 
@@ -91,6 +95,7 @@ async function deleteMatches(job: PrefixDeletion, { items, lastKey }: Matches) {
   const sender = connectNodes(job.nodes, (name) => sessions.add(sessionIdOf(name)));
   const progress = createDelayedProgressLine();
   let deleted = 0;
+  let failure: unknown;
   const deleteKey = async (key: string) => {
     const { line } = await sender.send([], Buffer.from(`md ${base64Key(key)} b\r\n`), 'once');
     if (line === 'HD') deleted++;
@@ -106,10 +111,18 @@ async function deleteMatches(job: PrefixDeletion, { items, lastKey }: Matches) {
     }
     const remaining = await nextKeys(sender, job.prefix, '');
     return remaining.length === 0 ? '' : 'New items have this prefix. Stop their writer, and run the command again.';
-  }).catch(describeError);
+  }).catch((error: unknown) => {
+    failure = error;
+    return describeError(error);
+  });
   progress.end();
   await sender.close();
-  return { deleted, problem, undoCommand: revertCommand({ config: job.configFile }, sinceMs, sessions) };
+  return {
+    deleted,
+    problem,
+    failure,
+    undoCommand: revertCommand(job.configFile === undefined ? {} : { config: job.configFile }, sinceMs, sessions),
+  };
 }
 
 /** Returns the next page of keys, which is empty only at the end of the prefix. */

@@ -1,9 +1,11 @@
 import { RaftkvError } from '../../../base/errors.ts';
-import { describeError, EXIT_FAILURE, EXIT_OK, outputClosed, printError } from '../../terminal/output.ts';
+import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
+import { invocation } from '../../terminal/suggested-commands.ts';
 import { historyFile, openHistory } from './history.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
-import { parseRequest, readWords, type StoreRequest } from './words.ts';
+import { SkippedLine } from './transaction.ts';
+import { flagsOf, parseRequest, readWords, type StoreRequest, warnOfUnusedFlags } from './words.ts';
 
 /** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
 
@@ -102,11 +104,13 @@ async function runText(
 ): Promise<number> {
   try {
     const request = parseRequest(text);
-    return request.words.length === 0 ? EXIT_OK : await run(request, signal, ask);
+    if (request.words.length > 0) return await run(request, signal, ask);
+    warnOfUnusedFlags(flagsOf(request), 'without a command');
+    return EXIT_OK;
   } catch (error) {
     printError(describeError(error));
     await onFailure?.(text);
-    return EXIT_FAILURE;
+    return invocation.hasDetailedExitCodes && !(error instanceof SkippedLine) ? exitCodeOf(error) : EXIT_FAILURE;
   }
 }
 

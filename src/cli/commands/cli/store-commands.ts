@@ -4,10 +4,17 @@ import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
-import { formatTable, outputClosed, pluralize, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import {
+  EXIT_FAILURE,
+  formatTable,
+  outputClosed,
+  pluralize,
+  printWildcardHint,
+  UsageError,
+} from '../../terminal/output.ts';
 import { describeLockItem } from './lock-labels.ts';
-import type { ItemOperations, ShellTransaction } from './transaction.ts';
-import { quoteWordIfNeeded, type StoreRequest, unquoteWord } from './words.ts';
+import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
+import { flagsOf, quoteWordIfNeeded, type StoreRequest, unquoteWord, warnOfUnusedFlags } from './words.ts';
 
 /** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
@@ -21,6 +28,10 @@ export interface StoreResult {
   readonly isSuccess: boolean;
   /** The raw value, if the command read exactly one item. */
   readonly value?: Buffer;
+  /** Divides `text` between standard output and standard error. By default, `isSuccess` decides for all of it. */
+  readonly parts?: readonly { readonly text: string; readonly isData: boolean }[];
+  /** The code for `--detailed-exit-codes`, if it is not what `isSuccess` implies. */
+  readonly detailedExitCode?: number;
 }
 
 /** The dependencies passed to every command. */
@@ -43,10 +54,12 @@ interface StoreCommand {
   readonly usage: string;
   readonly summary: string;
   readonly example: string;
+  /** Appended to the help and to a usage error. */
+  readonly note?: string;
   /** The command may run inside a transaction, where `items` operates on that transaction. */
   readonly isAllowedInTransaction?: true;
   run(
-    context: StoreContext & { readonly items: ItemOperations },
+    context: StoreContext & { readonly items: ItemOperations; readonly exact: boolean },
     args: readonly (string | Buffer)[],
     write: SetOptions,
   ): Promise<StoreResult>;
@@ -65,12 +78,15 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       const keys = args.map(argumentText);
       const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
       const [first] = items;
+      const labelOf = (key: string) =>
+        items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '';
+      const parts = items.map(({ key, item }) => ({
+        text: describeItem(labelOf(key), key, item),
+        isData: item !== null,
+      }));
       return {
-        text: items
-          .map(({ key, item }) =>
-            describeItem(items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '', key, item),
-          )
-          .join('\n'),
+        text: parts.map(({ text }) => text).join('\n'),
+        parts,
         json: items.length > 1 ? items.map(itemToJson) : first && itemToJson(first),
         isSuccess: items.every(({ item }) => item !== null),
         ...(items.length === 1 && first?.item && { value: first.item.value }),
@@ -145,8 +161,9 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'keys session:',
     async run({ keys }, [prefix]) {
       const found = await keys(argumentText(prefix));
-      if (found.length === 0) printWildcardHint(argumentText(prefix));
-      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found.map(unquoteWord), isSuccess: true };
+      if (found.length > 0) return { text: found.join('\n'), json: found.map(unquoteWord), isSuccess: true };
+      printWildcardHint(argumentText(prefix));
+      return remarkResult('none', []);
     },
   },
   list: {
@@ -163,23 +180,24 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
         after = [...page.keys()].at(-1);
       }
       if (count === 0) printWildcardHint(argumentText(prefix));
-      return { text: pluralize(count, 'item'), json: { count }, isSuccess: true };
+      return remarkResult(pluralize(count, 'item'), { count });
     },
   },
   follow: {
-    usage: 'follow [<prefix>]',
+    usage: 'follow [<prefix>] [--exact]',
     summary: 'show all items, or those with a key prefix, then stream their changes until Ctrl-C',
     example: 'follow config:',
-    async run({ client, show, signal: interrupted }, [prefix]) {
+    note: 'To run a command after each change: raftkv cli follow [--exact] <prefix> -- <command> [<argument>...]',
+    async run({ client, show, exact, signal: interrupted }, [prefix]) {
       const signal = AbortSignal.any([interrupted, outputClosed]);
       try {
-        const copy = await client.follow(argumentText(prefix), { signal });
+        const copy = await client.follow(argumentText(prefix), { exact, signal });
         if (copy.items.size === 0) printWildcardHint(argumentText(prefix));
         for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
       } catch (error) {
         if (!signal.aborted) throw error;
       }
-      return successOrFailureResult(true, 'stopped', '');
+      return remarkResult('stopped', { done: true });
     },
   },
   begin: {
@@ -210,13 +228,14 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     isAllowedInTransaction: true,
     async run({ transaction }) {
       await transaction.abort();
-      return successOrFailureResult(true, 'nothing was changed', '');
+      return { ...successOrFailureResult(true, 'nothing was changed', ''), detailedExitCode: EXIT_FAILURE };
     },
   },
   watch: {
     usage: 'watch',
     summary: 'show the writes of all clients as they happen, until Ctrl-C',
     example: 'watch',
+    note: 'To watch one key or prefix, or to run a command when it changes, use `follow`.',
     async run({ client, show, signal }) {
       await client.watch((change) => {
         const { timeMs, command, key, status, valueBytes } = change;
@@ -225,33 +244,46 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
           json: change,
         });
       }, signal);
-      return successOrFailureResult(true, 'stopped', '');
+      return remarkResult('stopped', { done: true });
     },
   },
 };
 
 export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help'];
 
+/** Checks the arguments and options of a request. @throws UsageError */
+export function checkRequest(request: StoreRequest): void {
+  const { words, ttlSeconds, keepTtl, prefix, exact, yes, fileValue } = request;
+  const [name = '', ...rest] = words;
+  const command = findCommand(name);
+  const count = rest.length + (fileValue === undefined ? 0 : 1);
+  const { min, max, takesFile } = parseUsage(command);
+  const hasInvalidOption =
+    flagsOf(request).some((flag) => (flag === '--file' ? !takesFile : !command.usage.includes(flag))) ||
+    (keepTtl && ttlSeconds !== undefined) ||
+    (yes && !prefix) ||
+    (exact && !rest[0]);
+  if (count < min || count > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}${noteOf(command)}`);
+}
+
+function noteOf({ note }: StoreCommand): string {
+  return note === undefined ? '' : `\n${note}`;
+}
+
 /** Runs one command. @throws UsageError, or any RaftkvError from the client */
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
-  const { words, ttlSeconds, keepTtl = false, keyBase64 = false, prefix = false, yes = false, fileValue } = request;
+  const { words, ttlSeconds, keepTtl = false, keyBase64 = false, prefix = false, exact = false, fileValue } = request;
   const [name = '', ...rest] = words;
-  if (name === 'help') return successOrFailureResult(true, describeCommands(rest[0]), '');
+  if (name === 'help') {
+    warnOfUnusedFlags(flagsOf(request), 'with help');
+    return successOrFailureResult(true, describeCommands(rest[0]), '');
+  }
+  checkRequest(request);
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesFile } = parseUsage(command);
-  const takes = (option: string) => command.usage.includes(option);
-  const hasInvalidOption =
-    (ttlSeconds !== undefined && !takes('--ttl')) ||
-    (keepTtl && (!takes('--keep-ttl') || ttlSeconds !== undefined)) ||
-    (keyBase64 && !takes('--key-base64')) ||
-    (prefix && !takes('--prefix')) ||
-    (yes && !prefix) ||
-    (fileValue !== undefined && !takesFile);
-  if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
   const { transaction, client } = context;
   if (transaction.hasFailed && name !== 'commit' && name !== 'abort')
-    throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
+    throw new SkippedLine(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
   if (transaction.items !== null && !command.isAllowedInTransaction)
     throw new UsageError(`${name} is not allowed in a transaction`);
   if ((prefix || keyBase64) && transaction.items !== null)
@@ -259,7 +291,7 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (keyBase64) rest.forEach(checkBase64Key);
   if (prefix) return context.deletePrefix(parsePrefixToDelete(argumentText(rest[0]), keyBase64));
   const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
-  return command.run({ ...context, items }, args, {
+  return command.run({ ...context, items, exact }, args, {
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
@@ -292,7 +324,7 @@ export function describeCommands(name?: string): string {
     const command = findCommand(name);
     const { usage, summary, example } = command;
     const file = parseUsage(command).takesFile ? '\n--file <path> reads the value from a file instead.' : '';
-    return `${usage}\n${summary}${file}\nExample: ${example}`;
+    return `${usage}\n${summary}${file}${noteOf(command)}\nExample: ${example}`;
   }
   return formatTable(Object.values(COMMANDS).map(({ usage, summary }) => [usage, summary]));
 }
@@ -325,6 +357,10 @@ function successOrFailureResult(isSuccess: boolean, successText: string, failure
   return { text: isSuccess ? successText : failureText, json: { done: isSuccess }, isSuccess };
 }
 
+function remarkResult(text: string, json: unknown): StoreResult {
+  return { text, json, isSuccess: true, parts: [{ text, isData: false }] };
+}
+
 async function count(items: ItemOperations, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
   const value = (await items.incr(key, by, write)).toString();
   // Use a string, because JSON numbers are exact only up to 2^53.
@@ -352,7 +388,7 @@ function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 
   return { text: describeItem(`${quoteWordIfNeeded(key)}: `, key, item), json: itemToJson({ key, item }) };
 }
 
-function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
+export function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
   if (item === null) return { key, found: false };
   const { value, ...rest } = item;
   const encoding = isUtf8(value) ? 'utf8' : 'base64';

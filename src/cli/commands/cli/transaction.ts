@@ -5,6 +5,9 @@ import { UsageError } from '../../terminal/output.ts';
 /** The single-item operations that work both inside and outside a transaction. */
 export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
 
+/** A line was not run, because an earlier line has aborted its transaction. */
+export class SkippedLine extends UsageError {}
+
 interface OpenTransaction {
   readonly items: ItemOperations;
   /** Lets the transaction callback return, which commits the writes. */
@@ -27,6 +30,11 @@ export class ShellTransaction {
   /** Null unless a transaction is open and has not failed. */
   get items(): ItemOperations | null {
     return typeof this.#state === 'object' ? this.#state.items : null;
+  }
+
+  /** True from `begin` until `commit` or `abort`. */
+  get isPending(): boolean {
+    return this.#state !== 'none';
   }
 
   get hasFailed(): boolean {
@@ -62,7 +70,7 @@ export class ShellTransaction {
   /** Returns false if an item that was read has changed. @throws UsageError; RaftkvError see `Client.transact` */
   commit(): Promise<boolean> {
     const open = this.#takeOpenTransaction();
-    if (open === 'failed') throw new UsageError('nothing was changed, because a line of the transaction failed');
+    if (open === 'failed') throw new SkippedLine('nothing was changed, because a line of the transaction failed');
     open.commit();
     return open.outcome;
   }

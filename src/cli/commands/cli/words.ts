@@ -19,10 +19,23 @@ export interface StoreRequest {
   readonly keyBase64?: boolean | undefined;
   /** `--prefix`: the key is a prefix. */
   readonly prefix?: boolean | undefined;
+  /** `--exact`: the prefix is a key. */
+  readonly exact?: boolean | undefined;
   /** `--yes`. */
   readonly yes?: boolean | undefined;
   /** `--file`: the file's contents, used as the value. */
   readonly fileValue?: Buffer | undefined;
+}
+
+/** Returns the options that a request uses. */
+export function flagsOf({ ttlSeconds, keepTtl, keyBase64, prefix, exact, yes, fileValue }: StoreRequest): string[] {
+  const values = { ttl: ttlSeconds, 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes, file: fileValue };
+  return Object.entries(values).flatMap(([name, value]) => (value ? `--${name}` : []));
+}
+
+/** Not an error, because released versions accept these options. */
+export function warnOfUnusedFlags(flags: readonly string[], when: string): void {
+  for (const flag of flags) printWarning(`${flag} has no effect ${when}`);
 }
 
 /**
@@ -104,14 +117,15 @@ export function parseRequest(text: string): StoreRequest {
       'keep-ttl': { type: 'boolean' },
       'key-base64': { type: 'boolean' },
       prefix: { type: 'boolean' },
+      exact: { type: 'boolean' },
       yes: { type: 'boolean' },
     } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = parseLast('--ttl', values.ttl, parseId);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = parseLast('--file', values.file, (text) => readFileSync(parsePath(text, '--file')));
-    const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, yes } = values;
-    return { words: positionals, ttlSeconds, keepTtl, keyBase64, prefix, yes, fileValue };
+    const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes } = values;
+    return { words: positionals, ttlSeconds, keepTtl, keyBase64, prefix, exact, yes, fileValue };
   } catch (error) {
     if (error instanceof TypeError) throw new UsageError(error.message);
     throw error;

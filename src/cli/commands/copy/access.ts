@@ -1,8 +1,8 @@
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
 import { parseAddress } from '../../../client/arguments.ts';
 import type { NodeAddress } from '../../../client/nodes/connection.ts';
-import type { Config } from '../../../config/schema.ts';
 import { identityCheck, readLogin } from '../../admin/admin-client.ts';
+import type { ClientTarget } from '../../admin/client-target.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -19,13 +19,13 @@ export interface SourceOptions {
 /** @throws UsageError if `from` is not a valid address; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
 export async function loadSourceAccess(
   { from, fromAuthFile, fromTls }: SourceOptions,
-  config: Config,
+  target: ClientTarget,
 ): Promise<ServerAccess> {
   const login = fromAuthFile === undefined ? null : await readLogin(fromAuthFile);
   return {
     address: parseSourceAddress(from),
     login: login && `${login.user} ${login.password}`,
-    tls: fromTls === undefined ? null : await sourceTls(fromTls, config),
+    tls: fromTls === undefined ? null : await sourceTls(fromTls, target),
   };
 }
 
@@ -40,12 +40,13 @@ function parseSourceAddress(from: string): NodeAddress {
 /**
  * Also accepts this cluster's node certificates, which an older cluster may share and which need not match the host.
  */
-async function sourceTls(fromTls: string | true, config: Config): Promise<ConnectionOptions> {
-  const { readCaBundle, readOperatorTls } = await import('../../../config/tls-files.ts');
+async function sourceTls(fromTls: string | true, { config, nodes }: ClientTarget): Promise<ConnectionOptions> {
+  const { readCaBundle, readClientTls } = await import('../../../config/tls-files.ts');
   const own = fromTls === true ? {} : { ca: readCaBundle(fromTls) };
+  if (config === null) return { ...nodes[0]?.tls, ...own };
   if (config.tls === undefined) return own;
   return {
-    ...readOperatorTls(config.tls, config),
+    ...readClientTls(config.tls, config),
     ...own,
     checkServerIdentity: (host, certificate) =>
       identityCheck(config.cluster, config.nodes)(host, certificate) && checkServerIdentity(host, certificate),

@@ -3,8 +3,7 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
 import { KEY_BYTES_MAX } from '../../../kv/operations/batch.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
-import { loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
@@ -24,8 +23,7 @@ import { type CopyTarget, createTarget } from './target.ts';
  *   list the source's keys ─▶ temporary file ─▶ read values in batches ─▶ store each unless the target's is newer
  */
 
-export interface CopyOptions extends SourceOptions {
-  readonly config: string;
+export interface CopyOptions extends SourceOptions, TargetOptions {
   readonly prefix?: string;
   readonly overwrite: boolean;
   readonly dryRun: boolean;
@@ -35,9 +33,9 @@ export interface CopyOptions extends SourceOptions {
 /** Returns the exit code, which indicates failure if the target is missing any item that it should have. */
 export async function copyCommand(options: CopyOptions): Promise<number> {
   const prefix = parsePrefix(options.prefix);
-  const config = loadClientConfig(options.config);
-  const source = await loadSourceAccess(options, config);
-  const nodes = await loadNodeAccess(config);
+  const destination = await loadClientTarget(options);
+  const source = await loadSourceAccess(options, destination);
+  const { nodes } = destination;
   await verifyCluster(nodes);
   const file = new LineFile();
   const sender = connectNodes(nodes);
@@ -47,9 +45,14 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
     const run = await runBulkWrite(async (signal) => {
       if (!options.dryRun)
-        await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
+        await rejectSelfCopy(
+          source,
+          target,
+          prefix,
+          `${options.from} belongs to cluster ${destination.cluster} itself`,
+        );
       const job = { source, prefix, file, itemBytesMax, logins, signal };
-      return runCopy(job, target, storeBytesMax, options, config.cluster);
+      return runCopy(job, target, storeBytesMax, options, destination.cluster);
     });
     if (run.listed === 0) printWildcardHint(options.prefix);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;

@@ -1,7 +1,6 @@
 import { formatCountWithNoun } from '../../../base/format.ts';
 import type { TimeOption } from '../../../replay/times.ts';
-import { loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
@@ -21,7 +20,7 @@ import { readBackupFile, readPastMoment } from './past-sources.ts';
  *   cluster, backup or history ─▶ sorted temporary files ─▶ FILE or standard output
  */
 
-export interface ExportOptions extends ArchiveOptions {
+export interface ExportOptions extends ArchiveOptions, TargetOptions {
   readonly prefix?: string;
   readonly backup?: string;
   /** Unix time in milliseconds, or the end of the history. */
@@ -83,9 +82,9 @@ async function readSource(options: ExportOptions, command: Command, sink: ItemSi
   if (at !== undefined) return readPastMoment(historyOptionsOf(options, command), at, sink);
   if (archive !== undefined) throw new UsageError('--archive needs --at, with a time or `latest`');
   if (options.offline) throw new UsageError('--offline needs --at, with a time or `latest`');
-  const config = loadClientConfig(options.config);
-  await readCluster(await loadNodeAccess(config), sink);
-  return `cluster ${config.cluster}`;
+  const target = await loadClientTarget(options);
+  await readCluster(target.nodes, sink);
+  return `cluster ${target.cluster}`;
 }
 
 /** @param onChunk receives the number of lines so far */

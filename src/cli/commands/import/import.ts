@@ -2,8 +2,7 @@ import { createReadStream, statSync } from 'node:fs';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
-import { loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { LineFile } from '../../files/line-file.ts';
 import { clockOffsetMs } from '../../history/clocks.ts';
@@ -22,8 +21,7 @@ import { ImportTarget } from './target.ts';
  *   validate every line ─▶ compare with the cluster, check permissions and free space ─▶ write
  */
 
-export interface ImportOptions {
-  readonly config: string;
+export interface ImportOptions extends TargetOptions {
   readonly format: ImportFormat;
   readonly overwrite: boolean;
   readonly dryRun: boolean;
@@ -34,8 +32,8 @@ const STANDARD_INPUT = '-';
 
 /** Returns the exit code. @throws RaftkvError IMPORT_INVALID, REQUEST_REFUSED, ACCESS_REFUSED and others; UsageError */
 export async function importCommand(file: string, options: ImportOptions): Promise<number> {
-  const config = loadClientConfig(options.config);
-  const nodes = await loadNodeAccess(config);
+  const target = await loadClientTarget(options);
+  const { nodes } = target;
   await verifyCluster(nodes);
   const startedAtMs = Date.now();
   const { itemBytesMax, nowMs } = await readLimits(nodes);
@@ -47,14 +45,17 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   const input = new ImportInput({ name, format: options.format, itemBytesMax });
   const progress = createDelayedProgressLine();
   const job: ImportJob = {
-    target: new ImportTarget(sender, config.authFile !== undefined),
+    target: new ImportTarget(
+      sender,
+      nodes.some(({ login }) => login !== null),
+    ),
     shouldOverwrite: options.overwrite,
     nowMs: () => Date.now() + offsetMs,
     writes,
     tally: new OutcomeTally(),
   };
   const summaryOf = (tally: OutcomeTally) => ({
-    cluster: config.cluster,
+    cluster: target.cluster,
     items: input.distinctKeyCount,
     tally,
     isDryRun: options.dryRun,

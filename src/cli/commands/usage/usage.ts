@@ -1,7 +1,7 @@
 import { countText } from '../../../base/format.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { describeMissing, discoverMembers, findUnlocated } from '../../admin/members.ts';
 import { hasFailed, type NodeReport } from '../../admin/node-status.ts';
@@ -14,8 +14,7 @@ import { readUserUsage } from './users.ts';
 
 /** `raftkv usage`: shows what fills the store and, with `--seconds`, what keeps it busy. */
 
-export interface UsageOptions {
-  readonly config: string;
+export interface UsageOptions extends TargetOptions {
   readonly seconds?: number;
   readonly separators: string;
   readonly top: number;
@@ -28,13 +27,16 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   // Keys are split at single bytes.
   if (!/^\p{ASCII}+$/u.test(separators)) throw new UsageError('--separators must be one or more ASCII characters');
   const scope = { prefix: parsePrefix(prefix), separators, top };
-  const config = loadClientConfig(options.config);
+  const target = await loadClientTarget(options);
+  const { config } = target;
+  const hasLogin = target.nodes.some(({ login }) => login !== null);
   // Every node has all items, but knows only its own requests and connections.
-  const needsEveryNode = seconds !== undefined || config.authFile !== undefined;
+  const needsEveryNode = seconds !== undefined || hasLogin;
   // A user of the client port may have no certificate for the admin port.
-  const access = needsEveryNode ? await loadOperatorAccess(config).catch(() => null) : null;
-  const reports = access === null ? [] : await discoverMembers(config, access);
-  const nodes = await loadNodeAccess(config, access === null ? config.nodes : reports.map(({ node }) => node));
+  const access = config && needsEveryNode ? await loadOperatorAccess(config).catch(() => null) : null;
+  const reports = config && access ? await discoverMembers(config, access) : [];
+  const members = reports.map(({ node }) => node);
+  const nodes = config && access ? await loadNodeAccess(config, members) : target.nodes;
   const progress = createDelayedProgressLine();
   const showSampling = (secondsLeft: number) => progress.show('sampling', `sampling requests: ${secondsLeft} s left`);
   const showListing = (items: number, storeItems: number) => {
@@ -44,10 +46,12 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   try {
     // Sample first: the listing may take a while, and would itself slow down the requests.
     const activity = seconds === undefined ? null : await sampleActivity(nodes, scope, seconds, showSampling);
-    const users = config.authFile === undefined ? [] : (await readUserUsage(nodes)).slice(0, top);
-    const report = { cluster: config.cluster, ...(await scanStore(nodes, scope, showListing)), users, activity };
+    const users = hasLogin ? (await readUserUsage(nodes)).slice(0, top) : [];
+    const scan = await scanStore(nodes, scope, showListing);
+    const report = { cluster: target.cluster, ...scan, users, activity };
     progress.end();
-    if (activity !== null || users.length > 0) warnOfMissingMembers(reports);
+    if (activity !== null || users.length > 0)
+      warnOfMissingMembers(reports, config ? 'cluster.json' : 'the URL or directory');
     printData(json ? jsonText(usageJson(report)) : describeUsage(report));
     if (report.tree.items === 0) printWildcardHint(prefix);
   } finally {
@@ -55,8 +59,8 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   }
 }
 
-function warnOfMissingMembers(reports: readonly NodeReport[]): void {
+function warnOfMissingMembers(reports: readonly NodeReport[], source: string): void {
   for (const missing of findUnlocated(reports)) printError(`raftkv: warning: ${describeMissing(missing)}`);
   if (reports.every(hasFailed))
-    printError('raftkv: warning: without monitor access to an admin port, only the nodes in cluster.json are included');
+    printError(`raftkv: warning: without monitor access to an admin port, only the nodes in ${source} are included`);
 }

@@ -75,6 +75,7 @@ describe('a raftkv cli transaction', () => {
     'set "a key" 1',
     'get "a key"',
     'incr a',
+    'add a y',
     'touch a',
     'begin',
     'commit now',
@@ -83,6 +84,11 @@ describe('a raftkv cli transaction', () => {
     expect([code, keys]).toEqual([1, ['after']]);
     expect(stdout).not.toContain('committed');
     expect(stderr).toContain('nothing was changed, because a line of the transaction failed');
+  });
+
+  it.each(['get none', 'delete none'])('exits with 0 after `%s` only if it commits', async (line) => {
+    expect(await run('begin', line, 'set a 1', 'commit')).toMatchObject({ code: 0, keys: ['a'] });
+    expect(await run('begin', line, 'set a 1', 'abort')).toMatchObject({ code: 1, keys: [] });
   });
 
   it('is aborted by an unclosed quote', async () => {

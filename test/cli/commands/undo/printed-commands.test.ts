@@ -111,7 +111,7 @@ describe.each(['no logins', "the undo's own login"])('next to a client with %s',
   it('an interrupted undo can be finished, and both runs reverted', async () => {
     const expected = await fill('stopped:');
     const watch = vi.spyOn(signals, 'onFirstInterruption');
-    afterEachResponse(() => watch.mock.lastCall?.[0]('SIGINT'));
+    afterEachResponse(() => watch.mock.lastCall?.[0]('SIGINT', 'SIGINT'));
     const { code, stdout, stderr } = await cluster.command('undo', '--prefix', 'stopped:', '--apply');
     expect(code).toBe(1);
     const finished = await runPrinted(stdout, 'To finish');

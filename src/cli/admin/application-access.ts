@@ -1,0 +1,117 @@
+import { join, resolve } from 'node:path';
+import type { ConnectionOptions } from 'node:tls';
+import { RaftkvError } from '../../base/errors.ts';
+import { describeFileError } from '../../base/file-errors.ts';
+import { unquote } from '../../base/user-input.ts';
+import { parseUrl } from '../../client/options.ts';
+import { readTextFile } from '../../config/text-files.ts';
+import { readApplicationTls } from '../../config/tls-files.ts';
+import { parsePath } from '../terminal/command.ts';
+import { type Login, readLogin } from './admin-client.ts';
+
+/** Reads the addresses and credentials of an application: its URL, its `clients/USER` directory, and variables. */
+
+export interface ApplicationSource {
+  readonly url?: string | undefined;
+  /** A `clients/USER` directory. */
+  readonly credentials?: string | undefined;
+}
+
+/** The functions reread their files, so that a long-running command survives the renewal of its credentials. */
+export interface ApplicationAccess {
+  readonly nodes: readonly string[];
+  readLogin(): Promise<Login | null>;
+  readonly readTls: (() => ConnectionOptions) | null;
+}
+
+export const PATH_VARIABLES = ['RAFTKV_AUTH_FILE', 'RAFTKV_TLS_CA', 'RAFTKV_TLS_CLIENT_CERT', 'RAFTKV_TLS_CLIENT_KEY'];
+
+/** Returns an absolute path, or undefined if the variable is unset or empty. */
+export function readPathVariable(name: string): string | undefined {
+  const text = process.env[name] ?? '';
+  return unquote(text) === '' ? undefined : resolve(parsePath(text, name, true));
+}
+
+/** The URL overrides the directory, and variables supply what both lack. @throws RaftkvError CONFIG_INVALID */
+export function loadApplicationAccess({ url, credentials }: ApplicationSource): ApplicationAccess {
+  const fromUrl = url === undefined ? undefined : parseCommandUrl(url);
+  const password = typeof fromUrl?.password === 'string' ? fromUrl.password : undefined;
+  if (credentials === undefined) {
+    return {
+      nodes: fromUrl?.nodes ?? [],
+      readLogin: () => completeLogin(fromUrl?.user, password),
+      readTls: tlsFromVariables(fromUrl?.tls !== undefined),
+    };
+  }
+  const { nodes, user } = readBundleOptions(credentials);
+  const pem = join(credentials, 'client.pem');
+  return {
+    nodes: fromUrl?.nodes ?? nodes,
+    readLogin: async () => ({
+      user: fromUrl?.user ?? user,
+      password: password ?? readBundleFile(credentials, 'password').trimEnd(),
+    }),
+    readTls: () => readApplicationTls({ ca: join(credentials, 'ca.crt'), cert: pem, key: pem }),
+  };
+}
+
+function parseCommandUrl(url: string): ReturnType<typeof parseUrl> {
+  try {
+    return parseUrl(url);
+  } catch (error) {
+    if (!(error instanceof RaftkvError)) throw error;
+    const remedy = 'Set --url or RAFTKV_URL to raftkv://user@host1:11211,host2:11211, or to raftkvs://… for TLS.';
+    throw new RaftkvError(error.code, error.message, remedy);
+  }
+}
+
+async function completeLogin(user: string | undefined, urlPassword: string | undefined): Promise<Login | null> {
+  const password = urlPassword ?? (process.env['RAFTKV_PASSWORD'] || undefined);
+  if (user !== undefined && password !== undefined) return { user, password };
+  const file = readPathVariable('RAFTKV_AUTH_FILE');
+  const login = file === undefined ? null : await readLogin(file);
+  if (password === undefined && (user === undefined || user === login?.user)) return login;
+  throw new RaftkvError(
+    'CONFIG_INVALID',
+    user === undefined ? 'RAFTKV_PASSWORD is set, but the URL has no user' : "there is no password for the URL's user",
+    'Use raftkv://user@host with RAFTKV_PASSWORD, or set RAFTKV_AUTH_FILE to a file containing one line, user:password.',
+  );
+}
+
+function tlsFromVariables(isRequired: boolean): ApplicationAccess['readTls'] {
+  const ca = readPathVariable('RAFTKV_TLS_CA');
+  const cert = readPathVariable('RAFTKV_TLS_CLIENT_CERT');
+  const key = readPathVariable('RAFTKV_TLS_CLIENT_KEY');
+  if (!isRequired && (ca ?? cert ?? key) === undefined) return null;
+  return () => readApplicationTls({ ca, cert: cert ?? key, key: key ?? cert });
+}
+
+/** Parses the module instead of importing it, or whoever can write the directory could run code in root's cron job. */
+function readBundleOptions(directory: string): { readonly nodes: string[]; readonly user: string } {
+  const text = readBundleFile(directory, 'options.mjs');
+  const field = (name: string): unknown => {
+    try {
+      return JSON.parse(new RegExp(`^ +${name}: (.*),$`, 'm').exec(text)?.[1] ?? '');
+    } catch {
+      return undefined;
+    }
+  };
+  const [nodes, user] = [field('nodes'), field('user')];
+  if (Array.isArray(nodes) && nodes.length > 0 && typeof user === 'string') return { nodes: nodes.map(String), user };
+  throw bundleError(`${join(directory, 'options.mjs')} does not list the nodes and the user in the generated form`);
+}
+
+function readBundleFile(directory: string, name: string): string {
+  const path = join(directory, name);
+  try {
+    return readTextFile(path);
+  } catch (cause) {
+    throw bundleError(`${path} cannot be read: ${describeFileError(cause, path)}`);
+  }
+}
+
+function bundleError(message: string): RaftkvError {
+  const remedy =
+    "Set --credentials or RAFTKV_CREDENTIALS to a readable copy of an application's clients/USER directory.";
+  return new RaftkvError('CONFIG_INVALID', message, remedy);
+}

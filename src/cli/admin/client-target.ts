@@ -1,0 +1,140 @@
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { systemClock, systemRandom } from '../../base/clock.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { unquote } from '../../base/user-input.ts';
+import type { ConnectOptions } from '../../client/api.ts';
+import { parseAddress } from '../../client/arguments.ts';
+import { assembleClient } from '../../client/client.ts';
+import { readEnvironment } from '../../config/load.ts';
+import type { Config } from '../../config/schema.ts';
+import { TREE_VARIABLE } from '../processes/process-tree.ts';
+import { printWarning } from '../terminal/command.ts';
+import { UsageError } from '../terminal/output.ts';
+import { invocation } from '../terminal/suggested-commands.ts';
+import {
+  type ApplicationSource,
+  loadApplicationAccess,
+  PATH_VARIABLES,
+  readPathVariable,
+} from './application-access.ts';
+import { loadClientOptions, loadNodeAccess } from './client-access.ts';
+import { loadClientConfig } from './client-config.ts';
+import { createNameVerifier, createVerifyingDial, verifyCluster } from './cluster-check.ts';
+import type { ServerAccess } from './text-connection.ts';
+
+/** Selects the cluster of a command that needs only the client port: by `cluster.json`, or as an application does. */
+
+export interface TargetOptions extends ApplicationSource {
+  readonly config: string;
+}
+
+export interface ClientTarget {
+  /** Null with an application's URL or directory, which give no access to the admin port. */
+  readonly config: Config | null;
+  /** Without a configuration, this is the first address until a node has reported the name. */
+  readonly cluster: string;
+  readonly nodes: readonly ServerAccess[];
+  readonly clientOptions: ConnectOptions;
+  /** The variables with which a child process selects the same cluster, from any directory. */
+  readonly environment: NodeJS.ProcessEnv;
+}
+
+/** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID */
+export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
+  const source = selectApplicationSource(options);
+  invocation.usesUrl = source !== null && source.credentials === undefined;
+  if (source !== null) return loadApplicationTarget(source);
+  const config = loadConfigOrSuggestUrl(options.config);
+  const isImplicit = invocation.config === undefined && readSourceVariables() === null;
+  return {
+    config,
+    cluster: config.cluster,
+    nodes: await loadNodeAccess(config),
+    clientOptions: { ...(await loadClientOptions(config)), discovery: false },
+    environment: isImplicit ? {} : { ...absolutePathVariables(), RAFTKV_CONFIG: config.file },
+  };
+}
+
+function selectApplicationSource({ config, url, credentials }: TargetOptions): ApplicationSource | null {
+  if ((url ?? credentials) !== undefined) {
+    if (invocation.hasConfigOption) throw new UsageError('--config cannot be combined with --url or --credentials');
+    return { url, credentials: credentials && resolve(credentials) };
+  }
+  // Released versions use the default file even if an application's RAFTKV_URL is set, and a script must not switch
+  // clusters. Under `lock` or `follow`, however, the variables name the cluster of the enclosing command.
+  const usesDefaultFile = existsSync(config) && process.env[TREE_VARIABLE] === undefined;
+  return invocation.config !== undefined || usesDefaultFile ? null : readSourceVariables();
+}
+
+function readSourceVariables(): ApplicationSource | null {
+  const source = {
+    url: unquote(process.env['RAFTKV_URL'] ?? '') || undefined,
+    credentials: readPathVariable('RAFTKV_CREDENTIALS'),
+  };
+  return (source.url ?? source.credentials) === undefined ? null : source;
+}
+
+function loadConfigOrSuggestUrl(file: string): Config {
+  try {
+    return loadClientConfig(file);
+  } catch (error) {
+    if (!(error instanceof RaftkvError)) throw error;
+    if (error.code !== 'CONFIG_NOT_FOUND' && !existsSync(resolve(file, 'options.mjs'))) throw error;
+    const remedy = `${error.remedy}\nOn an application's machine, pass --url or --credentials instead.`;
+    throw new RaftkvError(error.code, error.message, remedy, error);
+  }
+}
+
+async function loadApplicationTarget(source: ApplicationSource): Promise<ClientTarget> {
+  for (const warning of readEnvironment(process.env).warnings) printWarning(warning);
+  for (const name of source.credentials === undefined ? [] : ['RAFTKV_PASSWORD', ...PATH_VARIABLES])
+    if (process.env[name]) printWarning(`environment: ${name} has no effect with a credentials directory`);
+  const { nodes, readLogin, readTls } = loadApplicationAccess(source);
+  const login = await readLogin();
+  const access = { tls: readTls?.() ?? null, login: login && `${login.user} ${login.password}` };
+  const verifier = createNameVerifier();
+  return {
+    config: null,
+    get cluster() {
+      return verifier.name() ?? nodes[0] ?? '';
+    },
+    nodes: nodes.map((node) => ({
+      ...access,
+      address: parseAddress(node),
+      verify: (server) => verifier.verify(server, node),
+    })),
+    clientOptions: {
+      nodes,
+      ...(login && { user: login.user, password: async () => (await readLogin())?.password ?? '' }),
+      ...(readTls && { tls: readTls }),
+    },
+    environment: {
+      ...absolutePathVariables(),
+      RAFTKV_CONFIG: undefined,
+      RAFTKV_URL: source.url,
+      RAFTKV_CREDENTIALS: source.credentials,
+    },
+  };
+}
+
+function absolutePathVariables(): NodeJS.ProcessEnv {
+  return Object.fromEntries(PATH_VARIABLES.map((name) => [name, readPathVariable(name)]));
+}
+
+interface ClientUse {
+  readonly timeoutMs: number;
+  /** Asks for the connections that are reserved for operators, which long-running commands must leave free. */
+  readonly isOperator: boolean;
+}
+
+/** Verifies the nodes and creates a client. @throws RaftkvError WRONG_CLUSTER */
+export async function openClient(
+  { config, nodes, clientOptions }: ClientTarget,
+  { timeoutMs, isOperator }: ClientUse,
+): Promise<ReturnType<typeof assembleClient>> {
+  await verifyCluster(nodes);
+  // Without a configuration, the library's own check keeps the client with one cluster, and it can discover members.
+  const network = config === null ? { isOperator } : { isOperator, dial: createVerifyingDial(nodes) };
+  return assembleClient({ ...clientOptions, timeoutMs }, systemClock, systemRandom, network);
+}

@@ -1,0 +1,45 @@
+import { onFirstInterruption, terminate } from '../terminal/signals.ts';
+import { ChildCommand, type CommandSpec } from './child-command.ts';
+import { Watchdog } from './watchdog.ts';
+
+/** Ties users' commands to this process: they stop when it is asked to stop, and when it is killed. */
+
+export interface Supervision {
+  /** Aborted when this process is asked to stop. */
+  readonly interrupted: AbortSignal;
+  /** Call `run` on the result without delay, and let one command finish before creating the next. */
+  createCommand(spec: CommandSpec): ChildCommand;
+}
+
+/**
+ * Returns the exit code that `work` returns. If `work` throws the reason of `interrupted`, the process dies by the
+ * signal that it received, because only that makes a calling shell script stop too.
+ */
+export async function supervise(work: (supervision: Supervision) => Promise<number>): Promise<number> {
+  const watchdog = new Watchdog();
+  await watchdog.start();
+  const interruption = new AbortController();
+  let received: NodeJS.Signals = 'SIGTERM';
+  let command: ChildCommand | undefined;
+  const unwatch = onFirstInterruption(
+    (_, signal) => {
+      received = signal;
+      command?.forward(signal);
+      interruption.abort();
+    },
+    () => command?.stop(0),
+  );
+  const createCommand = (spec: CommandSpec) => {
+    interruption.signal.throwIfAborted();
+    command = new ChildCommand(spec, watchdog);
+    return command;
+  };
+  try {
+    return await work({ interrupted: interruption.signal, createCommand }).finally(() => watchdog.close());
+  } catch (error) {
+    if (interruption.signal.aborted && error === interruption.signal.reason) terminate(received);
+    throw error;
+  } finally {
+    unwatch();
+  }
+}
