@@ -75,12 +75,13 @@ export class Competitor {
         if (isStarving) client.incr(ticketsKeyOf(this.#key), 1, TICKETS_TTL).catch(() => {});
         // Doubling gives a client that has missed its turn the time that it needs, whatever delays it.
         const turnMs = Math.min(2 ** place.losses * Math.max(TURN_MS_MIN, 2 * this.#attemptMs), TURN_MS_MAX);
-        const lostWait = wait;
-        wait = new TurnWait(this.#context, this.#key, place.sinceMs, turnMs);
-        lostWait?.stop();
-        const end = await unlessAborted(wait.ended, bid.signal);
-        // Without a random delay, the nearest client would win every race.
-        if (end === 'race' && place.losses > 0) await pause(randomInt(TICKET_TIMEOUT_MS), bid.signal, clock);
+        if (wait === undefined || wait.isSpent) {
+          const lostWait = wait;
+          wait = new TurnWait(this.#context, this.#key, place.sinceMs, turnMs);
+          lostWait?.stop();
+        }
+        const end = await unlessAborted(wait.next(), bid.signal);
+        if (end === 'race' && place.losses > 0) await this.#delayRace(place, bid.signal);
         const lease = await this.#take(bid, end === 'race' && !isStarving);
         if (lease === null) continue;
         this.#recordWin(end, isStarving);
@@ -89,6 +90,14 @@ export class Competitor {
     } finally {
       wait?.stop();
     }
+  }
+
+  /** Without a random delay, the nearest client would win every race. It shrinks, so that older waiters tend to win. */
+  async #delayRace({ sinceMs }: Place, signal: AbortSignal): Promise<void> {
+    const { clock } = this.#context;
+    const age = Math.max(1, (clock.monotonicMs() - sinceMs) / STARVING.waitedMs);
+    const delayMs = Math.floor(randomInt(TICKET_TIMEOUT_MS) / age ** 2);
+    if (delayMs > 0) await pause(delayMs, signal, clock);
   }
 
   #recordWin(end: WaitEnd, wasStarving: boolean): void {

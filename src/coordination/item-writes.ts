@@ -21,6 +21,9 @@ interface OwnItem {
   readonly ttlSeconds: number;
 }
 
+/** A `delete` with this matches no item, but keeps the read after it from overtaking a write that has timed out. */
+const NO_UNIQUE = `${Number.MAX_SAFE_INTEGER}`;
+
 type Deleter = Pick<Client, 'getItem' | 'delete'>;
 
 const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
@@ -40,7 +43,12 @@ export async function createItem(context: Context, key: string, item: NewItem): 
     if (item.yields && (await readTickets(client, key)) !== null) return false;
     if ((await write()) === false) return false;
   } catch (error) {
-    if (!(command === 'add' && isOutcomeUnknown(error))) throw error;
+    if (!isOutcomeUnknown(error)) throw error;
+    if (command === 'set') {
+      // A caller who has aborted never sees this error, and expects no item.
+      if (item.signal?.aborted) deleteItem(context, key, { ...item, unique: NO_UNIQUE }).catch(() => {});
+      throw error;
+    }
     // A read alone could overtake that `add`, whose item would then have no holder until it expires.
     repeated = client.add(key, value.toString(), { ttlSeconds });
   }

@@ -1,5 +1,6 @@
 /** One wait for a lock: until its turn in the leader's queue or, if the client cannot queue, until the lock is free. */
-import { createDeferred, pause } from '../base/abort.ts';
+import { randomInt } from 'node:crypto';
+import { pause } from '../base/abort.ts';
 import { previewValue } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
 import type { TurnRequest } from '../client/nodes/shared-connection.ts';
@@ -14,20 +15,28 @@ const OUTAGE_CHECK_MS = 5_000;
 export type WaitEnd = 'handover' | 'turn' | 'race';
 
 export class TurnWait {
-  readonly #end = createDeferred<WaitEnd>();
-  readonly ended: Promise<WaitEnd> = this.#end.promise;
   readonly #controller = new AbortController();
   readonly #context: Context;
   readonly #key: string;
   readonly #turn: TurnRequest;
-  #subscription: 'loading' | 'loaded' | 'failed' = 'loading';
+  /** Never settles if the subscription fails. */
+  readonly #notified: Promise<WaitEnd>;
+  #subscription: 'loading' | 'loaded' | 'used' | 'failed' = 'loading';
 
   constructor(context: Context, key: string, sinceMs: number, turnMs: number) {
     this.#context = context;
     this.#key = key;
     this.#turn = { turnMs, waitedMs: () => context.clock.monotonicMs() - sinceMs, isQueued: false };
-    this.#follow().then(this.#end.resolve, () => (this.#subscription = 'failed'));
-    this.#check().then(this.#end.resolve, this.#end.reject);
+    this.#notified = new Promise((resolve) => this.#follow().then(resolve, () => (this.#subscription = 'failed')));
+  }
+
+  /** False if only a read has ended the wait. A new subscription might have to start connecting all over again. */
+  get isSpent(): boolean {
+    return this.#subscription === 'used' || this.#subscription === 'failed';
+  }
+
+  next(): Promise<WaitEnd> {
+    return Promise.race([this.#notified.finally(() => (this.#subscription = 'used')), this.#check()]);
   }
 
   /** Leaves the queue, or gives up the turn. */
@@ -49,9 +58,10 @@ export class TurnWait {
   async #check(): Promise<WaitEnd> {
     const { client, clock } = this.#context;
     const { signal } = this.#controller;
-    const isSubscribed = () => this.#subscription === 'loaded' || this.#turn.isQueued;
+    const isSubscribed = () => this.#subscription !== 'loading' || this.#turn.isQueued;
     for (;;) {
-      await pause(RETRY_DELAY_MS, signal, clock);
+      // Waiters that read in step would leave the lock idle in between.
+      await pause(RETRY_DELAY_MS / 2 + randomInt(RETRY_DELAY_MS), signal, clock);
       if (this.#subscription === 'failed') return 'race';
       if (isSubscribed()) await pause(OUTAGE_CHECK_MS, signal, clock);
       if (signal.aborted || (!(await isLockHeld(client, this.#key)) && !this.#turn.isQueued)) return 'race';

@@ -126,3 +126,9 @@ it('updates that are too large are refused promptly while more keep arriving', a
   const { slowestMs } = await run([flow], { limit: { kind: 'item', bytes: 1_024 }, link: linkOf(200) });
   expect(slowestMs).toBeLessThan(3_000);
 });
+
+it('waiters behind a slow wrapper connect only once, although their reads find the lock free meanwhile', async () => {
+  const link = { ...linkOf(1), handshakeMs: 570 };
+  const { slowestMs } = await run([{ kinds: ['lead'], steps: 1 }], { clients: 31, link, wrapper: 'delays calls' });
+  expect(slowestMs).toBeLessThan(2 * link.handshakeMs);
+});
