@@ -31,6 +31,9 @@ export interface Bid {
 interface Place {
   readonly sinceMs: number;
   losses: number;
+  wait?: TurnWait;
+  /** The end of `wait`, until a call has acted on it. */
+  waitEnd?: Promise<WaitEnd> | undefined;
 }
 
 export class Competitor {
@@ -47,49 +50,65 @@ export class Competitor {
     this.#key = key;
   }
 
+  /** After an abort, the client stays in the queue until the next call or `leave`. */
   async compete(bid: Bid): Promise<LockLease> {
-    const { client, clock, handovers } = this.#context;
-    this.#place ??= { sinceMs: clock.monotonicMs(), losses: 0 };
+    const isNewcomer = this.#place?.wait === undefined;
+    this.#place ??= { sinceMs: this.#context.clock.monotonicMs(), losses: 0 };
     const place = this.#place;
-    // After a handover, others are probably still waiting, and trying first would only cost a log entry.
-    const previousMs = handovers.take(this.#key);
-    this.#attemptMs = previousMs ?? 0;
-    this.hasSeenHolder ||= previousMs !== undefined;
-    let lease = previousMs === undefined ? await this.#take(bid, true).catch(ignoreRejectedWrite) : null;
-    // Only for the warning about an item that never expires.
-    if (lease === null && previousMs === undefined) isLockHeld(client, this.#key).catch(() => {});
-    lease ??= await this.#takeInTurn(bid, place);
+    try {
+      return (isNewcomer ? await this.#takeIfFree(bid) : null) ?? (await this.#takeInTurn(bid, place));
+    } finally {
+      if (!bid.signal.aborted) this.leave();
+    }
+  }
+
+  leave(): void {
+    this.#place?.wait?.stop();
     this.#place = null;
+  }
+
+  async #takeIfFree(bid: Bid): Promise<LockLease | null> {
+    const { client, handovers } = this.#context;
+    const previousMs = handovers.take(this.#key);
+    if (previousMs !== undefined) {
+      // After a handover, others are probably still waiting, and trying first would only cost a log entry.
+      this.#attemptMs = previousMs;
+      this.hasSeenHolder = true;
+      return null;
+    }
+    const lease = await this.#take(bid, true).catch(ignoreRejectedWrite);
+    // Only for the warning about an item that never expires.
+    if (lease === null) isLockHeld(client, this.#key).catch(() => {});
     return lease;
   }
 
   async #takeInTurn(bid: Bid, place: Place): Promise<LockLease> {
     const { client, clock } = this.#context;
-    let wait: TurnWait | undefined;
-    try {
-      for (; ; place.losses++) {
-        bid.signal.throwIfAborted();
-        if (bid.request.trace) bid.request.trace.contendedKey = this.#key;
-        const isStarving = place.losses >= STARVING.losses && clock.monotonicMs() - place.sinceMs >= STARVING.waitedMs;
-        // Clients of every version leave a free lock alone for a moment if it has an unused ticket.
-        if (isStarving) client.incr(ticketsKeyOf(this.#key), 1, TICKETS_TTL).catch(() => {});
-        // Doubling gives a client that has missed its turn the time that it needs, whatever delays it.
-        const turnMs = Math.min(2 ** place.losses * Math.max(TURN_MS_MIN, 2 * this.#attemptMs), TURN_MS_MAX);
-        if (wait === undefined || wait.isSpent) {
-          const lostWait = wait;
-          wait = new TurnWait(this.#context, this.#key, place.sinceMs, turnMs);
-          lostWait?.stop();
-        }
-        const end = await unlessAborted(wait.next(), bid.signal);
-        if (end === 'race' && place.losses > 0) await this.#delayRace(place, bid.signal);
-        const lease = await this.#take(bid, end === 'race' && !isStarving);
-        if (lease === null) continue;
-        this.#recordWin(end, isStarving);
-        return lease;
-      }
-    } finally {
-      wait?.stop();
+    for (; ; place.losses++) {
+      bid.signal.throwIfAborted();
+      if (bid.request.trace) bid.request.trace.contendedKey = this.#key;
+      const isStarving = place.losses >= STARVING.losses && clock.monotonicMs() - place.sinceMs >= STARVING.waitedMs;
+      // Clients of every version leave a free lock alone for a moment if it has an unused ticket.
+      if (isStarving && !place.waitEnd) client.incr(ticketsKeyOf(this.#key), 1, TICKETS_TTL).catch(() => {});
+      place.waitEnd ??= this.#wait(place);
+      const end = await unlessAborted(place.waitEnd, bid.signal);
+      if (end === 'race' && place.losses > 0) await this.#delayRace(place, bid.signal);
+      const lease = await this.#take(bid, end === 'race' && !isStarving);
+      place.waitEnd = undefined;
+      if (lease === null) continue;
+      this.#recordWin(end, isStarving);
+      return lease;
     }
+  }
+
+  #wait(place: Place): Promise<WaitEnd> {
+    const { wait: previous, losses, sinceMs } = place;
+    if (previous && !previous.isSpent) return previous.next();
+    // Doubling gives a client that has missed its turn the time that it needs, whatever delays it.
+    const turnMs = Math.min(2 ** losses * Math.max(TURN_MS_MIN, 2 * this.#attemptMs), TURN_MS_MAX);
+    place.wait = new TurnWait(this.#context, this.#key, sinceMs, turnMs);
+    previous?.stop();
+    return place.wait.next();
   }
 
   /** Without a random delay, the nearest client would win every race. It shrinks, so that older waiters tend to win. */

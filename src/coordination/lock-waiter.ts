@@ -52,7 +52,10 @@ class WaitingCalls {
     this.#context = context;
     this.#key = key;
     this.#competitor = new Competitor(context, key);
-    this.#turns = new TurnQueue(onIdle);
+    this.#turns = new TurnQueue(() => {
+      this.#competitor.leave();
+      onIdle();
+    });
   }
 
   async acquire(request: LockRequest): Promise<FencedLock> {

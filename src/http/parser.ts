@@ -445,8 +445,8 @@ const BAD_KEEP_TTL = badRequestReply(
   'Send keepTtl=true alone, or with an ETag in If-Match.',
 );
 const BAD_WAIT = badRequestReply(
-  `waitMs must be a whole number from 0 to ${WAIT_MS_MAX}, and needs the condition If-None-Match: *`,
-  'To wait longer, repeat the request, and pass the whole milliseconds waited so far as waitedMs.',
+  'waitMs or waitedMs is invalid, or lacks its condition',
+  `Send If-None-Match: * and a waitMs from 0 to ${WAIT_MS_MAX}. Both parameters are whole milliseconds.`,
 );
 const TOO_LARGE_TO_WAIT = errorReply({
   status: 413,

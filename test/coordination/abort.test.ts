@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
+import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
 import { counter, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
@@ -53,4 +54,16 @@ it('a lock can be taken after an aborted call, although fake timers have stopped
   await expect(aborted).rejects.toBe('stop');
   await held.release();
   expect(await lock(store, 'a', LEASE, () => 'taken')).toBe('taken');
+});
+
+it('an aborted hold deletes its item although the write has timed out', async () => {
+  const { store } = await newStore();
+  const controller = new AbortController();
+  const set: Client['set'] = async (...args) => {
+    await store.set(...args);
+    controller.abort('stop');
+    throw new RaftkvError('OUTCOME_UNKNOWN', 'no answer');
+  };
+  await expect(hold({ ...store, set }, 'a', 'up', { ...LEASE, signal: controller.signal })).rejects.toBe('stop');
+  await expect.poll(() => store.get('a'), PATIENCE).toBeNull();
 });

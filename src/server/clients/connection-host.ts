@@ -80,8 +80,6 @@ export interface PortServices {
   readonly scheduler: Replica['scheduler'];
   readonly largeWrites: LargeWrites;
   readonly commandSplitter: CommandSplitter;
-  /** The `WaitingAdd`s that are in a lock's queue. */
-  readonly waitingAdds: Set<object>;
 
   // Reused memory.
   readonly slots: SlotPool;
@@ -136,7 +134,6 @@ export function createPortServices(
     memory,
     scheduler: replica.scheduler,
     largeWrites,
-    waitingAdds: new Set<object>(),
     commandSplitter: new CommandSplitter(replica, limits),
   };
   const protocols = createProtocols(

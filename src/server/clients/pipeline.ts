@@ -101,7 +101,8 @@ export class Pipeline implements SlotOwner {
     }
     const wait = waitOf(request);
     if (wait !== null && !wouldDeny(request, input, this.#client)) {
-      this.#client.waitingAdd = new WaitingAdd(request.key(input), wait, this.#host, this.#owner.serveSoon);
+      const { user } = this.#client;
+      this.#client.waitingAdd = new WaitingAdd(request.key(input), wait, user, this.#host, this.#owner.serveSoon);
       return this.#resumeWait(this.#client.waitingAdd, request, input, requestBytes);
     }
     // The only request that an open transaction lets through is its `commit`.

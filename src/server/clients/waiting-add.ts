@@ -16,6 +16,7 @@ import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
 import { Command } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import type { User } from '../access/credentials.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { PortServices } from './connection-host.ts';
 
@@ -26,7 +27,7 @@ const QUORUM_CHECK_INTERVAL_MS = 5_000;
 
 export type Refusal = 'notStored' | 'tooManyWaiters' | Failure;
 
-type Services = Pick<PortServices, 'clock' | 'replica' | 'limits' | 'waitingAdds'>;
+type Services = Pick<PortServices, 'clock' | 'replica' | 'userShares'>;
 
 /** Returns whether a write must fail, because it has `wait=0` and others wait. Any other `add` goes ahead. */
 export function yieldsToWaiters(request: Request, input: Buffer, replica: Replica): boolean {
@@ -50,16 +51,25 @@ export class WaitingAdd {
   readonly #deadlineMs: number;
   readonly #services: Services;
   readonly #onChanged: () => void;
-  #hasQueued = false;
+  readonly #user: User | null;
+  /** Null until the request has queued. */
+  #releaseShare: (() => void) | null = null;
   #isAbandoned = false;
   #leaveQueue = () => {};
   #cancelTimer = () => {};
 
-  constructor(key: string, { limitMs, waitedMs }: WaitRequest, services: Services, onChanged: () => void) {
+  constructor(
+    key: string,
+    { limitMs, waitedMs }: WaitRequest,
+    user: User | null,
+    services: Services,
+    onChanged: () => void,
+  ) {
     const nowMs = services.clock.monotonicMs();
     this.#key = key;
     this.#sinceMs = nowMs - waitedMs;
     this.#deadlineMs = nowMs + limitMs;
+    this.#user = user;
     this.#services = services;
     this.#onChanged = onChanged;
     if (services.replica.lockWaiters.queueLength(key) > 0) this.#enqueue();
@@ -81,7 +91,7 @@ export class WaitingAdd {
   /** A half-closed connection looks like that of a killed client, which must not be given the lock. */
   onInputEnded(): void {
     this.#isAbandoned = true;
-    if (this.state === 'queued' || (this.state === 'due' && this.#hasQueued)) this.#confirmRefusal();
+    if (this.state === 'queued' || (this.state === 'due' && this.#releaseShare)) this.#confirmRefusal();
   }
 
   onShutdown(): void {
@@ -91,6 +101,8 @@ export class WaitingAdd {
   close(): void {
     this.state = 'answered';
     this.#leave();
+    this.#releaseShare?.();
+    this.#releaseShare = null;
   }
 
   get #remainingMs(): number {
@@ -98,9 +110,9 @@ export class WaitingAdd {
   }
 
   #enqueue(): void {
-    const { replica, limits, waitingAdds } = this.#services;
-    // The other half of the connections stays free for holders, who could otherwise not renew or release their locks.
-    if (!waitingAdds.has(this) && waitingAdds.size >= limits.connectionsMax / 2) {
+    const { replica, userShares } = this.#services;
+    this.#releaseShare ??= userShares.admitWaiter(this.#user);
+    if (this.#releaseShare === null) {
       this.#refuse('tooManyWaiters');
       return;
     }
@@ -111,9 +123,7 @@ export class WaitingAdd {
     const leaveQueue = replica.lockWaiters.join({ key: this.#key, sinceMs: this.#sinceMs, turnMs: TURN_MS, onTurn });
     this.#leave();
     this.#leaveQueue = leaveQueue;
-    this.#hasQueued = true;
     this.state = 'queued';
-    waitingAdds.add(this);
     this.#startTimer();
   }
 
@@ -160,6 +170,5 @@ export class WaitingAdd {
     this.#cancelTimer();
     this.#leaveQueue();
     this.#leaveQueue = () => {};
-    this.#services.waitingAdds.delete(this);
   }
 }

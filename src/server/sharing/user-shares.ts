@@ -44,6 +44,8 @@ export class UserShares {
   readonly #sharesByName = new Map<string, UserShare>();
   #connections = 0;
   #subscriptions = 0;
+  #waiters = 0;
+  readonly #waitersByUser = new Map<string, number>();
 
   constructor(limits: ClientLimits, credentials: Credentials | null, log: RateLimitedLog) {
     this.#limits = limits;
@@ -91,6 +93,23 @@ export class UserShares {
     connection.share.connections--;
     connection.share = null;
     this.#connections--;
+  }
+
+  /**
+   * Counts a connection that waits for a lock, and returns the function that ends this. Returns null if half of the
+   * node's or the user's connections are waiting, because holders need the others to renew and release their locks.
+   */
+  admitWaiter(user: User | null): (() => void) | null {
+    const share = this.#shareOf(user?.name);
+    const userMax = user?.grants?.isEnforced ? this.#connectionsMaxOf(share) : Number.POSITIVE_INFINITY;
+    const userCount = () => this.#waitersByUser.get(share.name) ?? 0;
+    if (this.#waiters >= this.#limits.connectionsMax / 2 || userCount() >= userMax / 2) return null;
+    const count = (change: number) => {
+      this.#waiters += change;
+      this.#waitersByUser.set(share.name, userCount() + change);
+    };
+    count(1);
+    return () => count(-1);
   }
 
   /** Applies lowered limits. The longest-idle connections go first, because leaked ones are usually idle. */

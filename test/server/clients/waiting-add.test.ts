@@ -80,6 +80,19 @@ describe('an add that waits', () => {
     expect(await put('waitMs=3600000')).toMatchObject({ status: 503, body: expect.stringContaining('waiting') });
   });
 
+  it("is refused while half of its user's connections wait", async () => {
+    const credentials = credentialsOf({ shop: { write: [''], connectionsMax: 2 } });
+    const { port, server } = await serveStore({}, new FakeReplica(), { credentials });
+    const [waiter, other] = [await newClient(port), await newClient(port)];
+    waiter.send(textLogin('shop') + add('') + add(FOREVER));
+    await expect.poll(() => server.lockWaiters, PATIENCE).toBe(1);
+    other.send(`${textLogin('shop')}${add(FOREVER)}delete a\r\n`);
+    expect(await other.reply('DELETED\r\n')).toContain('too many waiting requests');
+    await waiter.reply('STORED\r\n'.repeat(3));
+    other.send(add('wait=50'));
+    expect(await other.reply('\r\n')).toBe('NOT_STORED\r\n');
+  });
+
   it('outlasts the idle timeout', async () => {
     const { port, replica } = await serveStore({ connectionIdleMsMax: 500 });
     const waiter = await newClient(port);

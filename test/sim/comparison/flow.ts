@@ -86,9 +86,10 @@ export class FlowRunner {
   }
 
   #recordError(call: CallRecord, name: string, error: unknown, signal: AbortSignal | undefined): void {
-    const { code, message, cause } = Object(error);
+    const { code, message, cause, reason } = Object(error);
     const abort = [error, cause].find((each) => each instanceof Abort);
     call.isInDoubt = code === 'OUTCOME_UNKNOWN';
+    call.sawOutage = reason === 'NO_QUORUM' || reason === 'UNREACHABLE';
     call.status = abort ? 'aborted' : ['REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(code) ? 'refused' : 'failed';
     if (abort && abort !== signal?.reason) this.#outcome.brokenPromise ??= `another call's signal aborted ${name}`;
     if (call.status === 'failed') this.#outcome.failure ??= `${name} failed with ${code}: ${message}`;

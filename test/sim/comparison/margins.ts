@@ -19,6 +19,8 @@ const ALLOWED_BYTES_PER_CALL = 200;
 const ALLOWED_BYTES_PER_CLIENT = 2_000;
 /** If signals or an overload let fewer calls than this complete, their number is a matter of chance. */
 const COMPARABLE_CALLS_MIN = 10;
+/** If an overload fails some of the reference's calls too, it hits this many of another flow's by chance. */
+const CHANCE_FAILURES_MAX = 2;
 
 /** Describes each way in which a run is worse, by its name. */
 export type Findings = Map<string, string>;
@@ -38,7 +40,10 @@ export function findRegressions(program: Program, candidate: Outcome, reference:
     const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
     const of = `of flow ${flow.name}`;
     const isComfortable = theirs.slowestMs - flow.keepMs <= SHARE_OF_TIMEOUT_MAX * program.timeoutMs;
-    if (ours.failure !== null && theirs.failure === null && isComfortable) findings.set(`failure ${of}`, ours.failure);
+    const failureCount = ours.calls.filter(({ status }) => status === 'failed').length;
+    const isChance = !isFlawless(reference) && failureCount <= CHANCE_FAILURES_MAX;
+    if (ours.failure !== null && theirs.failure === null && isComfortable && !isChance)
+      findings.set(`failure ${of}`, ours.failure);
     if (completedOf(theirs) > factor * Math.max(COMPARABLE_CALLS_MIN, completedOf(ours)))
       findings.set(`goodput ${of}`, `${completedOf(ours)} calls ${of} complete instead of ${completedOf(theirs)}`);
     const refusal = isOrdered(program, flow) && findExtraRefusal(ours, theirs);

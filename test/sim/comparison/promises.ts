@@ -12,6 +12,8 @@ export interface CallRecord {
   status: 'pending' | 'done' | 'refused' | 'aborted' | 'failed';
   /** False once the client has said whether the call has taken effect. */
   isInDoubt: boolean;
+  /** A link can be so full that no node answers within the timeout. */
+  sawOutage?: boolean;
   result?: unknown;
 }
 
@@ -22,6 +24,7 @@ type Peek = (key: string) => string | undefined;
 
 /** Describes the first broken promise. `calls` are in the order in which they were made, and have all settled. */
 export function findBrokenPromise(program: Program, calls: readonly CallRecord[], peek: Peek): string | null {
+  const isHealthy = program.fault === null && program.pause === null && !calls.some(({ sawOutage }) => sawOutage);
   for (const [key, onKey] of groupByKey(calls)) {
     const [{ flow }] = onKey;
     const stored = toState(peek(key));
@@ -29,7 +32,7 @@ export function findBrokenPromise(program: Program, calls: readonly CallRecord[]
     const problem =
       (hasOtherWriter ? null : (checkOrigins(flow, onKey, stored) ?? checkCount(flow, onKey, stored))) ??
       (isOrdered(program, flow) ? checkOrder(onKey, stored) : null) ??
-      (program.fault === null && program.pause === null ? checkReleased(key, onKey, peek) : null);
+      (isHealthy ? checkReleased(key, onKey, peek) : null);
     if (problem !== null) return `${key} ${problem}`;
   }
   return null;

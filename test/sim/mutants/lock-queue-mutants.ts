@@ -96,7 +96,7 @@ export const lockQueueMutants: readonly Mutant[] = [
     name: 'slow-waiter-starves',
     fault: 'asks for no more time after a missed turn',
     file: 'coordination/competitor.ts',
-    find: '2 ** place.losses *',
+    find: '2 ** losses *',
     replace: '',
     test,
   },

@@ -8,13 +8,15 @@ import { pluralize } from '../../terminal/output.ts';
 
 /** Returns the line that follows the description of an item, or nothing if nobody waits for it. */
 export async function describeWaiters(client: Client, key: string, item: Item | null): Promise<string> {
-  // Only an item that can be a lock is worth a request, and the item is worth showing even if that fails.
-  const count =
-    item?.ttlSeconds &&
-    (await internalsOf(client)
-      ?.countWaiters(key)
-      .catch(() => 0));
+  const internals = internalsOf(client);
+  if (!item?.ttlSeconds || internals === undefined) return '';
+  // The item is worth showing even without the count.
+  const count = await internals.countWaiters(key).catch(() => 0);
   return count ? `\n  ${pluralize(count, 'waiting client')}` : '';
+}
+
+export function isLockItem({ ttlSeconds, value }: Item): boolean {
+  return ttlSeconds !== null && hasLockId(value.toString());
 }
 
 /** Returns null for an ordinary item. */

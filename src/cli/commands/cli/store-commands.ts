@@ -12,7 +12,7 @@ import {
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
-import { describeLockItem } from './lock-labels.ts';
+import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
 import { flagsOf, quoteWordIfNeeded, type StoreRequest, unquoteWord, warnOfUnusedFlags } from './words.ts';
 
@@ -74,14 +74,15 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     summary: 'show the value of one or more items',
     example: 'get a',
     isAllowedInTransaction: true,
-    async run({ items: store }, args) {
+    async run({ client, items: store }, args) {
       const keys = args.map(argumentText);
       const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
       const [first] = items;
       const labelOf = (key: string) =>
         items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '';
-      const parts = items.map(({ key, item }) => ({
-        text: describeItem(labelOf(key), key, item),
+      const waiters = await Promise.all(items.map(({ key, item }) => describeWaiters(client, key, item)));
+      const parts = items.map(({ key, item }, i) => ({
+        text: describeItem(labelOf(key), key, item) + waiters[i],
         isData: item !== null,
       }));
       return {
@@ -175,7 +176,9 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       for (let after: string | undefined; !signal.aborted && !outputClosed.aborted; ) {
         const page = await client.list(argumentText(prefix), after === undefined ? {} : { after });
         if (page.size === 0) break;
-        for (const [key, item] of page) show(formatItem(key, item));
+        const withWaiters = async ([key, item]: [string, Item]) =>
+          formatItem(key, item, isLockItem(item) ? await describeWaiters(client, key, item) : '');
+        for (const result of await Promise.all([...page].map(withWaiters))) show(result);
         count += page.size;
         after = [...page.keys()].at(-1);
       }
@@ -384,8 +387,8 @@ function describeItem(label: string, key: string, item: Item | null): string {
   return [`${label}${text}`, details, describeLockItem(key, item)].filter((line) => line !== null).join('\n  ');
 }
 
-function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
-  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, key, item), json: itemToJson({ key, item }) };
+function formatItem(key: string, item: Item | null, suffix = ''): Pick<StoreResult, 'text' | 'json'> {
+  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, key, item) + suffix, json: itemToJson({ key, item }) };
 }
 
 export function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {

@@ -16,7 +16,7 @@ import { UsageError } from '../../../../src/cli/terminal/output.ts';
 import { assembleClient } from '../../../../src/client/client.ts';
 import { lock } from '../../../../src/coordination/main.ts';
 import { storeRawKeys } from '../../../client/raw-keys.ts';
-import { serveStore } from '../../../support/client-port.ts';
+import { newClient, serveStore } from '../../../support/client-port.ts';
 import { turn } from '../../../support/text-client.ts';
 import { serveScript } from '../copy/scripted-server.ts';
 
@@ -267,4 +267,12 @@ it('labels locks and their queues, but not data that resembles them', async () =
   expect(await labelOf('named.waiting')).toContain('2 waiting clients');
   expect(await labelOf('named.waiting.slow')).toContain('slow waiter');
   expect([await labelOf('jobs.waiting'), await labelOf('id')]).toEqual([undefined, undefined]);
+});
+
+it('shows how many clients wait for a lock', async () => {
+  const { client, port, run } = await newStore();
+  await lock(client, 'job', { ttlSeconds: 600 });
+  expect((await run('get job')).text).not.toContain('waiting');
+  (await newClient(port)).send('add job 0 60 1 wait=600000\r\nx\r\n');
+  await expect.poll(async () => (await run('get job')).text, { timeout: 20_000 }).toMatch(/\n {2}1 waiting client$/);
 });

@@ -195,6 +195,24 @@ export const lockQueueScripts: Scripts = {
     s.equal('the order', order, ['distant', 'newcomer']);
   },
 
+  async 'a caller that retries with short signals never leaves the queue'(s) {
+    const [held, rival] = await Promise.all([lock(s.other, 'a', LEASE), connectEither(s), s.warmUp()]);
+    s.link.roundTripMs = 40;
+    const retrying: User = async (work) => {
+      const controller = new AbortController();
+      void s.sleep(150).then(() => controller.abort());
+      await lock(s.store, 'a', { ...LEASE, signal: controller.signal }, work).catch(() => retrying(work));
+    };
+    const { served } = await enqueue(s, [retrying, rival]);
+    const observer = await connectText(s);
+    await s.sleep(500);
+    for (const _ of range(10)) {
+      await s.sleep(s.random.between(0, 150));
+      s.equal('the count', (await observer.send(`me ${s.keyPrefix}a`)).split(' ').at(-1), 'waiters=2');
+    }
+    await Promise.all([held.release(), served]);
+  },
+
   'an aborted waiter costs the others under 20 ms': (s) =>
     checkDelay(s, 20, async () => {
       const controller = new AbortController();
