@@ -97,6 +97,8 @@ describe('a client that waits for a lock', () => {
     await time.until(() => time.pending() > 0);
     stop.abort();
     await expect(waiting).rejects.toBe(stop.signal.reason);
+    // A retry in the same event loop iteration would keep the place.
+    await new Promise<void>((resolve) => time.clock.endOfIteration(resolve));
     expect(time.pending()).toBe(0);
     await first.release();
   });

@@ -1,4 +1,5 @@
 /** Decides whether a run is much worse than another client's run of the same program. */
+import { LOCKS } from './calls.ts';
 import { ELECTION_MS } from './environment.ts';
 import type { Outcome } from './execute.ts';
 import type { FlowOutcome } from './flow.ts';
@@ -21,6 +22,8 @@ const ALLOWED_BYTES_PER_CLIENT = 2_000;
 const COMPARABLE_CALLS_MIN = 10;
 /** If an overload fails some of the reference's calls too, it hits this many of another flow's by chance. */
 const CHANCE_FAILURES_MAX = 2;
+/** Between versions, a shared lock can stay free this long for a client that no longer wants it. */
+const OPEN_TURN_MS = 250;
 
 /** Describes each way in which a run is worse, by its name. */
 export type Findings = Map<string, string>;
@@ -69,7 +72,9 @@ function compareCosts(program: Program, candidate: Outcome, reference: Outcome, 
   const burstMs = sumOf((flow) => flow.burst * (functionMsOf(flow) + bytesOf(flow) / link.bytesPerMs));
   // A node that turns slow magnifies a few extra round trips, if the reference has finished by then.
   const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + extraRoundTripMsOf(fault) + syncMs + CLUSTER_MS);
-  const excusedMs = burstMs + standstillMsOf(program);
+  const sharesLocks =
+    program.fleet !== 'uniform' && flows.some((flow) => flow.isShared && flow.kinds.some((kind) => kind in LOCKS));
+  const excusedMs = burstMs + standstillMsOf(program) + (sharesLocks ? OPEN_TURN_MS : 0);
   for (const [index, { name }] of flows.entries()) {
     const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
     compare(`mean ms of flow ${name}`, allowedMs, meanMsOf(ours), meanMsOf(theirs), excusedMs);
