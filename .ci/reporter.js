@@ -8,7 +8,6 @@ import { join } from 'node:path';
 
 /** Keeps a large diff from pushing the other failures out of view. */
 const FAILURE_CHARACTERS_MAX = 2000;
-const SLOWEST_FILES_SHOWN = 20;
 
 export default class Reporter {
   /** The reason in the `skipped: <reason>` warnings of each file, by its id. */
@@ -41,7 +40,7 @@ export default class Reporter {
     appendFileSync(path('failures'), failures.join(''));
     appendFileSync(path('skips'), skips.join(''));
     writeFileSync(path('totals'), `${testsThat('passed').length} ${failures.length} ${skips.length}\n`);
-    printSlowest(files);
+    printDurations(files);
   }
 
   #reasonToSkip(test) {
@@ -66,9 +65,9 @@ function conditionOf({ type, module, location, parent }) {
   return /\b(skipIf|runIf)\(.*?\)(?=\(|\.each|\.concurrent)/.exec(statement ?? '')?.[0] ?? conditionOf(parent);
 }
 
-function printSlowest(files) {
-  const secondsOf = (file) => Math.round(file.diagnostic().duration / 1000);
-  const slowest = files.toSorted((one, other) => secondsOf(other) - secondsOf(one)).slice(0, SLOWEST_FILES_SHOWN);
-  console.log('slowest test files, in seconds:');
-  for (const file of slowest) console.log(`${secondsOf(file)}`.padStart(6), file.relativeModuleId);
+function printDurations(files) {
+  const secondsOf = (file) => (file.diagnostic().collectDuration + file.diagnostic().duration) / 1000;
+  console.log('seconds per test file:');
+  for (const file of files.toSorted((one, other) => secondsOf(other) - secondsOf(one)))
+    console.log(secondsOf(file).toFixed(1).padStart(8), file.relativeModuleId);
 }

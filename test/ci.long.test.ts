@@ -12,12 +12,25 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }));
 
 describe('.ci/run', () => {
-  const REAL_PROGRAMS = ['bash', 'cat', 'chmod', 'dirname', 'grep', 'mkdir', 'mktemp', 'rm', 'sort', 'tee', 'touch'];
+  const REAL_PROGRAMS = [
+    'bash',
+    'cat',
+    'chmod',
+    'dirname',
+    'grep',
+    'mkdir',
+    'mktemp',
+    'rm',
+    'sort',
+    'tail',
+    'tee',
+    'touch',
+  ];
   /** Reports two passed tests and a skipped one, if it is run as a test step. */
   const REPORT = `[ -z "$CI_REPORTS" ] || { echo 2 0 1 >"$CI_REPORTS/totals"; echo 'a test [a reason]' >>"$CI_REPORTS/skips"; }`;
   const STUBS = {
     id: 'echo 1000',
-    git: '',
+    git: '[ $2 = HEAD ] && echo 0000a123456789 || echo false',
     nice: 'shift 2; "$@"',
     sudo: 'echo "sudo $*"',
     'apt-get': 'echo "apt-get $*"',
@@ -33,13 +46,13 @@ describe('.ci/run', () => {
       symlinkSync(execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim(), join(folder, name));
     for (const [name, script] of Object.entries({ ...STUBS, ...stubs }))
       writeFileSync(join(folder, name), `#!${folder}/bash\n${script}\n`, { mode: 0o755 });
-    return spawnSync(join(root, '.ci/run'), argv, { env: { PATH: folder }, encoding: 'utf8' });
+    return spawnSync(join(root, '.ci/run'), ['--full', ...argv], { env: { PATH: folder }, encoding: 'utf8' });
   }
 
   it('lists each skipped test once, counts it in its steps, and ends with the totals', () => {
     const { status, stdout } = run({});
     expect(stdout).toContain('\nskipped tests:\na test [a reason]\n\n');
-    expect(stdout).toMatch(/^npm run test:long +v20\.0\.0 +2 +0 +1 +\d+$/m);
+    expect(stdout).toMatch(/^npm test +v20\.0\.0 +2 +0 +1 +\d+ +\d+$/m);
     expect(stdout).toMatch(/\n\d+ passed, 0 failed\n$/);
     expect(status).toBe(0);
   });
@@ -56,7 +69,7 @@ describe('.ci/run', () => {
   ])('fails if a tool is still missing after the installation %s', (_, stubs, argv, installation) => {
     const { status, stdout } = run(stubs, ...argv);
     expect(stdout).toMatch(installation);
-    expect(stdout).toMatch(/could not install: .*\bjq\b.*\n\d+ passed, 1 failed\n$/);
+    expect(stdout).toMatch(/could not install: .*\bjq\b.*\n.*\n\d+ passed, 1 failed\n$/);
     expect(status).toBe(1);
   });
 

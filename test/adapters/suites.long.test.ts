@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../support/cluster.ts';
-import { npmEnvironment } from '../support/install-packages.ts';
+import { installPackages } from '../support/install-packages.ts';
 
 /**
  * Runs the frameworks' own store test suites with the packed package against three nodes. Keyv's suite is on npm. The
@@ -81,15 +81,8 @@ beforeAll(async () => {
   project = mkdtempSync(join(tmpdir(), 'raftkv-suites-'));
   const pack = ['pack', '--ignore-scripts', '--silent', '--pack-destination', project];
   const { stdout } = await run('npm', pack, { cwd: root });
-  writeFileSync(join(project, 'package.json'), '{ "type": "module" }');
   const packages = [`./${stdout.trim()}`, ...PACKAGES, ...(SUITES === undefined ? [] : MOCHA)];
-  isInstalled = await run('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages], {
-    cwd: project,
-    env: npmEnvironment(),
-  }).then(
-    () => true,
-    () => false,
-  );
+  isInstalled = await installPackages(project, packages, { type: 'module' });
   writeFileSync(join(project, 'keyv.test.js'), KEYV);
   writeFileSync(join(project, 'rate-limit.test.js'), RATE_LIMIT);
   if (SUITES !== undefined) addClones(SUITES);

@@ -14,12 +14,18 @@ export function npmEnvironment(): NodeJS.ProcessEnv {
   return { NODE_EXTRA_CA_CERTS: process.env['EXTRA_CA_CERTS_FOR_NPM'] || undefined, ...process.env };
 }
 
-/** Makes `folder` a project with packages that are not dev dependencies. Returns false if npm cannot install them. */
-export function installPackages(folder: string, packages: readonly string[]): Promise<boolean> {
-  writeFileSync(join(folder, 'package.json'), '{}');
+/**
+ * Makes `folder` a project with packages that are not dev dependencies. If npm cannot install them, it returns false,
+ * or with `REQUIRE_PACKAGES=1` throws an error with npm's output.
+ */
+export async function installPackages(folder: string, packages: readonly string[], manifest = {}): Promise<boolean> {
+  writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
   const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages];
-  return promisify(execFile)('npm', argv, { cwd: folder, env: npmEnvironment() }).then(
-    () => true,
-    () => false,
-  );
+  try {
+    await promisify(execFile)('npm', argv, { cwd: folder, env: npmEnvironment() });
+    return true;
+  } catch (error) {
+    if (process.env['REQUIRE_PACKAGES'] === '1') throw error;
+    return false;
+  }
 }

@@ -1,0 +1,84 @@
+# Installs the programs that the tests of .ci/run need.
+
+PATH=$PATH:$work/kubectl/bin
+
+provide_tools() {
+  local missing
+  if $installs_tools; then
+    check 'install tools' install_tools
+  elif missing=$(missing_tools) && [ -n "$missing" ]; then
+    echo "Tests that need these packages will be skipped, unless you pass --install-tools: $missing"
+  fi
+  if ! command -v kubectl >/dev/null && command -v micromamba >/dev/null; then check 'install kubectl' install_kubectl; fi
+}
+
+# Prints the Debian packages of the tools that some tests need, and that are missing.
+missing_tools() {
+  local missing=() PATH=$PATH:/usr/sbin
+  command -v curl >/dev/null || missing+=(curl)
+  command -v openssl >/dev/null || missing+=(openssl)
+  command -v memccapable >/dev/null || missing+=(libmemcached-tools libsasl2-modules)
+  php -m 2>/dev/null | grep -q '^memcached$' || missing+=(php-cli php-memcached)
+  /usr/bin/python3 -c 'import pylibmc' 2>/dev/null || missing+=(python3-pylibmc)
+  /usr/bin/python3 -c 'import django, pymemcache' 2>/dev/null || missing+=(python3-django python3-pymemcache)
+  /usr/bin/python3 -c 'import tooz' 2>/dev/null || missing+=(python3-tooz)
+  /usr/bin/python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests)
+  command -v gunicorn >/dev/null || missing+=(gunicorn)
+  command -v nginx >/dev/null || missing+=(nginx-light)
+  command -v haproxy >/dev/null || missing+=(haproxy)
+  [ -d /usr/share/php/Symfony/Component/Lock ] || missing+=(php-symfony-cache php-symfony-lock)
+  command -v zabbix_agent2 >/dev/null || missing+=(zabbix-agent2)
+  command -v script >/dev/null || missing+=(bsdutils)
+  command -v nc >/dev/null || missing+=(netcat-openbsd)
+  command -v memcached >/dev/null || missing+=(memcached)
+  command -v ip >/dev/null || missing+=(iproute2)
+  command -v systemd-analyze >/dev/null || missing+=(systemd)
+  command -v mkfs.xfs >/dev/null || missing+=(xfsprogs)
+  command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
+  command -v strace >/dev/null || missing+=(strace)
+  command -v nutcracker >/dev/null || missing+=(nutcracker)
+  command -v jq >/dev/null || missing+=(jq)
+  command -v redis-server >/dev/null || missing+=(redis-server)
+  command -v zsh >/dev/null || missing+=(zsh)
+  command -v fish >/dev/null || missing+=(fish)
+  command -v mandoc >/dev/null || missing+=(mandoc)
+  command -v promtool >/dev/null || missing+=(prometheus)
+  command -v wine >/dev/null || missing+=(wine wine64)
+  command -v chromium >/dev/null || missing+=(chromium)
+  [ -x /usr/lib/nagios/plugins/check_memcached ] || missing+=(monitoring-plugins-contrib)
+  echo "${missing[*]-}"
+}
+
+# Fails if a tool is still missing afterwards, because its tests would be skipped.
+install_tools() {
+  local missing sudo=
+  missing=$(missing_tools)
+  [ -n "$missing" ] || return 0
+  [ "$(id -u)" -eq 0 ] || sudo=sudo
+  $sudo apt-get update -qq
+  $sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
+  # The service of a newly installed memcached would occupy raftkv's default port.
+  [[ " $missing " == *' memcached '* && -d /run/systemd/system ]] && $sudo systemctl disable --now memcached
+  missing=$(missing_tools)
+  [ -z "$missing" ] || { echo "could not install: $missing" | tee -a "$work/failures" && false; }
+}
+
+# Installs the latest release of each major version into $work. It uses the platform-specific packages, because the
+# `node` package downloads its binary in an install script, which npm doesn't run by default.
+install_nodes() {
+  local platform major packages=()
+  platform=$(node -p 'process.platform + "-" + process.arch')
+  for major in "$@"; do packages+=("node$major@npm:node-$platform@$major"); done
+  npm install --prefix "$work" --no-save --no-bin-links --no-audit --no-fund "${packages[@]}"
+}
+
+# For the test that builds the Kubernetes overlays. Debian 12's kubectl is too old for them.
+install_kubectl() {
+  micromamba create -qy -p "$work/kubectl" --override-channels -c conda-forge kubernetes-client=1.34
+}
+
+# on_node MAJOR STEP...: vitest's workers and the nodes of a cluster are started with the binary that runs vitest.
+on_node() {
+  local PATH=$work/node_modules/node$1/bin:$PATH
+  if [[ $(node -v) == v$1.* ]]; then "${@:2}"; else fail "$3" "Node.js $1 is not installed"; fi
+}
