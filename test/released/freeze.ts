@@ -28,6 +28,7 @@ try {
     if (name.endsWith('.ts') && !name.endsWith('.long.test.ts'))
       cpSync(join(import.meta.dirname, name), join(copy, name));
   }
+  cpSync(join(import.meta.dirname, '../support/releases.ts'), join(project, 'test/support/releases.ts'));
   const env = { ...process.env, [FOLDER_VARIABLE]: target };
   execFileSync('npx', ['vitest', 'run', 'test/released'], { cwd: project, env, stdio: 'inherit' });
   execFileSync('npx', ['biome', 'format', '--write', target], { stdio: 'inherit' });

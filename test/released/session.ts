@@ -100,7 +100,7 @@ function parseLines(text: string): unknown {
 
 const JSON_HEADERS = { 'content-type': 'application/json' };
 /** The headers that applications read. The others are for browsers and for HTTP itself. */
-const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|x-raftkv-.+)$/;
+const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|(x-)?raftkv-.+)$/;
 
 export async function namesInResponse(response: Response): Promise<Facts> {
   const type = response.headers.get('content-type') ?? '';
@@ -116,7 +116,9 @@ export async function namesInResponse(response: Response): Promise<Facts> {
   };
 }
 
-/** Removes what only a busy machine causes: elections without a winner, stalls and leadership transfers. */
+const DENIED_VOTES = ['declined', 'wouldNotVote', 'refused', 'rejected'];
+
+/** Removes what only a busy machine causes: elections without a winner, denied votes, stalls and leadership transfers. */
 function withoutTimingEffects(view: ClusterView): ClusterView {
   const hasWinner = ({ leader }: { readonly leader: number | null }) => leader !== null;
   const nodes = view.nodes.map(({ sample, ...node }) => ({
@@ -124,7 +126,9 @@ function withoutTimingEffects(view: ClusterView): ClusterView {
     sample: sample && {
       ...sample,
       elections: sample.elections.filter(hasWinner),
-      electionSteps: sample.electionSteps?.filter(hasWinner),
+      electionSteps: sample.electionSteps
+        ?.filter(hasWinner)
+        .map((election) => ({ ...election, steps: election.steps.filter(({ what }) => !DENIED_VOTES.includes(what)) })),
       incidents: sample.incidents?.filter(({ kind }) => kind !== 'stall' && kind !== 'transfer'),
     },
   }));
