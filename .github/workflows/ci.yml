@@ -1,4 +1,5 @@
-# The static checks, the short tests and the Docker image. nightly.yml runs everything that takes longer.
+# The quick tier of .ci/run, the short tests on other platforms, and the Docker image.
+# nightly.yml runs everything that takes longer.
 name: CI
 
 on:
@@ -14,10 +15,31 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  check:
-    name: Lint, types and dead code
+  linux:
+    name: Quick tier
     runs-on: ubuntu-latest
-    timeout-minutes: 10
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Compatibility tests build earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      # The tests that cut power or create namespaces need root.
+      - run: sudo env "PATH=$PATH" .ci/run
+
+  test:
+    name: Test on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,32 +47,6 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-          cache: npm
-      - run: npm ci
-      - run: npm run check
-
-  test:
-    name: Test on Node.js ${{ matrix.node }}, ${{ matrix.os }}
-    runs-on: ${{ matrix.os }}
-    timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [ubuntu-latest]
-        # Keep in sync with NODE_MAJORS in .ci/run.
-        node: [20, 22, 24, 26]
-        include:
-          - { os: macos-latest, node: 24 }
-          - { os: windows-latest, node: 24 }
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          # Compatibility tests read earlier releases from the history.
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: ${{ matrix.node }}
           cache: npm
       - run: npm ci
       - run: npm test

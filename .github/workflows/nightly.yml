@@ -10,14 +10,10 @@ permissions:
   contents: read
 
 jobs:
-  test:
-    name: npm run ${{ matrix.script }}
+  full:
+    name: Full tier
     runs-on: ubuntu-latest
-    timeout-minutes: 120
-    strategy:
-      fail-fast: false
-      matrix:
-        script: ['test:long', 'sim:mutants', 'sim -- --applications --seeds 20000']
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,20 +24,32 @@ jobs:
         with:
           node-version: 24
           cache: npm
-      - name: Install the programs that the long tests compare raftkv with
-        if: matrix.script == 'test:long'
-        run: |
-          sudo apt-get update
-          sudo apt-get install -y --no-install-recommends memcached libmemcached-tools netcat-openbsd redis-server strace
-          # The package's service would occupy raftkv's default port.
-          sudo systemctl stop memcached
+      # The tests that cut power or create namespaces need root.
+      - run: sudo env "PATH=$PATH" .ci/run --full
+
+  simulators:
+    name: npm run ${{ matrix.script }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ['sim:mutants', 'sim -- --applications --seeds 20000 --from $((GITHUB_RUN_NUMBER * 20000))']
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The comparison of clients builds earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
       - run: npm ci
       - run: npm run ${{ matrix.script }}
-        env:
-          REQUIRE_TERMINAL: 1
 
   hosts:
-    name: Hosts and power cuts, which need root
+    name: Hosts
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -56,12 +64,9 @@ jobs:
           cache: npm
       - run: |
           sudo apt-get update
-          sudo apt-get install -y --no-install-recommends debootstrap debian-archive-keyring systemd-container iproute2 \
-            xfsprogs e2fsprogs
+          sudo apt-get install -y --no-install-recommends debootstrap debian-archive-keyring systemd-container iproute2
       - run: npm ci
       - run: sudo env "PATH=$PATH" REQUIRE_HOSTS=1 npm run test:hosts
-      - run: sudo env "PATH=$PATH" npm run test:long -- test/power
-        if: ${{ !cancelled() }}
 
   soak:
     name: Soak test
@@ -78,7 +83,7 @@ jobs:
       - run: npm ci
       # Outlasts the one-hour timers.
       - run: npm run soak -- --minutes 90 --out build/soak/nightly
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
           name: soak
