@@ -28,7 +28,7 @@ export function machineSkipReason(): string {
   if (spawnSync('bash', ['-c', 'hash debootstrap ip micromamba']).status !== 0)
     return 'it needs micromamba and the Debian packages debootstrap and iproute2';
   if (!readFileSync('/proc/self/cgroup', 'utf8').includes(':memory:'))
-    return 'it needs cgroup v1: boot with systemd.unified_cgroup_hierarchy=0';
+    return 'it needs cgroup v1: boot with systemd.unified_cgroup_hierarchy=0 and systemd 255 or older, as in Debian 12';
   const probe = 'ip link add type bridge && ip link add type veth && ls /proc/sys/net/bridge';
   const { status, stderr, error } = spawnSync('bash', [ISOLATE, 'sh', '-c', probe], { env });
   return status === 0 ? '' : `it needs cgroups, namespaces and br_netfilter: ${String(error ?? stderr).trim()}`;
