@@ -1,7 +1,9 @@
 import { accessSync, constants, readFileSync, realpathSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
+import { relative } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
+import { secondsOf } from './test/shares.ts';
 
 // Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
 // Only npm may need it, to reach its registry: see test/support/install-packages.ts.
@@ -17,8 +19,17 @@ const LONG = ['test/**/*.long.test.ts'];
 /** Tests that boot machines, which `npm run test:hosts` and `npm run test:kubernetes` prepare. */
 const HOSTS = 'test/{hosts,kubernetes}/**';
 
+/** Only a hang takes this long, even on a busy machine. */
+const LONG_TEST_MS_MAX = 900_000;
+
 /** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
-const TAGS = [{ name: 'long', description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout' }];
+const TAGS = [
+  {
+    name: 'long',
+    description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout',
+    timeout: LONG_TEST_MS_MAX,
+  },
+];
 
 /** Tests that run raftkv as a process, and check that it starts, sizes its heap, survives a crash and restarts. */
 const PROCESSES = [
@@ -108,24 +119,15 @@ const withProcesses = {
 
 /**
  * vitest starts files in order of their size, or of their duration in the previous run, which may have left out the
- * long tests. These would start late, and keep one worker busy long after the others have finished.
+ * long tests. A slow file would then start late, and keep one worker busy long after the others have finished.
  */
-const SLOW_FILES = [
-  'test/undo/promises.test.ts',
-  'test/archive/faults.test.ts',
-  'test/cli/files/interruptions.test.ts',
-  'test/sim/applications/applications.test.ts',
-  'test/cluster/benchmarks.test.ts',
-  'test/fuzz/differential.long.test.ts',
-];
-
 class SlowFilesFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isSlow = ({ moduleId }: TestSpecification) => SLOW_FILES.some((file) => moduleId.endsWith(file));
+    const seconds = ({ moduleId }: TestSpecification) => secondsOf(relative(import.meta.dirname, moduleId));
     const sorted = await super.sort(files);
     // A worker is reused only within a project, so each project's files stay together.
     return [...new Set(sorted.map(({ project }) => project))].flatMap((project) =>
-      sorted.filter((file) => file.project === project).sort((a, b) => Number(isSlow(b)) - Number(isSlow(a))),
+      sorted.filter((file) => file.project === project).sort((a, b) => seconds(b) - seconds(a)),
     );
   }
 }
@@ -156,7 +158,7 @@ export default defineConfig({
           name: 'long-running',
           include: LONG,
           isolate: true,
-          testTimeout: 900_000,
+          testTimeout: LONG_TEST_MS_MAX,
           hookTimeout: 180_000,
           // Each runs several busy processes that write to one disk.
           maxWorkers: 2,

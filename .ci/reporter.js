@@ -53,7 +53,10 @@ const nameOf = ({ module, fullName, relativeModuleId }) =>
   relativeModuleId ?? `${module.relativeModuleId}: ${fullName}`;
 
 function describeFailure(name, errors) {
-  const text = errors.map(({ stack, message }) => stack ?? message).join('\n');
+  // The stack of a timeout lacks its message.
+  const text = errors
+    .map(({ stack = '', message }) => (stack.includes(message) ? stack : `${message}\n${stack}`))
+    .join('\n');
   return `${name}\n${text.slice(0, FAILURE_CHARACTERS_MAX)}\n`;
 }
 
