@@ -36,6 +36,7 @@ export async function createItem(context: Context, key: string, item: NewItem): 
   const { client } = context;
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
+  const discard = () => deleteItem(context, key, { ...item, unique: NO_UNIQUE }).catch(() => {});
   let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
@@ -46,7 +47,7 @@ export async function createItem(context: Context, key: string, item: NewItem): 
     if (!isOutcomeUnknown(error)) throw error;
     if (command === 'set') {
       // A caller who has aborted never sees this error, and expects no item.
-      if (item.signal?.aborted) deleteItem(context, key, { ...item, unique: NO_UNIQUE }).catch(() => {});
+      if (item.signal?.aborted) void discard();
       throw error;
     }
     // A read alone could overtake that `add`, whose item would then have no holder until it expires.
@@ -54,7 +55,7 @@ export async function createItem(context: Context, key: string, item: NewItem): 
   }
   const reading = repeated.then(() => client.getItem(key));
   const stored = await reading.catch((error: unknown) => {
-    deleteItem(context, key, item).catch(() => {});
+    void discard();
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
   return stored && (stored.value.equals(value) ? stored.unique : false);

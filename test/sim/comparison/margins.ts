@@ -66,14 +66,16 @@ function compareCosts(program: Program, candidate: Outcome, reference: Outcome, 
   const sumOf = (of: (flow: Flow) => number) => flows.reduce((sum, flow) => sum + flow.kinds.length * of(flow), 0);
   const bytesOf = (flow: Flow) => flow.valueBytes + flow.paddingBytesMax + ALLOWED_BYTES_PER_CALL;
   const allowedBytes = clients * (ALLOWED_BYTES_PER_CLIENT + sumOf((flow) => flow.steps * bytesOf(flow)));
-  compare('bytes', allowedBytes, candidate.bytes, reference.bytes);
+  const sharesLocks =
+    program.fleet !== 'uniform' && flows.some((flow) => flow.isShared && flow.kinds.some((kind) => kind in LOCKS));
+  // Without a queue in the nodes, every waiter races at every handover.
+  const racers = sharesLocks && program.fleet === 'older nodes' ? clients : 1;
+  compare('bytes', racers * allowedBytes, candidate.bytes, reference.bytes);
   // The calls of a burst share the event loop and the link, so any call may have to wait for all of them once.
   const functionMsOf = (flow: Flow) => (reference.flows[flows.indexOf(flow)]?.functionRuns ? flow.functionMs : 0);
   const burstMs = sumOf((flow) => flow.burst * (functionMsOf(flow) + bytesOf(flow) / link.bytesPerMs));
   // A node that turns slow magnifies a few extra round trips, if the reference has finished by then.
   const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + extraRoundTripMsOf(fault) + syncMs + CLUSTER_MS);
-  const sharesLocks =
-    program.fleet !== 'uniform' && flows.some((flow) => flow.isShared && flow.kinds.some((kind) => kind in LOCKS));
   const excusedMs = burstMs + standstillMsOf(program) + (sharesLocks ? OPEN_TURN_MS : 0);
   for (const [index, { name }] of flows.entries()) {
     const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
