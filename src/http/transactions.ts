@@ -113,7 +113,10 @@ function fillScratchCommand(
   const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return 'ttl must be a positive integer number of seconds';
   const name = requiredFields.includes('cas') ? 'cas' : 'by';
-  const number = readUint64(toDecimalString(fields[name] ?? (name === 'by' ? 1 : '')));
+  // Only a missing field has a default. Null is how `JSON.stringify` writes NaN.
+  const { cas, by = 1 } = fields;
+  if (by === null) return 'by must be an unsigned 64-bit integer, not null; omit it to count by 1';
+  const number = readUint64(toDecimalString(name === 'cas' ? cas : by));
   if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
   scratchCommand
     .begin(op, Buffer.concat([key, value]), 0, key.length)

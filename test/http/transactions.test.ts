@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { readTransaction } from '../../src/http/transactions.ts';
+import { OPERATIONS, readTransaction } from '../../src/http/transactions.ts';
 
 const ITEM_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -13,12 +13,20 @@ function read(operation: string, encoding: BufferEncoding = 'utf8'): number | st
 describe('the body of a transaction', () => {
   it('is rejected if a field has the wrong type', () => {
     const nested = `${'['.repeat(7000)}${']'.repeat(7000)}`;
-    for (const value of ['{"toString":1}', '{}', nested, 'true', '1.5']) {
+    for (const value of ['{"toString":1}', '{}', nested, 'true', 'false', '1.5', 'null', '""', '[1]', '-1']) {
       expect(read(`{"op":${value},"key":"a"}`)).toMatch(/^operation 1: op must be/);
       expect(read(`{"op":"incr","key":"a","by":${value}}`)).toMatch(/^operation 1: by must be/);
       expect(read(`{"op":"check","key":"a","cas":${value}}`)).toMatch(/^operation 1: cas must be/);
       expect(read(`{"op":"touch","key":"a","ttl":${value}}`)).toMatch(/^operation 1: ttl must be/);
     }
+  });
+
+  it.each(Object.entries(OPERATIONS))('is rejected if any field of %s is null', (op, traits) => {
+    const { requiredFields = [], optionalFields = [] } = traits;
+    const valid = { op, key: 'a', ...Object.fromEntries(requiredFields.map((name) => [name, '1'])) };
+    expect(read(JSON.stringify(valid))).toBe(1);
+    for (const name of [...Object.keys(valid), ...optionalFields, 'keyBase64', 'valueBase64'])
+      expect(read(JSON.stringify({ ...valid, [name]: null })), name).toMatch(/^operation 1: /);
   });
 
   it('is rejected if it has an unknown field', () => {
