@@ -94,3 +94,9 @@ export function parseBasicAuth(header: string): Credential | null {
   const colon = text.indexOf(':');
   return colon > 0 ? { user: text.slice(0, colon), password: text.slice(colon + 1) } : null;
 }
+
+/** The same for an unknown user and a wrong password, so that it reveals no usernames. */
+export const WRONG_LOGIN = {
+  error: 'the username or password is wrong',
+  remedy: "Compare them with this node's authFile. If the password comes from a file, remove its trailing newline.",
+} as const;

@@ -7,7 +7,7 @@ import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import { printable } from '../../base/printable.ts';
 import type { PortTlsOptions } from '../../base/tls.ts';
 import { checkSelection } from '../access/authorization.ts';
-import { authenticateHeader, type Credentials, parseBasicAuth } from '../access/credentials.ts';
+import { authenticateHeader, type Credentials, parseBasicAuth, WRONG_LOGIN } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
 import type { Grants } from '../access/grants.ts';
 import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
@@ -91,6 +91,7 @@ const LOGIN_REQUIRED: AdminResponse = {
   ),
   headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' },
 };
+const LOGIN_WRONG: AdminResponse = { ...LOGIN_REQUIRED, ...errorResponse(401, WRONG_LOGIN.error, WRONG_LOGIN.remedy) };
 
 function checkUser(
   request: IncomingMessage,
@@ -104,7 +105,7 @@ function checkUser(
   const user = authenticateHeader(authorization, credentials);
   if (user === null && authorization !== undefined)
     denials.logFailedLogin(parseBasicAuth(authorization)?.user ?? '', client, credentials);
-  if (user === null) return LOGIN_REQUIRED;
+  if (user === null) return parseBasicAuth(authorization ?? '') === null ? LOGIN_REQUIRED : LOGIN_WRONG;
   const isAnonymous = user === credentials.anonymous;
   const authorize = () => {
     const target = `${request.method} ${printable(request.url?.split('?', 1)[0] ?? '')}`;

@@ -2,7 +2,7 @@ import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import type { RequestHead } from '../../http/head.ts';
 import { type AccessGuard, FailedLogin } from '../../http/parser.ts';
 import { errorReply } from '../../http/replies.ts';
-import { authenticateHeader, type Credentials, parseBasicAuth, type User } from '../access/credentials.ts';
+import { authenticateHeader, type Credentials, parseBasicAuth, type User, WRONG_LOGIN } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
 export interface HttpAccess {
@@ -23,12 +23,14 @@ const HOST_NOT_ALLOWED = errorReply({
   remedy:
     'Use an IP address, localhost or the configured host of the node, or add an origin with this name to httpOrigins in cluster.json. A proxy must forward the Host header unchanged.',
 });
+const LOGIN_CHALLENGE = 'www-authenticate: Basic realm="raftkv", charset="UTF-8"\r\n';
 const LOGIN_REQUIRED = errorReply({
   status: 401,
   error: 'this port requires a username and password',
   remedy: 'Send a username and password from the authFile, using HTTP Basic authentication.',
-  fields: 'www-authenticate: Basic realm="raftkv", charset="UTF-8"\r\n',
+  fields: LOGIN_CHALLENGE,
 });
+const LOGIN_WRONG = errorReply({ status: 401, ...WRONG_LOGIN, fields: LOGIN_CHALLENGE });
 
 /**
  * Checks the origin, the host and the password of each request. Requests from web pages are accepted only from the
@@ -57,7 +59,9 @@ export function createAccessGuard(
     if (header !== undefined || user === null) counters.auth_cmds++;
     if (user !== null) return user;
     counters.auth_errors++;
-    return header === undefined ? LOGIN_REQUIRED : new FailedLogin(parseBasicAuth(header)?.user ?? '', LOGIN_REQUIRED);
+    if (header === undefined) return LOGIN_REQUIRED;
+    const login = parseBasicAuth(header);
+    return new FailedLogin(login?.user ?? '', login === null ? LOGIN_REQUIRED : LOGIN_WRONG);
   };
   return { originOf, check };
 }

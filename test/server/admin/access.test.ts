@@ -118,6 +118,15 @@ describe('with passwords and without certificates', () => {
     for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path)).toBe(200);
   });
 
+  it('distinguishes a wrong login from a missing one', async () => {
+    const port = await open({ credentials });
+    expect(JSON.stringify(await sendRequest(port, '/status'))).toContain('requires a username and password');
+    for (const login of ['ada:wrong', 'nobody:love:lace'])
+      expect(JSON.stringify(await sendRequest(port, '/status', basic(login)))).toContain(
+        'username or password is wrong',
+      );
+  });
+
   it.each(['ada:lovelace', 'ada:', ':love:lace', 'ada love:lace', 'ada'])(
     'rejects the credentials %s',
     async (user) => {
