@@ -7,20 +7,26 @@ Keys and values are text. Threads and forked processes may share a Store.
 import base64
 import http.client
 import json
+import logging
 import math
 import os
 import random
+import re
+import selectors
+import socket
 import ssl
 import threading
 import time
 import uuid
 from collections import namedtuple
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from types import SimpleNamespace
 from urllib.parse import quote
 
 # Longer than an election, during which a healthy node holds requests.
 NODE_TIMEOUT_SECONDS = 3
+# A waiter repeats its request this often, so that it notices a frozen node, and a frozen waiter soon leaves the queue.
+LOCK_REQUEST_SECONDS = 2
 # A healthy node sends heartbeats more often than this.
 STREAM_IDLE_SECONDS_MAX = 10
 # Retries wait for a random time up to this, so that clients do not keep colliding.
@@ -35,10 +41,15 @@ RENEWALS_PER_TTL = 3
 FORK_WAIT_SECONDS_MAX = 10
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
+TLS_REFUSALS = re.compile('CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|WRONG_VERSION|RECORD_LAYER_FAILURE')
+UNKNOWN_ROUTE = 'no route matches this path'
+ADDRESS_HINT = "Check that each address has a node's httpPort, and that `tls` matches the cluster's TLS settings."
 
 Item = namedtuple('Item', 'value cas')
-# If `was_resent`, an earlier copy of the request may have taken effect, or may still do so.
-Response = namedtuple('Response', 'status cas body was_resent')
+# `failure` is a RaftkvError if another node may do better, and `status` is then None.
+# If `is_uncertain`, a copy of the request whose response is missing may have taken effect, or may still do so.
+Response = namedtuple('Response', 'status cas body failure is_uncertain', defaults=[None] * 4 + [False])
+Stream = namedtuple('Stream', 'node connection socket response')
 
 # Has no state that a child could inherit, or that the application could seed.
 _random = random.SystemRandom()
@@ -110,11 +121,13 @@ class RaftkvError(Exception):
 class Store:
     def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix='marker:'):
         """`nodes` lists each node's 'host:httpPort', and `tls` is an ssl.SSLContext. `timeout` is in seconds."""
-        if isinstance(nodes, str) or not nodes:
+        nodes = [] if isinstance(nodes, str) else list(dict.fromkeys(nodes))
+        if not nodes or not all(isinstance(node, str) and '/' not in node for node in nodes):
             raise ValueError("nodes must be a list such as ['10.0.0.1:15211']")
-        self._nodes = list(nodes)
+        self._nodes = nodes
         self._tls, self._timeout, self._marker_prefix = tls, timeout, marker_prefix
         self._pools = {}
+        self._has_reached_node = False
         login = base64.b64encode(f'{user}:{password}'.encode()).decode()
         self._headers = {'Authorization': f'Basic {login}'} if user else {}
 
@@ -127,25 +140,53 @@ class Store:
         """Takes `ttl` or `keepTtl`."""
         self.commit([{'op': 'set', 'key': key, 'value': value, **options}])
 
+    def delete(self, key):
+        """Deletes the item, if any. Works in a full store, because a conditional delete needs no marker."""
+        found = _expect(self._send('GET', _path(key)), 200, 404)
+        if found.status == 404:
+            return
+        response = self._send('DELETE', _path(key), headers={'If-Match': f'"{found.cas}"'})
+        if response.status != 204 and response.is_uncertain:
+            # Deleting again could remove an item that was written after our own delete.
+            with _settling_outcome():
+                if self._send('GET', _path(key)).status != 404:
+                    raise _error(response)
+        elif _expect(response, 204, 412).status == 412:
+            self.commit([{'op': 'delete', 'key': key}])
+
     def sum(self, key, by=1, **options):
-        """Adds to a counter, which starts and stops at 0. Takes `ttl` for a new counter."""
-        self.commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
+        """Adds to a counter, which starts and stops at 0. Takes `ttl` for a new counter.
+
+        Returns the new number, or None if the response was lost and the number can no longer be read.
+        """
+        commit = self._commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
+        if 'results' in commit:
+            return int(commit['results'][0])
+        with suppress(RaftkvError):
+            item = self.get(key)
+            if item and item.cas == commit['cas']:
+                return int(item.value)
+        return None
 
     def commit(self, operations):
         """Applies the operations atomically, and only once, however often they have to be resent."""
+        self._commit(operations)
+
+    def _commit(self, operations):
+        """Returns the `cas` of the written items and, unless the response was lost, the `results`."""
         marker = f'{self._marker_prefix}{uuid.uuid4()}'
         operations = [*operations, {'op': 'add', 'key': marker, 'value': 'committed', 'ttl': MARKER_TTL_SECONDS}]
         response = self._post(operations)
-        if response.status != 200 and not (response.was_resent and self._has_committed(marker)):
-            raise _error(response.body, operations)
-
-    def _has_committed(self, marker):
-        """Takes the marker before reading it, so that no copy of the transaction can commit afterward."""
-        try:
-            _expect(self._add(marker, 'canceled', MARKER_TTL_SECONDS), 204, 412)
-            return _expect(self._send('GET', _path(marker)), 200).body == b'committed'
-        except RaftkvError as error:
-            raise RaftkvError('OUTCOME_UNKNOWN', 'the write may have taken effect, or may still do so') from error
+        if response.status == 200:
+            return json.loads(response.body)
+        if response.is_uncertain:
+            with _settling_outcome():
+                # Takes the marker before reading it, so that no copy of the transaction can commit afterward.
+                self._add(marker, 'canceled', MARKER_TTL_SECONDS)
+                outcome = _expect(self._send('GET', _path(marker)), 200)
+            if outcome.body == b'committed':
+                return {'cas': outcome.cas}
+        raise _error(response, operations)
 
     def transact(self, keys, change):
         """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes."""
@@ -175,19 +216,53 @@ class Store:
     def _acquire(self, key, ttl, label, deadline):
         random_id = str(uuid.uuid4())
         value = f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')
+        started_at = time.monotonic()
+        while True:
+            cas, sent_at = self._wait_for_lock(key, value, ttl, started_at, deadline)
+            lock = Lock(self, key, cas, ttl, sent_at)
+            if lock._confirm():
+                return lock
+
+    def _wait_for_lock(self, key, value, ttl, started_at, deadline):
+        """Returns the lock's cas, and a time before its TTL started."""
+        may_hold = has_failed = False
+        while True:
+            node, sent_at = self._pool().node, time.monotonic()
+            wait = max(0, min(LOCK_REQUEST_SECONDS, deadline - sent_at))
+            query = f'ttl={ttl}&waitMs={math.ceil(wait * 1000)}&waitedMs={int((sent_at - started_at) * 1000)}'
+            # Not resent, because it would wait behind the lock that its first copy may have taken.
+            response = self._attempt(node, 'PUT', f'{_path(key)}?{query}', value.encode(), {'If-None-Match': '*'}, wait)
+            has_queued = response.status == 412
+            if response.failure:
+                self._fail_over(node)
+            elif response.status == 400:
+                # An older node. Even if this attempt fails, it tells a newer leader to leave us some turns.
+                response = _expect(self._add(key, value, ttl), 204, 412, 507)
+            if response.status == 204:
+                return response.cas, sent_at
+            may_hold |= not has_queued
+            if may_hold:
+                # After a single failure, return to the queue at once.
+                must_race = not has_queued and (has_failed or not response.failure)
+                if won := self._race_for_lock(key, value, ttl, sent_at + wait if must_race else sent_at):
+                    return won
+            has_failed = not has_queued
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f'timed out waiting for the lock {key!r}')
+
+    def _race_for_lock(self, key, value, ttl, deadline):
+        """Like _wait_for_lock, but without the queue. Returns None if someone else holds the lock at the deadline."""
         with closing(self._lock_states(key, deadline)) as states:
             for item in states:
-                lock = None
                 if item is None:
                     sent_at = time.monotonic()
                     response = _expect(self._add(key, value, ttl), 204, 412)
                     if response.status == 204:
-                        lock = Lock(self, key, response.cas, ttl, sent_at)
+                        return response.cas, sent_at
                 elif item.value == value:
                     # An earlier request took the lock at an unknown time, and its response was lost.
-                    lock = Lock(self, key, item.cas, ttl, -math.inf)
-                if lock and (lock.is_held() or lock._renew()):
-                    return lock
+                    return item.cas, -math.inf
+        return None
 
     def _lock_states(self, key, deadline):
         """Yields the lock's Item, or None if it is free, at least once."""
@@ -199,7 +274,7 @@ class Store:
                 # Even after the deadline, read who has won: it may be our own request, whose response was lost.
                 continue
             if time.monotonic() >= deadline:
-                raise TimeoutError(f'timed out waiting for the lock {key!r}')
+                return
             # Polling would rarely find a busy lock free, because other waiters are notified at once.
             with closing(self._snapshots(key, deadline)) as snapshots:
                 for items in snapshots:
@@ -209,63 +284,99 @@ class Store:
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages."""
         previous = None
         while True:
-            for items in self._snapshots(prefix, math.inf):
-                if items != previous:
-                    previous = dict(items)
-                    yield dict(items)
+            try:
+                for items in self._snapshots(prefix, math.inf):
+                    if items != previous:
+                        previous = dict(items)
+                        yield dict(items)
+            except RaftkvError as error:
+                if error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
+                    raise
+                logging.getLogger('raftkv').warning('still trying to follow %r: %s', prefix, error)
 
     def _snapshots(self, prefix, deadline):
         """Streams from one node, until it fails, the deadline passes, or a forked child resumes the stream."""
-        headers = {**self._headers, 'Accept': 'text/event-stream'}
-        node = self._pool().node
-        try:
-            with ExitStack() as stack:
-                with _fork_guard().request():
-                    connection = stack.enter_context(closing(self._connect(node)))
-                    socket = connection.sock
-                    connection.request('GET', f'/items?prefix={quote(prefix, safe="")}', headers=headers)
-                    stream = stack.enter_context(connection.getresponse())
-                if 400 <= stream.status < 500:
-                    raise _error(stream.read())
-                yield from _parse_events(_read_lines(stream, socket, deadline))
-        except NETWORK_ERRORS as error:
-            _raise_if_tls_refused(error)
-        self._fail_over(node)
+        path = f'/items?prefix={quote(prefix, safe="")}'
+        stream = _expect(self._send('GET', path, headers={'Accept': 'text/event-stream'}), 200).body
+        with suppress(*NETWORK_ERRORS), closing(stream.connection), stream.response:
+            yield from _parse_events(_read_lines(stream, deadline))
+        if time.monotonic() < deadline:
+            self._fail_over(stream.node)
 
     def _add(self, key, value, ttl):
         return self._send('PUT', f'{_path(key)}?ttl={ttl}', value.encode(), {'If-None-Match': '*'})
 
     def _post(self, operations):
-        return self._send('POST', '/transactions', json.dumps({'operations': operations}).encode())
+        # Escapes would make non-ASCII text up to three times as large.
+        return self._send('POST', '/transactions', json.dumps({'operations': operations}, ensure_ascii=False).encode())
 
     def _send(self, method, path, body=None, headers=None):
         """Tries one node after another, so the request must be safe to resend."""
         deadline = time.monotonic() + self._timeout
-        was_resent = False
+        node, failures, is_uncertain = self._pool().node, {}, False
         while True:
-            node, connection = self._pool().node, None
-            try:
-                with _fork_guard().request():
-                    connection = self._reuse_or_connect(node)
-                    connection.request(method, path, body, {**self._headers, **(headers or {})})
-                    response = connection.getresponse()
-                    content = response.read()
-                self._pool().idle[node].append(connection)
-                if response.status not in (502, 503, 504):
-                    return Response(response.status, response.getheader('ETag', '').strip('"'), content, was_resent)
-                failure = content.decode(errors='replace')
-                was_resent |= response.status != 503
-            except NETWORK_ERRORS as error:
-                failure = error
-                if connection:
-                    connection.close()
-                if not was_resent:
-                    _raise_if_tls_refused(error)
-                was_resent |= connection is not None
-            self._fail_over(node)
+            response = self._attempt(node, method, path, body, headers or {})
+            is_uncertain |= response.is_uncertain and method != 'GET'
+            if not response.failure:
+                return response._replace(is_uncertain=is_uncertain)
+            failures[node] = response.failure
+            node = self._fail_over(node)
+            # One node's outdated certificate or password file must not fail the call, even while another node is down.
+            refusals = [failure for failure in failures.values() if failure.code != 'NOT_DONE']
+            if len(failures) == len(self._nodes) and len(refusals) > len(failures) / 2:
+                return Response(failure=refusals[0], is_uncertain=is_uncertain)
             if time.monotonic() >= deadline:
-                code = 'OUTCOME_UNKNOWN' if was_resent and method != 'GET' else 'NOT_DONE'
-                raise RaftkvError(code, f'no node completed the request; {node} failed with: {failure}')
+                raise self._outage(failures, is_uncertain)
+
+    def _outage(self, failures, is_uncertain):
+        causes = '; '.join(str(failure).removeprefix('NOT_DONE: ') for failure in failures.values())
+        hint = 'Run `raftkv status`.' if self._has_reached_node else f'No node has ever responded. {ADDRESS_HINT}'
+        is_wrong_port = not self._has_reached_node and all(failure.reason == 'NOT_HTTP' for failure in failures.values())
+        code = 'OUTCOME_UNKNOWN' if is_uncertain else 'NOT_DONE'
+        return RaftkvError(code, f'no node completed the request ({causes}). {hint}', 'NOT_HTTP' if is_wrong_port else None)
+
+    def _attempt(self, node, method, path, body, headers, wait=0):
+        """Sends the request once. The node may hold it for `wait` seconds."""
+        connection = None
+        try:
+            with _fork_guard().request():
+                connection = self._reuse_or_connect(node, method)
+                connection.request(method, path, body, {**self._headers, **headers})
+                if not wait:
+                    return self._receive(node, connection, method)
+            # Waits outside OpenSSL, so that a fork can go ahead.
+            _wait_until_readable(connection.sock, wait + NODE_TIMEOUT_SECONDS)
+            with _fork_guard().request():
+                return self._receive(node, connection, method)
+        except BaseException as error:
+            # Also after Ctrl-C, because a request that is left waiting would be given the lock.
+            if connection:
+                _disconnect(connection)
+            if not isinstance(error, NETWORK_ERRORS):
+                raise
+            return Response(failure=_network_failure(node, error), is_uncertain=connection is not None)
+
+    def _receive(self, node, connection, method):
+        sock = connection.sock
+        response = connection.getresponse()
+        status = response.status
+        if status == 200 and response.headers.get_content_type() == 'text/event-stream':
+            self._has_reached_node = True
+            return Response(status, body=Stream(node, connection, sock, response))
+        # A compressing proxy adds the W/.
+        result = Response(status, response.getheader('ETag', '').removeprefix('W/').strip('"'), response.read())
+        if not response.will_close:
+            self._pool().idle[node].append(connection)
+        is_from_node = _is_from_item_api(method, result)
+        self._has_reached_node |= is_from_node
+        if status in (500, 502, 503, 504):
+            details = _json_object(result.body)
+            cause = f'{details["error"]}. {details["remedy"]}' if is_from_node else f'{status} {response.reason}'
+            return Response(failure=RaftkvError('NOT_DONE', f'{node}: {cause}'), is_uncertain=status != 503)
+        if not is_from_node:
+            message = f"{node} sent {status} {result.body[:80]!r}, which is not from raftkv's HTTP API. {ADDRESS_HINT}"
+            return Response(failure=RaftkvError('MESSAGE_INVALID', message), is_uncertain=not 300 <= status < 500)
+        return Response(failure=_error(result)) if status in (401, 403) else result
 
     def _pool(self):
         """This process's current node and idle connections. On a shared one, it would read another's responses."""
@@ -276,22 +387,21 @@ class Store:
             self._pools.setdefault(process, pool)
         return self._pools[process]
 
-    def _reuse_or_connect(self, node):
+    def _reuse_or_connect(self, node, method):
         with suppress(IndexError):
             return self._pool().idle[node].pop()
-        return self._connect(node)
-
-    def _connect(self, node):
         if self._tls:
             connection = http.client.HTTPSConnection(node, timeout=NODE_TIMEOUT_SECONDS, context=self._tls)
         else:
             connection = http.client.HTTPConnection(node, timeout=NODE_TIMEOUT_SECONDS)
-        connection.connect()
+        if method != 'GET':
+            _probe(connection)
         return connection
 
     def _fail_over(self, failed_node):
-        self._pool().node = self._nodes[(self._nodes.index(failed_node) + 1) % len(self._nodes)]
+        self._pool().node = node = self._nodes[(self._nodes.index(failed_node) + 1) % len(self._nodes)]
         _pause()
+        return node
 
 
 class Lock:
@@ -327,6 +437,15 @@ class Lock:
             self._ended.set()
             raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} is no longer held. Take it again.') from error
 
+    def _confirm(self):
+        """Renews a new lock if the wait may have used up much of its TTL. Returns False if it is already lost."""
+        if time.monotonic() < self._renewed_at + self._ttl / RENEWALS_PER_TTL:
+            return True
+        while not self._renew():
+            if self._ended.is_set():
+                return False
+        return True
+
     def _renew(self):
         sent_at = time.monotonic()
         response = self._store._post([self._fence, {'op': 'touch', 'key': self._key, 'ttl': self._ttl}])
@@ -351,11 +470,39 @@ class Lock:
             self._store._send('DELETE', _path(self._key), headers={'If-Match': f'"{self.token}"'})
 
 
-def _read_lines(stream, socket, deadline):
+def _probe(connection):
+    """Finds a wrong port or a rejected certificate before a write is sent, whose outcome would then be unknown.
+
+    Also consumes the TLS session tickets, which _wait_until_readable would mistake for a response.
+    """
+    try:
+        connection.request('OPTIONS', '/items')
+        connection.getresponse().read()
+    except BaseException:
+        connection.close()
+        raise
+
+
+def _wait_until_readable(sock, seconds):
+    with selectors.DefaultSelector() as selector:
+        selector.register(sock, selectors.EVENT_READ)
+        if not selector.select(seconds):
+            raise socket.timeout('timed out')
+
+
+def _disconnect(connection):
+    """Closing alone would leave the connection open if a forked child has inherited it."""
+    if connection.sock:
+        with suppress(OSError):
+            connection.sock.shutdown(socket.SHUT_RDWR)
+    connection.close()
+
+
+def _read_lines(stream, deadline):
     owner = _current_process()
     while owner == _current_process() and (seconds_left := deadline - time.monotonic()) > 0:
-        socket.settimeout(min(seconds_left, STREAM_IDLE_SECONDS_MAX))
-        line = stream.readline()
+        stream.socket.settimeout(min(seconds_left, STREAM_IDLE_SECONDS_MAX))
+        line = stream.response.readline()
         if not line.endswith(b'\n'):
             return
         yield line.decode().rstrip()
@@ -395,19 +542,46 @@ def _pause():
 
 def _expect(response, *statuses):
     if response.status not in statuses:
-        raise _error(response.body)
+        raise _error(response)
     return response
 
 
-def _error(body, operations=()):
+@contextmanager
+def _settling_outcome():
     try:
-        details = json.loads(body)
-    except ValueError:
-        return RaftkvError('MESSAGE_INVALID', f'the response is not from a raftkv node: {body[:60]!r}')
+        yield
+    except RaftkvError as error:
+        raise RaftkvError('OUTCOME_UNKNOWN', f'the write may have taken effect, or may still do so ({error})') from error
+
+
+def _json_object(body):
+    with suppress(ValueError):
+        if isinstance(content := json.loads(body), dict):
+            return content
+    return {}
+
+
+def _is_from_item_api(method, response):
+    """Another server's 404 must not look like a missing item, nor its 200 like a value or a commit."""
+    if response.status >= 300:
+        details = _json_object(response.body)
+        # The admin port's errors have no code. A proxy that rewrites paths gets a node's 404 for an unknown route.
+        return bool(details.get('code')) and {'error', 'remedy'} <= details.keys() and details['error'] != UNKNOWN_ROUTE
+    if method == 'POST':
+        return {'cas', 'results'} <= _json_object(response.body).keys()
+    return response.status == 204 if method == 'DELETE' else response.cas.isdigit()
+
+
+def _error(response, operations=()):
+    if response.failure:
+        return response.failure
+    details = json.loads(response.body)
     failed = operations[details['operation'] - 1] if operations and details['code'] == 'NOT_COMMITTED' else None
     return RaftkvError(details['code'], f'{details["error"]}. {details["remedy"]}', details.get('reason'), failed)
 
 
-def _raise_if_tls_refused(error):
-    if isinstance(error, ssl.SSLError) and 'CERTIFICATE' in str(error):
-        raise RaftkvError('TLS_REFUSED', f'{error}. Check the CA and the client certificate.') from error
+def _network_failure(node, error):
+    if isinstance(error, ssl.SSLError) and TLS_REFUSALS.search(str(error)):
+        return RaftkvError('TLS_REFUSED', f'{node}: {error}. Check the CA and the certificates. {ADDRESS_HINT}')
+    has_hung_up = isinstance(error, (http.client.HTTPException, ConnectionResetError, BrokenPipeError, ssl.SSLError))
+    return RaftkvError('NOT_DONE', f'{node}: {error}', 'NOT_HTTP' if has_hung_up else None)

@@ -1,5 +1,5 @@
 /** Runs docs/guides/other-languages.md and examples/raftkv.py against real nodes, together with Node.js clients. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { appendFileSync, copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { connect, currentLeader, lock, type RaftkvClient, tryLock } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
+import { hasPython } from '../support/python.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 
 const root = resolve(import.meta.dirname, '../..');
@@ -14,8 +15,6 @@ const guide = readFileSync(join(root, 'docs/guides/other-languages.md'), 'utf8')
 const [plainConnection = '', secureConnection = '', ...examples] = [
   ...guide.matchAll(/^```python played\n([\s\S]*?)^```$/gm),
 ].map(([, code = '']) => code);
-const hasPython = spawnSync('python3', ['-c', 'import ssl, sys; assert sys.version_info >= (3, 9)']).status === 0;
-if (!hasPython) console.warn('skipped: no Python 3.9 or later on this machine');
 
 const KILLS = 10;
 const TIMEOUT_SECONDS = 120;

@@ -192,6 +192,21 @@ in_child(lambda: print(mutex.locked()))`);
     },
   );
 
+  it('starts while another thread waits for a lock on a new connection', async () => {
+    const lines = await python(`
+raftkv.LOCK_REQUEST_SECONDS = raftkv.FORK_WAIT_SECONDS_MAX = 3000
+def wait():
+    with raftkv.Store(nodes, timeout=120, **options).lock('lock:awaited', ttl=600): print('acquired')
+with store.lock('lock:awaited', ttl=600):
+    sent, wait_until_readable = threading.Event(), raftkv._wait_until_readable
+    raftkv._wait_until_readable = lambda *args: (sent.set(), wait_until_readable(*args))
+    threading.Thread(target=wait).start()
+    sent.wait()
+    store.set('meanwhile', '1')
+    in_child(lambda: (print('forked'), os._exit(0)))`);
+    expect(lines).toEqual(['forked', 'acquired']);
+  });
+
   it('passes an error to its parent with all details', async () => {
     const lines = await python(`
 def work(): store.commit([{'op': 'replace', 'key': 'missing', 'value': 'x'}])

@@ -1,0 +1,180 @@
+/** Checks how examples/raftkv.py handles wrong settings, lost responses and a full store. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { closedPort } from '../support/closed-port.ts';
+import { type Cluster, type ClusterOptions, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { hasPython, PYTHON_TLS, runPython } from '../support/python.ts';
+import { PASSWORD, USER } from '../support/secure-cluster.ts';
+
+const HELPERS = `
+import http.server, raftkv
+from raftkv import *
+raftkv.NODE_TIMEOUT_SECONDS = 60
+
+def report(call):
+    try: print(call())
+    except RaftkvError as error: print(error)
+
+def report_all_calls(store):
+    report(lambda: store.get('a'))
+    report(lambda: store.set('a', '1'))
+    report(lambda: store.delete('a'))
+    report(lambda: store.lock('a', ttl=5).__enter__())
+    report(lambda: next(store.follow('a')))
+
+def serve(status, body, context=None):
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def respond(self):
+            self.rfile.read(int(self.headers.get('Content-Length', 0)))
+            self.send_response(status), self.end_headers(), self.wfile.write(body)
+        do_GET = do_PUT = do_POST = respond
+    server = http.server.HTTPServer(('127.0.0.1', 0), Handler)
+    if context: server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f'127.0.0.1:{server.server_port}'
+
+def lose_next_response(method, meanwhile=lambda: None):
+    send = http.client.HTTPConnection.request
+    def lose(connection, *request):
+        send(connection, *request)
+        if request[0] == method:
+            http.client.HTTPConnection.request = send
+            connection.getresponse().read()
+            meanwhile()
+            raise ConnectionResetError()
+    http.client.HTTPConnection.request = lose
+`;
+
+let cluster: Cluster;
+
+function useNode(options: ClusterOptions): void {
+  beforeAll(async () => {
+    cluster = await startCluster({ nodes: 1, httpOrigins: [], ...options });
+    await untilHighestLevel(cluster);
+  });
+  afterAll(() => cluster?.stop());
+}
+
+async function python(code: string): Promise<string[]> {
+  const { httpPort, adminPort, clientPort } = cluster.node(1);
+  const ports = [httpPort, adminPort, clientPort, closedPort()];
+  const names = `node, admin, memcached, down = ${JSON.stringify(ports.map((port) => `127.0.0.1:${port}`))}`;
+  const { stdout } = await runPython(
+    `${HELPERS}\n${names}\nstore = Store([node], timeout=120)\n${code}`,
+    cluster.folder,
+  );
+  return stdout.trimEnd().split('\n');
+}
+
+const forAllCalls = (pattern: RegExp): unknown[] => Array(5).fill(expect.stringMatching(pattern));
+
+describe.skipIf(!hasPython)('the Python client', () => {
+  useNode({ settings: { limits: { storeBytesMax: 2 * 1024 * 1024 } } });
+
+  it.each([
+    ['the admin port', '[admin]', /^MESSAGE_INVALID.*httpPort/],
+    ['the memcached port', '[memcached], timeout=0', /^NOT_DONE.*httpPort/],
+    ["another server's 404", `[serve(404, b'[]')]`, /^MESSAGE_INVALID.*httpPort/],
+    ["another server's 200", `[serve(200, b'{}')]`, /MESSAGE_INVALID.*httpPort/],
+    [
+      'TLS on a plain port',
+      '[node], tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), timeout=0',
+      /^(TLS_REFUSED|NOT_DONE).*`tls`/,
+    ],
+  ])('names the setting to check for %s', async (_, options, message) => {
+    expect(await python(`report_all_calls(Store(${options}))`)).toEqual(forAllCalls(message));
+  });
+
+  it('does not take an unknown route for a missing item', async () => {
+    const [line] = await python(`raftkv._path = lambda key: '/kv/items/' + key\nreport(lambda: store.get('a'))`);
+    expect(line).toMatch(/^MESSAGE_INVALID/);
+  });
+
+  it('logs a warning and keeps following while all nodes are down', async () => {
+    const lines = await python(`
+warnings = threading.Semaphore(0)
+logging.getLogger('raftkv').addFilter(lambda record: warnings.release())
+threading.Thread(target=next, args=[Store([down], timeout=0).follow('a')], daemon=True).start()
+print(warnings.acquire(timeout=60) and warnings.acquire(timeout=60))`);
+    expect(lines).toEqual(['True']);
+  });
+
+  it("returns a counter's new number, and never that of a later write", async () => {
+    const lines = await python(`
+print(store.sum('n', 5), store.sum('n', -2))
+lose_next_response('POST')
+print(store.sum('n'))
+lose_next_response('POST', lambda: store.sum('n', 10))
+print(store.sum('n'), store.get('n').value)`);
+    expect(lines).toEqual(['5 3', '4', 'None 15']);
+  });
+
+  it('deletes an item only once although the response is lost', async () => {
+    const lines = await python(`
+store.delete('missing')
+for meanwhile in lambda: None, lambda: store.set('d', 'newer'):
+    store.set('d', 'old')
+    lose_next_response('DELETE', meanwhile)
+    report(lambda: store.delete('d'))
+    print(store.get('d'))`);
+    expect(lines).toEqual([
+      'None',
+      'None',
+      expect.stringMatching(/^OUTCOME_UNKNOWN/),
+      expect.stringContaining('newer'),
+    ]);
+  });
+
+  it('stores 900 kB of non-ASCII text', async () => {
+    const lines = await python(`store.set('text', 'я' * 450_000)\nprint(store.get('text').value == 'я' * 450_000)`);
+    expect(lines).toEqual(['True']);
+  });
+
+  it('deletes items and waits for a held lock in a full store', async () => {
+    const lines = await python(`
+store = Store([node], timeout=120, marker_prefix='m' * 200)
+store.set('small', '1')
+for size in range(19, -1, -1):
+    while store._add(uuid.uuid4().hex[:8], 'x' * 2 ** size, 600).status == 204: pass
+report(lambda: store.commit([{'op': 'delete', 'key': 'small'}]))
+try: store.lock('small', ttl=5, wait=0.2).__enter__()
+except TimeoutError: print('held')
+store.delete('small')
+print(store.get('small'))`);
+    expect(lines).toEqual([expect.stringContaining('outOfMemory'), 'held', 'None']);
+  });
+});
+
+describe.skipIf(!hasPython)('the Python client with TLS and passwords', () => {
+  useNode({ secure: true });
+
+  it.each([
+    ['no TLS', '[node], timeout=0', /^NOT_DONE.*`tls`/],
+    [
+      'no client certificate',
+      `[node], tls=ssl.create_default_context(cafile='certs/ca.crt'), timeout=0`,
+      /^(TLS_REFUSED|NOT_DONE).*`tls`/,
+    ],
+    ['the admin port', '[admin], tls=tls', /^MESSAGE_INVALID.*httpPort/],
+    ['no password', '[node], tls=tls', /^ACCESS_REFUSED.*requires a username/],
+    [
+      'a trailing newline',
+      `[node], tls=tls, user='${USER}', password='${PASSWORD}\\n'`,
+      /^ACCESS_REFUSED.*is wrong.*newline/,
+    ],
+  ])('names the setting to check for %s', async (_, options, message) => {
+    expect(await python(`${PYTHON_TLS}\nreport_all_calls(Store(${options}))`)).toEqual(forAllCalls(message));
+  });
+
+  it('moves past a node with a wrong certificate, password file or port', async () => {
+    const lines = await python(`${PYTHON_TLS}
+def refusing(certificate):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(f'certs/{certificate}.crt', f'certs/{certificate}.key')
+    return serve(401, b'{"code": "ACCESS_REFUSED", "error": "", "remedy": ""}', context)
+raftkv._random.choice = lambda nodes: nodes[0]
+for wrong in refusing('client'), refusing('node-1'), admin:
+    new = lambda: Store([wrong, down, node], tls=tls, user='${USER}', password='${PASSWORD}', timeout=120)
+    with new().lock('lock', ttl=600): print(new().sum('n'), new().get('n').value, next(new().follow('n'))['n'].value)`);
+    expect(lines).toEqual(['1 1 1', '2 2 2', '3 3 3']);
+  });
+});
