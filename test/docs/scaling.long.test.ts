@@ -3,10 +3,12 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { setTimeout } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { connect } from '../support/memcached-client.ts';
+import { NODE_FAULTS, runThroughFault } from '../support/proxy-faults.ts';
 
 /** Runs the configuration in docs/guides/sizing.md, "Shard with twemproxy", against two real clusters. */
 const FILE = resolve(import.meta.dirname, '../../docs/guides/sizing.md');
@@ -25,7 +27,7 @@ showLogOfFailure(() => a);
 
 describe.skipIf(!installed)('two clusters behind nutcracker, configured as in the sizing guide', () => {
   beforeAll(async () => {
-    [a, b] = await Promise.all([startCluster({ inProcess: true }), startCluster({ inProcess: true })]);
+    [a, b] = await Promise.all([startCluster(), startCluster({ inProcess: true })]);
     block = await reservePorts(4);
     folder = mkdtempSync(join(tmpdir(), 'raftkv-nutcracker-'));
     const [outer = 0, innerA = 0, innerB = 0, stats = 0] = block.ports;
@@ -44,16 +46,10 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
       '-o',
       join(folder, 'log'),
     ];
-    proxy = spawn('nutcracker', args, { stdio: 'ignore' });
-    await until('nutcracker to listen', async () => {
-      const client = await connect(port).catch(() => undefined);
-      client?.destroy();
-      return client;
-    });
+    await startProxy(args);
   });
   afterAll(async () => {
-    proxy?.kill('SIGKILL');
-    if (proxy !== undefined && proxy.exitCode === null && proxy.signalCode === null) await once(proxy, 'exit');
+    await stopProxy();
     await Promise.all([a?.stop(), b?.stop()]);
     block?.release();
     if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
@@ -100,6 +96,37 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
     client.destroy();
   });
 
+  it.each(NODE_FAULTS)('recovers from %s, and applies no write twice', async (_, fault) => {
+    // The running proxy may still be avoiding the node of the previous fault.
+    await stopProxy();
+    await startProxy(proxy.spawnargs.slice(1));
+    const keys = await keysIn(a);
+    const [reader, writer, direct] = await Promise.all([connect(port), connect(port), a.connect(1)]);
+    onTestFinished(async () => {
+      for (const client of [reader, writer]) client.destroy();
+      await a.heal();
+    });
+    await Promise.all(keys.map((key) => direct.set(key, '')));
+    const acknowledged: string[] = [];
+    let requests = 0;
+    const nextKey = (): string => keys[requests++ % keys.length] ?? '';
+    const summary = await runThroughFault(() => fault(a), {
+      reads: async () => (await reader.get(nextKey())) !== null,
+      writes: async () => {
+        const id = `${requests}`;
+        const isStored = (await writer.store('append', nextKey(), `${id} `)) === 'STORED';
+        if (isStored) acknowledged.push(id);
+        return isStored;
+      },
+    });
+    console.info(summary);
+    await a.heal();
+    await a.caughtUp();
+    const applied = (await (await a.connect(1)).gets(...keys)).flatMap(({ value }) => value.match(/\d+/g) ?? []);
+    expect(applied).toEqual([...new Set(applied)]);
+    expect(applied).toEqual(expect.arrayContaining(acknowledged));
+  });
+
   it('fails the keys of a cluster that is down without rerouting them, and serves the rest', async () => {
     const [inA, inB] = await Promise.all([keysIn(a), keysIn(b)]);
     await Promise.all(a.running().map((id) => a.kill(id)));
@@ -110,6 +137,20 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
     client.destroy();
   });
 });
+
+async function startProxy(args: readonly string[]): Promise<void> {
+  proxy = spawn('nutcracker', args, { stdio: 'ignore' });
+  await until('nutcracker to listen', async () => {
+    const client = await connect(port).catch(() => undefined);
+    client?.destroy();
+    return client;
+  });
+}
+
+async function stopProxy(): Promise<void> {
+  proxy?.kill('SIGKILL');
+  if (proxy !== undefined && proxy.exitCode === null && proxy.signalCode === null) await once(proxy, 'exit');
+}
 
 function configuration(ports: Readonly<Record<string, number>>): string {
   const yaml = /```yaml\n([\s\S]*?)```/.exec(readFileSync(FILE, 'utf8'))?.[1] ?? '';
@@ -134,7 +175,7 @@ async function retryOnError(ask: () => Promise<string>): Promise<string> {
   return until('a reply that is no error', async () => {
     const reply = await ask();
     if (!reply.startsWith('SERVER_ERROR')) return reply;
-    await new Promise((resolve) => setTimeout(resolve, WAIT_MS));
+    await setTimeout(WAIT_MS);
     return undefined;
   });
 }

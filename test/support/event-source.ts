@@ -14,13 +14,21 @@ export class EventReader {
   readonly #ports: readonly number[];
   readonly #path: string;
   readonly #onEvent: (event: ServerEvent) => void;
+  /** Like a page that creates a new EventSource when a proxy has responded with an error. */
+  readonly #retriesAfterError: boolean;
   #lastEventId = '';
   #attempts = 0;
   #request: ClientRequest | null = null;
   #isClosed = false;
   #retry: NodeJS.Timeout | undefined;
 
-  constructor(ports: readonly number[], path: string, onEvent: (event: ServerEvent) => void) {
+  constructor(
+    ports: readonly number[],
+    path: string,
+    onEvent: (event: ServerEvent) => void,
+    { retriesAfterError = false } = {},
+  ) {
+    this.#retriesAfterError = retriesAfterError;
     this.#ports = ports;
     this.#path = path;
     this.#onEvent = onEvent;
@@ -52,7 +60,8 @@ export class EventReader {
     };
     this.#request.on('error', end);
     this.#request.on('response', (response) => {
-      if (response.statusCode !== 200) throw new Error(`an EventSource gives up after status ${response.statusCode}`);
+      if (response.statusCode !== 200 && !this.#retriesAfterError)
+        throw new Error(`an EventSource gives up after status ${response.statusCode}`);
       response.setEncoding('utf8');
       response.on('data', (chunk: string) => {
         const events = (rest + chunk).split('\n\n');
