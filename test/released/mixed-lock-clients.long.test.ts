@@ -21,8 +21,14 @@ const TTL_SECONDS = 60;
 /** A request that an isolated node has held back can take the lock for nobody, until it expires. */
 const TIMEOUT_MS = 3 * TTL_SECONDS * 1000;
 const NODE_TIMEOUT_MS = 5_000;
+const REST_MS = 50;
+const TEXT_CLIENTS = ['telnet', 'poller'];
 
 let cluster: Cluster;
+/** The nodes that run this version. */
+const upgraded = new Set<number>();
+/** The text clients that sit out the rest of a phase. */
+const resting = new Set<string>();
 const stopping = new AbortController();
 showLogOfFailure(() => cluster);
 afterAll(() => cluster?.stop());
@@ -106,18 +112,24 @@ async function runTextClient(name: string, option: (waitedMs: number) => string)
     await send(`cas count 0 0 ${next.length} ${cas}\r\n${next}`);
     record(`exit ${name} ${token}`);
     await send(`md lock C${token}`);
+    while (resting.has(name) && !stopping.signal.aborted) await setTimeout(REST_MS);
   }
 }
 
 /** Fails if a client starves. Two turns prove that one has started after this call. */
 async function untilAllAdvance(names: readonly string[], phase: string): Promise<void> {
   const before = names.map((name) => [name, turnsOf(name)] as const);
-  for (const [name, turns] of before)
+  const hasOldLeader = !upgraded.has(await cluster.leader());
+  for (const [name, turns] of before) {
     await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
+    // Without the leader's queue, Node.js clients hold back for each other, and win against polling only by luck.
+    if (hasOldLeader && TEXT_CLIENTS.includes(name)) resting.add(name);
+  }
+  resting.clear();
   console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
 }
 
-async function injectFaults(names: readonly string[], upgraded: Set<number>): Promise<void> {
+async function injectFaults(names: readonly string[]): Promise<void> {
   const restartEach = async (phase: string, changeVersion: (id: number) => void): Promise<void> => {
     // With the leader last, the upgrade has new nodes under an old leader, and the rollback the opposite.
     const leader = await cluster.leader();
@@ -146,7 +158,6 @@ it.skipIf(!hasPython)(
   async () => {
     const folder = await builtRelease(RELEASE);
     const released: typeof current = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
-    const upgraded = new Set<number>();
     const program = (id: number): string | undefined => (upgraded.has(id) ? undefined : join(folder, 'bin/raftkv.js'));
     cluster = await startCluster({ secure: true, partitionable: true, httpOrigins: [], program });
     await untilHighestLevel(cluster);
@@ -158,14 +169,14 @@ it.skipIf(!hasPython)(
     await clientOf(current).set('count', '0');
 
     const clients: Record<string, (name: string) => Promise<void>> = {
+      telnet: (name) => runTextClient(name, (waitedMs) => ` wait=2000,${waitedMs}`),
+      poller: (name) => runTextClient(name, () => ''),
       node: (name) => runLibrary(name, current),
       releasedNode: (name) => runLibrary(name, released),
       python: (name) => runExample(name, 'raftkv'),
       releasedPython: (name) => runExample(name, 'released'),
-      telnet: (name) => runTextClient(name, (waitedMs) => ` wait=2000,${waitedMs}`),
-      poller: (name) => runTextClient(name, () => ''),
     };
-    const faults = injectFaults(Object.keys(clients), upgraded).finally(() => stopping.abort());
+    const faults = injectFaults(Object.keys(clients)).finally(() => stopping.abort());
     await Promise.all([faults, ...Object.entries(clients).map(([name, run]) => run(name))]);
 
     const entries = journal().filter((line) => line.startsWith('enter'));
