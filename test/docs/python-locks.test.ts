@@ -51,9 +51,9 @@ with Store(['%s:%d' % refusing.getsockname()], timeout=0.1).lock('a', ttl=5, wai
 
   it('states how long it has waited in each repeated request', async () => {
     const { stdout } = await python(`
-import sys
 raftkv.LOCK_REQUEST_SECONDS, ages = 0.1, []
-sys.addaudithook(lambda event, args: event == 'http.client.send' and ages.extend(re.findall(rb'waitedMs=(\\d+)', args[1])))
+attempt = store._attempt
+store._attempt = lambda *args: ages.extend(re.findall('waitedMs=([0-9]+)', args[2])) or attempt(*args)
 on_wait = lambda: len(ages) == 4 and store.delete('aged')
 store.set('aged', 'other')
 with store.lock('aged', ttl=600): print(int(ages[3]))`);
