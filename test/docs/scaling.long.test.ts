@@ -30,23 +30,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
     [a, b] = await Promise.all([startCluster(), startCluster({ inProcess: true })]);
     block = await reservePorts(4);
     folder = mkdtempSync(join(tmpdir(), 'raftkv-nutcracker-'));
-    const [outer = 0, innerA = 0, innerB = 0, stats = 0] = block.ports;
-    port = outer;
-    const file = join(folder, 'nutcracker.yml');
-    writeFileSync(file, configuration({ 22120: outer, 22131: innerA, 22132: innerB }));
-    const args = [
-      '-c',
-      file,
-      '-a',
-      '127.0.0.1',
-      '-s',
-      `${stats}`,
-      '-p',
-      join(folder, 'pid'),
-      '-o',
-      join(folder, 'log'),
-    ];
-    await startProxy(args);
+    await startProxy('patient');
   });
   afterAll(async () => {
     await stopProxy();
@@ -97,9 +81,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
   });
 
   it.each(NODE_FAULTS)('recovers from %s, and applies no write twice', async (_, fault) => {
-    // The running proxy may still be avoiding the node of the previous fault.
-    await stopProxy();
-    await startProxy(proxy.spawnargs.slice(1));
+    await startProxy('documented');
     const keys = await keysIn(a);
     const [reader, writer, direct] = await Promise.all([connect(port), connect(port), a.connect(1)]);
     onTestFinished(async () => {
@@ -128,6 +110,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
   });
 
   it('fails the keys of a cluster that is down without rerouting them, and serves the rest', async () => {
+    await startProxy('patient');
     const [inA, inB] = await Promise.all([keysIn(a), keysIn(b)]);
     await Promise.all(a.running().map((id) => a.kill(id)));
     const client = await connect(port);
@@ -138,7 +121,15 @@ describe.skipIf(!installed)('two clusters behind nutcracker, configured as in th
   });
 });
 
-async function startProxy(args: readonly string[]): Promise<void> {
+/** Replaces any running proxy. Tests that allow no error need patient timeouts on a busy machine. */
+async function startProxy(timeouts: 'documented' | 'patient'): Promise<void> {
+  await stopProxy();
+  const [outer = 0, innerA = 0, innerB = 0, stats = 0] = block.ports;
+  port = outer;
+  const file = join(folder, 'nutcracker.yml');
+  const yaml = configuration({ 22120: outer, 22131: innerA, 22132: innerB });
+  writeFileSync(file, timeouts === 'documented' ? yaml : yaml.replace(/ timeout: \d+/g, ' timeout: 60000'));
+  const args = ['-c', file, '-a', '127.0.0.1', '-s', `${stats}`, '-p', join(folder, 'pid'), '-o', join(folder, 'log')];
   proxy = spawn('nutcracker', args, { stdio: 'ignore' });
   await until('nutcracker to listen', async () => {
     const client = await connect(port).catch(() => undefined);

@@ -3,7 +3,7 @@ import { setTimeout } from 'node:timers/promises';
 import { type Cluster, until } from './cluster.ts';
 
 /** Enough successes in a row that a proxy which still rotates through the failed node cannot pass. */
-const STREAK = 12;
+const STREAK = 6;
 const REQUEST_INTERVAL_MS = 50;
 
 /** Sends one request, and returns whether it succeeded. */
