@@ -27,7 +27,7 @@ const TEXT_CLIENTS = ['telnet', 'poller'];
 let cluster: Cluster;
 /** The nodes that run this version. */
 const upgraded = new Set<number>();
-/** The text clients that sit out the rest of a phase. */
+/** The text clients that are leaving the lock to the others. */
 const resting = new Set<string>();
 const stopping = new AbortController();
 showLogOfFailure(() => cluster);
@@ -121,11 +121,11 @@ async function untilAllAdvance(names: readonly string[], phase: string): Promise
   const before = names.map((name) => [name, turnsOf(name)] as const);
   const hasOldLeader = !upgraded.has(await cluster.leader());
   for (const [name, turns] of before) {
+    // On its own release's nodes, this client wins against polling only by luck.
+    if (hasOldLeader && name === 'releasedNode') for (const each of TEXT_CLIENTS) resting.add(each);
     await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
-    // Without the leader's queue, Node.js clients hold back for each other, and win against polling only by luck.
-    if (hasOldLeader && TEXT_CLIENTS.includes(name)) resting.add(name);
+    resting.clear();
   }
-  resting.clear();
   console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
 }
 
