@@ -4,9 +4,11 @@ import { expect, it } from 'vitest';
 
 /** The comparison must find the faults of the releases. After changing the generator, search for new seeds. */
 it.each([
-  ['a pipeline that keeps losing', '0.6.0', '0.5.0', 49, /failed with|took over/],
-  ['an update that is refused by a prediction', '0.6.0', '0.5.0', 45, /is refused, although it fits/],
-  ['a round trip for each call of a mix', '0.5.0', '0.6.0', 22, /ms of flow|failed with/],
+  ['an aborted addition that takes effect', '1.0.0-rc.1', '', 27, /a rejected call took effect/],
+  ['an item that outlives its release in a spike', '1.0.0-rc.1', '', 39, /stays after its release/],
+  ['calls that time out behind a spike', '0.6.0', '0.5.0', 10, /failed with/],
+  ['an update that is refused by a prediction', '0.6.0', '0.5.0', 7, /is refused, although it fits/],
+  ['a round trip for each call of a mix', '0.5.0', '0.6.0', 8, /ms of flow/],
 ])('finds %s in %s', (_, candidate, against, seed, finding) => {
   const options = ['--candidate', candidate, '--against', against, '--seed', `${seed}`];
   const main = join(import.meta.dirname, 'main.ts');

@@ -54,7 +54,7 @@ for (const name of options.against.split(',')) {
 }
 if (failedSeeds.length > 0) {
   const { candidate, against } = options;
-  console.log(`replay: npm run sim:clients -- --candidate ${candidate} --against ${against} --seed ${failedSeeds}`);
+  console.log(`replay: npm run sim:clients -- --candidate ${candidate} --against '${against}' --seed ${failedSeeds}`);
 }
 // If no client can complete the programs, the generator is broken, and finding no regression proves nothing.
 const isConclusive = options.seed !== undefined || flawless > seeds / 3;
