@@ -173,7 +173,8 @@ class DiskHealthRule extends Rule {
       slowTicks: this.#slowTicks,
       hasTransferred: this.#hasTransferred,
     };
-    if (!shouldTransfer(health, options.electionTimeoutTicks)) return;
+    // A node that is short of CPU time also learns late that its writes have completed.
+    if (!shouldTransfer(health, options.electionTimeoutTicks + core.graceTicks)) return;
     this.#lastCaughtUpTick = now;
     this.#slowTicks = 0;
     const reason = health.isFull ? 'fullDisk' : 'slowDisk';

@@ -35,7 +35,8 @@ const FAST_FAILOVER_RETRY_JITTER_TICKS = 6;
 
 /** Handles a tick on a non-leader: starts a pre-vote if the election timeout has elapsed. */
 export function tickElection(core: Core): void {
-  if (core.now - core.timerStartedAt < core.electionTimeout) return;
+  const graceTicks = core.leader === NO_NODE ? 0 : core.graceTicks;
+  if (core.now - core.timerStartedAt < core.electionTimeout + graceTicks) return;
   // No request can be sent until the term and vote are persisted, and a new campaign would only add disk writes.
   if (hardStateIsPending(core)) return;
   if (!canCampaign(core)) {

@@ -141,6 +141,7 @@ export class Raft {
       diskFull: false,
       clusterFull: false,
       difference: null,
+      graceTicks: 0,
       effects: emptyEffects(),
     };
     updateEligibility(this.core);
@@ -214,6 +215,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
   switch (input.kind) {
     case 'tick':
       core.now++;
+      core.graceTicks = input.graceTicks ?? 0;
       if (core.leading === null) tickElection(core);
       else tickLeader(core, core.leading);
       return;
@@ -351,7 +353,7 @@ function tickLeader(core: Core, leading: Leadership): void {
 }
 
 /** Whether the follower is eligible to vote and has responded within an election timeout. */
-function isFollowerActive({ now, options }: Core, leading: Leadership, id: number): boolean {
+function isFollowerActive({ now, options, graceTicks }: Core, leading: Leadership, id: number): boolean {
   const progress = leading.progress.get(id);
-  return progress?.canVote === true && progress.hasRespondedWithin(options.electionTimeoutTicks, now);
+  return progress?.canVote === true && progress.hasRespondedWithin(options.electionTimeoutTicks + graceTicks, now);
 }

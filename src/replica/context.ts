@@ -30,6 +30,8 @@ export interface ReplicaContext {
   readonly mayAct: () => boolean;
   /** Whether the node has had enough work since the previous call to delay its messages. */
   readonly wasBusy?: () => boolean;
+  /** Whether this node has recently been short of CPU time. */
+  readonly isLagging?: () => boolean;
   readonly scheduler: BackgroundScheduler;
   /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;

@@ -10,6 +10,9 @@ import type { StepObserver } from './observer.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { Ticker } from './ticker.ts';
 
+/** How much longer a lagging node waits for others. It covers a garbage collection on a tenth of a core. */
+const LAG_GRACE_MS = 1000;
+
 /** Why a replica stopped. A stopped replica never resumes: the process exits or opens a new replica. */
 export type StopReason =
   | { readonly kind: 'stopping' }
@@ -136,7 +139,7 @@ export class NodeLoop {
     this.#isInAction = true;
     try {
       for (let due = this.#ticker.takeDueTicks(); due > 0; due--) {
-        this.step({ kind: 'tick' });
+        this.step(this.#nextTick());
         this.#notifyComponents();
       }
       if (this.#stopReason === null) action();
@@ -152,6 +155,12 @@ export class NodeLoop {
     } finally {
       this.#isInAction = false;
     }
+  }
+
+  /** A flood reaches all nodes, so if this one lags, a silent peer probably does too. An election would not help. */
+  #nextTick(): Input {
+    const { isLagging, timing } = this.#context;
+    return isLagging?.() ? { kind: 'tick', graceTicks: Math.ceil(LAG_GRACE_MS / timing.tickMs) } : { kind: 'tick' };
   }
 
   #notifyComponents(): void {

@@ -37,12 +37,17 @@ export function openSimClientPort(
   replica: Replica,
   limitOverrides: Partial<ClientLimits>,
   access: Access | null,
+  activeMs = () => 0,
 ): SimClientPort {
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
   const credentials = access && createCredentials(access.logins, access.permissions);
-  const host = createConnectionHost({ ...port, ...access?.notice, clock, replica, credentials }, limits, clients);
+  const host = createConnectionHost(
+    { ...port, ...access?.notice, clock, replica, credentials, activeMs },
+    limits,
+    clients,
+  );
   return {
     reload({ logins, permissions }) {
       credentials?.replace(logins, permissions);

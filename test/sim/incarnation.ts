@@ -32,12 +32,15 @@ export class Incarnation {
   readonly binary: Binary;
   alive = true;
   paused = false;
+  /** Code takes no time, so pauses stand in for work. */
+  pausedMs = 0;
   scheduledCrash: ScheduledCrash | null = null;
   /** Added to the wall clock to simulate clock jumps. */
   wallOffsetMs: number;
   readonly clock: Clock;
   readonly #options: ClockOptions;
   readonly #startedAtMs: number;
+  #pausedAtMs = 0;
   #held: { readonly isTimer: boolean; readonly run: () => void }[] = [];
   #endOfIterationCallbacks: (() => void)[] = [];
 
@@ -105,6 +108,7 @@ export class Incarnation {
   }
 
   pause(): void {
+    if (!this.paused) this.#pausedAtMs = this.nowMs;
     this.paused = true;
   }
 
@@ -115,6 +119,7 @@ export class Incarnation {
   resume(): void {
     if (!this.alive || !this.paused) return;
     this.paused = false;
+    this.pausedMs += this.nowMs - this.#pausedAtMs;
     const held = this.#held;
     this.#held = [];
     const timersFirst = this.#options.random.chance(0.5);

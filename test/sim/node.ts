@@ -359,7 +359,8 @@ export class SimNode {
     });
     observer.isStateChecked = !this.#isMemoryCorrupted;
     this.#observer = observer;
-    const { openReplica, openSimClientPort, attachTracers } = incarnation.binary;
+    const { openReplica, openSimClientPort, attachTracers, StallDetector } = incarnation.binary;
+    const stalls = new StallDetector({ clock: incarnation.clock, logger: silentLogger, cpuMs: () => 0 });
     const { replica, close } = await openReplica({
       nodeId: this.id,
       clusterName: `sim-${seed}`,
@@ -370,6 +371,7 @@ export class SimNode {
       disk: this.disk.openFor(incarnation),
       clock: incarnation.clock,
       wasBusy: () => this.isBusy,
+      isLagging: () => stalls.isLagging,
       mayAct: () => true,
       random: () => random.next(),
       logger: silentLogger,
@@ -383,10 +385,11 @@ export class SimNode {
     attachTracers(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
-    const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, drainMsMax };
+    const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, ...this.#plan.window, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
     const access = this.#access ?? (this.#plan.hasLogins ? { logins: LOGINS, permissions: null } : null);
-    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access);
+    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access, () => incarnation.pausedMs);
+    stalls.start();
     return { replica, view: observer.view, clientPort, close };
   }
 

@@ -94,6 +94,8 @@ export interface Plan {
   readonly limits: OpenReplicaOptions['limits'];
   /** If this is below the typical request size, all writes are scheduled as large writes (`LargeWrites`). */
   readonly smallWriteBytesMax: number;
+  /** In some runs, the `RequestWindow` is so small that every pipeline takes turns. */
+  readonly window: Partial<ClientLimits>;
   /** In some runs, all commands or the larger ones are split into parts in the log. */
   readonly inParts: Pick<ClientLimits, 'largeCommandBytes' | 'partBytesMax'>;
   /** The number of entries between two hashes of a replica's full state. */
@@ -283,6 +285,10 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       // Simulated time does not advance within an event loop iteration, so a time slice is either unlimited or zero.
       ...new Random(seed, 10).pick([{}, { longWorkMs: 0, applyStepBytes: 1 }]),
     },
+    window: new Random(seed, 104).pick([
+      {},
+      { exemptRequestsMax: 1, windowWorkMs: 0, windowRequestsMin: 2, turnRequestsMin: 1 },
+    ]),
     smallWriteBytesMax: new Random(seed, 15).pick([0, 100, 16 * KIB]),
     inParts: partsOf(new Random(seed, 17), sustainedFault),
     hashInterval: random.pick([8, 64]),

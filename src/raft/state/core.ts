@@ -42,6 +42,8 @@ export interface Core {
   timerStartedAt: number;
   /** Ticks after `timerStartedAt` at which this node campaigns. Randomized for each wait (§3.4). */
   electionTimeout: number;
+  /** How much longer than usual the leader or a quorum may be silent, as of the last tick. Safety needs no timing. */
+  graceTicks: number;
   /** How many more pre-votes can use the shortened timeout after the connection to the leader was lost. */
   fastFailoverCampaignsLeft: number;
   /** Responses to this campaign, by node: the directory id that granted the vote, or `NO_DIRECTORY` for a rejection. */

@@ -293,7 +293,7 @@ export type Message =
 
 export type Input =
   /** Advances the logical clock by one tick, a fixed interval much shorter than the election timeout. */
-  | { readonly kind: 'tick' }
+  | { readonly kind: 'tick'; readonly graceTicks?: number }
   | { readonly kind: 'receive'; readonly message: Message }
   /** Appends all of these batches (see `entry.ts`), or none. With `isForReads`, later reads wait for them to commit. */
   | { readonly kind: 'propose'; readonly batches: readonly Buffer[]; readonly isForReads?: boolean }

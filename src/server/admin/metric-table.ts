@@ -285,6 +285,10 @@ const HISTOGRAMS: MetricTable<Histogram> = {
         ['write', replica.writes],
       ],
   },
+  raftkv_turn_wait_duration_seconds: clientMetric(
+    'turnWaits',
+    'Time that a pipelining connection waited before this busy node accepted more of its requests.',
+  ),
   raftkv_slow_request_duration_seconds: {
     help: 'Duration of the requests that took slowRequestMs or more, including time before this node could accept them.',
     label: 'cause',

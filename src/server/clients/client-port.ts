@@ -75,6 +75,7 @@ export async function openClientPort(options: ClientPortOptions) {
     get users() {
       return host.userShares.summary();
     },
+    turnWaits: host.turnWaits,
     get lockWaiters() {
       return host.replica.lockWaiters.size;
     },

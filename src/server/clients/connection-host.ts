@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
+import { DurationHistogram } from '../../base/metrics.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
 import type { Credentials } from '../access/credentials.ts';
@@ -23,6 +24,7 @@ import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
+import { RequestWindow } from '../sharing/request-window.ts';
 import { UserShares } from '../sharing/user-shares.ts';
 import type { SharedFormat } from '../streams/shared-subscriptions.ts';
 import { Subscribers } from '../streams/subscribers.ts';
@@ -50,6 +52,8 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly slowRequests?: SlowRequests;
   /** Null or absent if HTTP is disabled. */
   readonly http?: (HttpAccess & { readonly host: string; readonly port: number }) | null;
+  /** Returns the total time for which the event loop has not been idle. If absent, work takes no time. */
+  readonly activeMs?: () => number;
   /** Limits that differ from the defaults. */
   readonly limits?: Partial<ClientLimits>;
 }
@@ -78,6 +82,8 @@ export interface PortServices {
   // Fairness: memory, CPU time and the log each have one arbiter.
   readonly memory: PortMemory;
   readonly scheduler: Replica['scheduler'];
+  /** Reads have their own window, because they need not wait for a disk. */
+  readonly windows: Readonly<Record<'reads' | 'writes', RequestWindow>>;
   readonly largeWrites: LargeWrites;
   readonly commandSplitter: CommandSplitter;
 
@@ -95,6 +101,7 @@ export interface PortServices {
   // Statistics.
   readonly counters: Counters;
   readonly prefixes: PrefixCounts;
+  readonly turnWaits: DurationHistogram;
   readonly slowRequests: SlowRequests | null;
 }
 
@@ -103,7 +110,7 @@ export function createPortServices(
   limits: ClientLimits,
   clients: OpenConnections,
 ): PortServices {
-  const { clock, replica, credentials = null } = options;
+  const { clock, replica, credentials = null, activeMs = () => 0 } = options;
   const counters = newCounters();
   const rateLimitedLog = createRateLimitedLog(clock, options.logger);
   const memory = new PortMemory(limits.heldBytesMax, clock, clients, (closed) => {
@@ -111,6 +118,8 @@ export function createPortServices(
     rateLimitedLog.warn('memory', new Error(MEMORY_LIMIT_REACHED), { closed, heldBytesMax: limits.heldBytesMax });
   });
   const largeWrites = new LargeWrites(replica, limits.largeWriteBytesMax, () => memory.isUnderPressure);
+  const createWindow = () => new RequestWindow(clock, limits, activeMs);
+  const windows = { reads: createWindow(), writes: createWindow() };
   const quotas = new Quotas(replica, rateLimitedLog);
   quotas.configure(options.credentials?.permissions ?? null);
   const state = {
@@ -130,9 +139,11 @@ export function createPortServices(
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
     denials: options.denials ?? new Denials(rateLimitedLog),
     slowRequests: options.slowRequests ?? null,
-    slots: new SlotPool(replica, memory, largeWrites),
+    slots: new SlotPool(replica, memory, largeWrites, windows),
     memory,
     scheduler: replica.scheduler,
+    windows,
+    turnWaits: new DurationHistogram(),
     largeWrites,
     commandSplitter: new CommandSplitter(replica, limits),
   };

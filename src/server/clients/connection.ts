@@ -181,7 +181,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const { stream, waitingAdd } = this.#client;
     const { head } = this.#pipeline;
     const awaitsStream = (stream ?? waitingAdd) !== null && this.#socket.writableLength === 0;
-    const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.pendingResultCount ?? 0) > 0;
+    const awaitsTurn = this.#pipeline.turns.isWaiting || this.#host.largeWrites.isWaiting(this);
+    const awaitsNode = awaitsStream || awaitsTurn || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
     this.#consecutiveIdleChecks = wasActive || awaitsNode ? 0 : this.#consecutiveIdleChecks + 1;
@@ -303,6 +304,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
       this.arrivals.consumed(bufferedBytes - input.length);
       if (outcome === 'consumed') count++;
     }
+    if (outcome !== 'mustWait') this.#pipeline.turns.endTurn();
     this.#applyInputEvent(outcome === 'mustWait' ? 'mustWait' : 'caughtUp');
     return count > 0;
   }

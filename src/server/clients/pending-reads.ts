@@ -15,8 +15,8 @@ import type { Slot, SlotQueue } from '../requests/slots.ts';
 export class PendingReads {
   /** Every read that is neither proposed nor executed is at or after this slot, and no write is. */
   #firstPendingSlot: Slot | null = null;
-  /** Whether the current pass has requested its confirmation. */
-  #isConfirmationRequested = false;
+  /** The slot that has requested the confirmation of the current pass, if any has. */
+  #confirmingSlot: Slot | null = null;
   /** Why the last confirmation failed; null if it succeeded. */
   #confirmationFailure: Failure | null = null;
 
@@ -25,16 +25,21 @@ export class PendingReads {
   }
 
   beginPass(): void {
-    this.#isConfirmationRequested = false;
+    this.#confirmingSlot = null;
   }
 
   /** Registers the read at the tail of the queue. */
   add(slot: Slot, replica: Replica): void {
     slot.startRead();
     this.#firstPendingSlot ??= slot;
-    if (this.#isConfirmationRequested) return;
-    this.#isConfirmationRequested = true;
+    if (this.#confirmingSlot !== null) return;
+    this.#confirmingSlot = slot;
     slot.requestReadConfirmation(replica);
+  }
+
+  /** Counts the read that was just added against the `RequestWindow`, until it is confirmed. */
+  chargeWindow(): void {
+    this.#confirmingSlot?.chargeReadWindow();
   }
 
   /**

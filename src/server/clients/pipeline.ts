@@ -13,6 +13,7 @@ import type { ClientState } from './client-state.ts';
 import type { PortServices } from './connection-host.ts';
 import { handlerOf } from './handlers.ts';
 import { type Refusal, WaitingAdd } from './waiting-add.ts';
+import { WindowTurns } from './window-turns.ts';
 
 interface PipelineOwner extends Job {
   readonly id: number;
@@ -37,6 +38,7 @@ interface PipelineOwner extends Job {
  * large or the cluster level is too low, the write waits in the input buffer.
  */
 export class Pipeline implements SlotOwner {
+  readonly turns: WindowTurns;
   readonly #owner: PipelineOwner;
   readonly #client: ClientState;
   readonly #host: PortServices;
@@ -52,6 +54,7 @@ export class Pipeline implements SlotOwner {
     this.#owner = owner;
     this.#client = client;
     this.#host = host;
+    this.turns = new WindowTurns(owner, host);
   }
 
   get head(): Slot | null {
@@ -185,8 +188,11 @@ export class Pipeline implements SlotOwner {
 
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(command: Command, request: Request, input: Buffer, bytes: number): boolean {
-    const { limits, largeWrites, commandSplitter } = this.#host;
+    const { limits, windows, largeWrites, commandSplitter } = this.#host;
     const kind = commandKindOf(command);
+    const window = kind === 'write' ? windows.writes : windows.reads;
+    const admission = kind === 'local' ? 'exempt' : this.turns.admit(window, this.#queue.length);
+    if (admission === 'mustWait') return false;
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
     const isLarge = kind === 'write' && (this.#queue.length + 1) * bytes >= limits.smallWriteBytesMax;
     if (kind !== 'local' && !largeWrites.admitOrEnqueue(this.#owner, isLarge)) return false;
@@ -201,12 +207,19 @@ export class Pipeline implements SlotOwner {
       return this.#queueFailure(verdict.failure, request, input);
     const slot = this.#addRequest(isAdmitted(verdict) ? verdict : command, request, input);
     this.#start(slot, verdict, request, input);
+    if (admission === 'admitted') this.#chargeWindow(slot);
     if (isLarge && slot.pendingResultCount > 0) slot.chargeLargeWrite(bytes);
     // A later write would overtake the remaining parts of a large command.
     if (handlerOf(command).isBarrier || commandSplitter.isInParts(slot)) this.#barrierSlot = slot;
     // An `mg` that creates its item is proposed only later, so a sync could release its reservation too early.
     if (kind === 'read' && this.#client.quotaCheck.hasReserved) this.#barrierSlot = slot;
     return true;
+  }
+
+  #chargeWindow(slot: Slot): void {
+    this.turns.onSubmitted();
+    if (slot.execution === 'read') this.#client.pendingReads.chargeWindow();
+    else if (slot.pendingResultCount > 0) slot.chargeWriteWindow();
   }
 
   /** Keeps a write from overtaking the reads before it. Returns false if it has to wait until they are executed. */

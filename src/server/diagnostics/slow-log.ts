@@ -41,12 +41,15 @@ export class SlowLog {
   /** The groups of the second that began at `#secondStartMs`. */
   #current: Group[] = [];
   #secondStartMs = Number.NEGATIVE_INFINITY;
+  /** The group of the last request, if it was kept. */
+  #lastGroup: Group | undefined;
 
   /** @param describe called only if the request is kept, so that most requests of an incident cost little */
   add(nowMs: number, connectionId: number, cause: SlowCause, durationMs: number, describe: () => SlowRequest): void {
     if (nowMs - this.#secondStartMs >= 1000) this.#beginSecond(nowMs);
     const current = this.#current;
     const group = current.find((each) => each.connectionId === connectionId && each.slowest.cause === cause);
+    this.#lastGroup = group;
     if (group !== undefined) {
       group.count++;
       if (durationMs > group.slowest.durationMs) group.slowest = describe();
@@ -54,8 +57,14 @@ export class SlowLog {
     }
     const index = current.length < ENTRIES_PER_SECOND_MAX ? current.length : indexOfFastest(current);
     if (durationMs > (current[index]?.slowest.durationMs ?? -1)) {
-      current[index] = { connectionId, slowest: describe(), count: 1 };
+      this.#lastGroup = { connectionId, slowest: describe(), count: 1 };
+      current[index] = this.#lastGroup;
     }
+  }
+
+  /** Adds a request with the same connection, cause and times as the last one. */
+  repeatLast(): void {
+    if (this.#lastGroup !== undefined) this.#lastGroup.count++;
   }
 
   /** Oldest first. */

@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { DurationHistogram } from '../../base/metrics.ts';
 import { Command } from '../../requests/commands.ts';
-import { DelayHistory, type ReplicaState, SLOW_CAUSES } from './delay-history.ts';
+import { DelayHistory, type ReplicaState, SLOW_CAUSES, type SlowCause } from './delay-history.ts';
 import { RequestClock } from './request-clock.ts';
 import type { RequestTrace } from './request-trace.ts';
 import { SlowLog } from './slow-log.ts';
@@ -35,6 +35,15 @@ interface TracedConnection {
   readonly remoteAddress: string;
 }
 
+/** In a flood, every request is slow, but those that a connection has sent together need classifying only once. */
+interface Burst {
+  readonly connectionId: number;
+  readonly endMs: number;
+  readonly durationMs: number;
+  readonly throttledMs: number;
+  readonly cause: SlowCause;
+}
+
 export class SlowRequests {
   readonly clock: RequestClock;
   readonly thresholdMs: number;
@@ -43,6 +52,7 @@ export class SlowRequests {
   readonly durations = new Map(SLOW_CAUSES.map((cause) => [cause, new DurationHistogram(SLOW_BOUNDS_SECONDS)]));
   readonly #history: DelayHistory;
   readonly #wallClock: Pick<Clock, 'wallMs'>;
+  #lastBurst: Burst | null = null;
 
   constructor({ clock, stalls, replica, thresholdMs }: SlowRequestsOptions) {
     this.clock = new RequestClock(clock, stalls);
@@ -62,18 +72,36 @@ export class SlowRequests {
 
   /** @param replyBlockedAtMs since when the connection's replies have been held back; Infinity if they are not */
   record(
-    { trace, author }: TracedRequest,
+    request: TracedRequest,
     connection: TracedConnection,
     outcome: string,
     nowMs: number,
     replyBlockedAtMs: number,
   ): void {
-    const { receivedAtMs, submittedAtMs } = trace;
+    const { receivedAtMs, submittedAtMs } = request.trace;
     const durationMs = nowMs - receivedAtMs;
     const replyWaitMs = Math.max(0, nowMs - Math.max(replyBlockedAtMs, submittedAtMs));
-    const cause = this.#history.causeOf(receivedAtMs, nowMs, submittedAtMs - receivedAtMs + replyWaitMs);
-    this.durations.get(cause)?.recordMs(durationMs);
-    this.log.add(nowMs, connection.id, cause, durationMs, () => ({
+    const throttledMs = submittedAtMs - receivedAtMs + replyWaitMs;
+    let burst = this.#lastBurst;
+    if (
+      burst?.connectionId === connection.id &&
+      burst.endMs === nowMs &&
+      burst.durationMs === durationMs &&
+      burst.throttledMs === throttledMs
+    ) {
+      this.log.repeatLast();
+    } else {
+      const cause = this.#history.causeOf(receivedAtMs, nowMs, throttledMs);
+      burst = { connectionId: connection.id, endMs: nowMs, durationMs, throttledMs, cause };
+      this.#startBurst(burst, request, connection, outcome);
+    }
+    this.durations.get(burst.cause)?.recordMs(durationMs);
+  }
+
+  #startBurst(burst: Burst, { trace, author }: TracedRequest, connection: TracedConnection, outcome: string): void {
+    const { endMs, cause, durationMs } = burst;
+    this.#lastBurst = burst;
+    this.log.add(endMs, connection.id, cause, durationMs, () => ({
       atMs: this.#wallClock.wallMs(),
       durationMs,
       cause,

@@ -15,6 +15,8 @@ export const STALL_MS_MIN = 250;
 export const RECENT_STALLS_MAX = 10;
 /** The time that the live page shows. */
 const LONGEST_STALLS_WINDOW_MS = 10 * 60_000;
+/** How long a node counts as lagging after a check was a whole interval late. It bridges the lulls of a flood. */
+const LAGGING_MS = 3000;
 
 export interface Stall {
   /** When the stall began, in milliseconds since the Unix epoch. */
@@ -47,6 +49,7 @@ export class StallDetector {
   /** When the timer should fire; Infinity while the detector is not running. */
   #dueAtMs = Number.POSITIVE_INFINITY;
   #cpuMs = 0;
+  #laggingUntilMs = 0;
   #cancelTimer = () => {};
 
   constructor(options: StallDetectorOptions) {
@@ -61,6 +64,12 @@ export class StallDetector {
   stop(): void {
     this.#cancelTimer();
     this.#dueAtMs = Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether the timer is or has recently been late, because of a stall, a CPU limit or long iterations. */
+  get isLagging(): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    return nowMs < this.#laggingUntilMs || this.#isLateAt(nowMs);
   }
 
   /** Sets the only listener. */
@@ -78,8 +87,13 @@ export class StallDetector {
     this.#listener(previousMs, nowMs, lateMs);
   }
 
+  #isLateAt(nowMs: number): boolean {
+    return nowMs - this.#dueAtMs >= CHECK_INTERVAL_MS;
+  }
+
   readonly #tick = (): void => {
     this.check();
+    if (this.#isLateAt(this.#checkedAtMs)) this.#laggingUntilMs = this.#checkedAtMs + LAGGING_MS;
     this.#cpuMs = this.#options.cpuMs();
     this.#dueAtMs = this.#checkedAtMs + CHECK_INTERVAL_MS;
     this.#cancelTimer = this.#options.clock.after(CHECK_INTERVAL_MS, this.#tick);

@@ -56,6 +56,7 @@ export interface MeasuredComponents {
     | 'connections'
     | 'connectionsMax'
     | 'lockWaiters'
+    | 'turnWaits'
     | 'subscribers'
     | 'acceptedConnections'
     | 'users'

@@ -11,6 +11,7 @@ import type { User } from '../access/credentials.ts';
 import { RequestTrace } from '../diagnostics/request-trace.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
+import type { RequestWindow } from '../sharing/request-window.ts';
 import { bytesSharedWithStore, type PageChunk } from './page.ts';
 
 /**
@@ -115,6 +116,11 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** The estimated size of the values that its pending operations will find. */
   #reservedValueBytes = 0;
 
+  // Its room in the `RequestWindow`s, which it keeps even if the connection closes.
+  #isInWriteWindow = false;
+  /** Includes the reads that share its confirmation. */
+  #readsInWindow = 0;
+
   readonly #pool: SlotPool;
 
   constructor(pool: SlotPool) {
@@ -171,6 +177,18 @@ export class Slot implements WriteCompletion, ReadCompletion {
   chargeLargeWrite(bytes: number): void {
     this.#largeWriteBytes = bytes;
     this.#pool.largeWrites.onWriteProposed(bytes);
+  }
+
+  /** Counts a proposed write until its last result arrives. */
+  chargeWriteWindow(): void {
+    this.#isInWriteWindow = true;
+    this.#pool.windows.writes.onSubmitted();
+  }
+
+  /** Counts a read until this slot's pending confirmation arrives. */
+  chargeReadWindow(): void {
+    this.#readsInWindow++;
+    this.#pool.windows.reads.onSubmitted();
   }
 
   /**
@@ -255,17 +273,25 @@ export class Slot implements WriteCompletion, ReadCompletion {
   }
 
   onReadReady(): void {
-    this.#handleResult();
+    this.#handleConfirmation();
   }
 
   onReadFailed(failure: Failure): void {
     this.failure = failure;
+    this.#handleConfirmation();
+  }
+
+  #handleConfirmation(): void {
+    if (this.#readsInWindow > 0) this.#pool.windows.reads.onCompleted(this.#readsInWindow, this.failure);
+    this.#readsInWindow = 0;
     this.#handleResult();
   }
 
   #handleResult(): void {
     this.pendingResultCount--;
     if (this.pendingResultCount > 0) return;
+    if (this.#isInWriteWindow) this.#pool.windows.writes.onCompleted(1, this.failure);
+    this.#isInWriteWindow = false;
     if (this.#largeWriteBytes > 0) {
       this.#pool.largeWrites.onWriteCompleted(this.#largeWriteBytes, this.failure);
       this.#largeWriteBytes = 0;
@@ -298,12 +324,19 @@ export class SlotPool {
   readonly replica: Pick<Replica, 'get'>;
   readonly memory: Pick<PortMemory, 'add' | 'reclaim'>;
   readonly largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>;
+  readonly windows: Readonly<Record<'reads' | 'writes', Pick<RequestWindow, 'onSubmitted' | 'onCompleted'>>>;
   readonly #freeSlots: Slot[] = [];
 
-  constructor(replica: SlotPool['replica'], memory: SlotPool['memory'], largeWrites: SlotPool['largeWrites']) {
+  constructor(
+    replica: SlotPool['replica'],
+    memory: SlotPool['memory'],
+    largeWrites: SlotPool['largeWrites'],
+    windows: SlotPool['windows'],
+  ) {
     this.replica = replica;
     this.memory = memory;
     this.largeWrites = largeWrites;
+    this.windows = windows;
   }
 
   acquire(owner: SlotOwner, command: Command): Slot {

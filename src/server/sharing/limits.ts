@@ -25,6 +25,14 @@ export const DEFAULT_CLIENT_LIMITS = {
    * have held the most for the longest are closed. It fits next to the store in the heap that a node requests.
    */
   heldBytesMax: 128 * MIB,
+  /** A connection may have this many requests outside the `RequestWindow`, so that a light client never needs a turn. */
+  exemptRequestsMax: 8,
+  /** The event loop time that the requests in the window may need. Less leaves a node idle while distant peers reply. */
+  windowWorkMs: 100,
+  /** The window has room for this many more, which keeps batches efficient on a slow node. */
+  windowRequestsMin: 1024,
+  /** Each turn costs a system call for its replies. */
+  turnRequestsMin: 32,
   /** In-flight write bytes per connection. Beyond this, its writes count as large and queue up with those of others. */
   smallWriteBytesMax: 16 * KIB,
   /**

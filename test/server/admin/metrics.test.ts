@@ -63,6 +63,7 @@ describe('/metrics', () => {
         users,
         quotas: [],
         lockWaiters: 7,
+        turnWaits: metrics.reads,
       },
     };
     const text = await formatMetrics(createMetricsReader(parts, sourcesWith())());

@@ -20,7 +20,9 @@ it('never charges -0 to the memory account, which would deoptimize it', () => {
   input.clear();
   input.append(Buffer.from('get a\r\n'));
   input.consume(7);
-  const slots = new SlotPool(new FakeReplica(), memory, { onWriteProposed() {}, onWriteCompleted() {} });
+  const window = { onSubmitted() {}, onCompleted() {} };
+  const largeWrites = { onWriteProposed() {}, onWriteCompleted() {} };
+  const slots = new SlotPool(new FakeReplica(), memory, largeWrites, { reads: window, writes: window });
   const slot = slots.acquire({ handleSlotReady() {}, addQueuedBytes() {} }, Command.get);
   slot.abandon();
   slots.release(slot);

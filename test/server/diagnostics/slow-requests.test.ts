@@ -60,6 +60,21 @@ async function setUp(options: Parameters<typeof serveStore>[2] = {}) {
 }
 
 describe('the cause of a slow request', () => {
+  it('is backpressure if it has waited for a turn, and every request of a burst counts', async () => {
+    const limits = { exemptRequestsMax: 1, windowRequestsMin: 2 };
+    const { replica, send, pass, client, slowRequests, server } = await setUp({ limits });
+    replica.hold = true;
+    await send(SET.repeat(10));
+    pass(300);
+    replica.release();
+    await client.reply('STORED\r\n'.repeat(10));
+    expect(slowRequests.log.entries()).toMatchObject([
+      { cause: 'quorum', durationMs: 300, count: 3 },
+      { cause: 'backpressure', durationMs: 300, count: 7 },
+    ]);
+    expect([slowRequests.durations.get('backpressure')?.count, server.turnWaits.count]).toEqual([7, 1]);
+  });
+
   it('is the quorum if nothing on this node explains the wait', async () => {
     const { delay, pass, client, slowRequests } = await setUp();
     expect(await delay(() => pass(300))).toEqual([

@@ -48,6 +48,7 @@ function clusterPlanOf(seed: number, random: Random): Plan {
       checkpointIntervalMs: 600_000,
       probeIntervalMs: 1_000,
     },
+    window: {},
     smallWriteBytesMax: 16 * KIB,
     inParts: { largeCommandBytes: 1024 * KIB, partBytesMax: KIB },
     hashInterval: 256,

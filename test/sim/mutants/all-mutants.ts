@@ -7,6 +7,7 @@ import { backlogMutants } from './backlog-mutants.ts';
 import { callMutants } from './call-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { coordinationMutants } from './coordination-mutants.ts';
+import { floodMutants } from './flood-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
 import { lockQueueMutants } from './lock-queue-mutants.ts';
@@ -41,6 +42,7 @@ export const allMutants: readonly Mutant[] = [
   ...levelMutants,
   ...mirrorMutants,
   ...serverMutants,
+  ...floodMutants,
   ...accessMutants,
   ...archiveMutants,
   ...clientMutants,

@@ -31,7 +31,7 @@ export const serverMutants: readonly Mutant[] = [
     fault: 'serves reads with a confirmation that was requested before they arrived',
     file: 'server/clients/pending-reads.ts',
     within: 'beginPass',
-    find: 'this.#isConfirmationRequested = false;',
+    find: 'this.#confirmingSlot = null;',
     replace: '',
   },
   {
