@@ -9,6 +9,7 @@ import { clientFailover } from './client-failover.ts';
 import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
 import { clusterRestart } from './cluster-restart.ts';
 import { costs } from './costs.ts';
+import { flood } from './flood.ts';
 import { idleClients } from './idle-clients.ts';
 import { manyClients } from './many-clients.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
@@ -26,6 +27,7 @@ interface Benchmark {
 const BENCHMARKS: readonly Benchmark[] = [
   { name: 'hostile-clients', summary: 'latency beside clients that hog memory or CPU time', run: hostileClients },
   { name: 'noisy-neighbors', summary: 'latency beside idle, slow and reconnecting clients', run: noisyNeighbors },
+  { name: 'flood', summary: 'latency beside 900 connections that pipeline writes or reads', run: flood },
   {
     name: 'mass-disconnect',
     summary: 'latency while 10,000 connections end, against a bare server',
