@@ -27,12 +27,20 @@ const NO_UNIQUE = `${Number.MAX_SAFE_INTEGER}`;
 type Deleter = Pick<Client, 'getItem' | 'delete'>;
 
 const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
+const isTimeout = (error: unknown): boolean =>
+  isOutcomeUnknown(error) || (error instanceof RaftkvError && error.code === 'NOT_DONE');
 
 /**
  * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
  * value, or if a condition failed.
+ * @param beforePlainWrite called if the write is no transaction, after any read that has to come first
  */
-export async function createItem(context: Context, key: string, item: NewItem): Promise<string | false | null> {
+export async function createItem(
+  context: Context,
+  key: string,
+  item: NewItem,
+  beforePlainWrite = () => {},
+): Promise<string | false | null> {
   const { client } = context;
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
@@ -42,6 +50,7 @@ export async function createItem(context: Context, key: string, item: NewItem): 
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
     if (unique !== undefined) return unique ?? false;
     if (item.yields && (await readTickets(client, key)) !== null) return false;
+    beforePlainWrite();
     if ((await write()) === false) return false;
   } catch (error) {
     if (!isOutcomeUnknown(error)) throw error;
@@ -79,7 +88,10 @@ export async function deleteItem(
       return (await deleteOnce((isRetry && internalsOf(client)?.urgent) || client, key, item)) || mayHaveDeleted;
     } catch (error) {
       mayHaveDeleted ||= isOutcomeUnknown(error);
-      if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
+      // A backlog can also make the client reconnect, after which it cannot name the reason for a timeout.
+      const isUnexplained = isTimeout(error) && !reasonOf(error) && internalsOf(client)?.findOutage() === null;
+      const isBacklog = reasonOf(error) === 'BACKLOG' || isUnexplained;
+      if (!isBacklog || clock.monotonicMs() >= expiryMs) throw error;
       if (isRetry) await pause(RETRY_DELAY_MS, closeSignal, clock);
     }
   }

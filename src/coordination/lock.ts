@@ -147,10 +147,12 @@ async function createLease(
   { ttlSeconds, value: label, signal }: LockRequest,
   yields: boolean,
 ): Promise<Attempt> {
-  const sentMs = context.clock.monotonicMs();
+  let sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
-  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields });
+  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields }, () => {
+    sentMs = context.clock.monotonicMs();
+  });
   if (!unique) return unique === false ? 'taken' : 'expired';
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);

@@ -25,13 +25,14 @@ type Peek = (key: string) => string | undefined;
 /** Describes the first broken promise. `calls` are in the order in which they were made, and have all settled. */
 export function findBrokenPromise(program: Program, calls: readonly CallRecord[], peek: Peek): string | null {
   const isHealthy = program.fault === null && program.pause === null && !calls.some(({ sawOutage }) => sawOutage);
+  const mayResend = !isHealthy || calls.some(({ status }) => status === 'failed');
   for (const [key, onKey] of groupByKey(calls)) {
     const [{ flow }] = onKey;
     const stored = toState(peek(key));
     const hasOtherWriter = flow.isShared && program.writer !== null;
     const problem =
       (hasOtherWriter ? null : (checkOrigins(flow, onKey, stored) ?? checkCount(flow, onKey, stored))) ??
-      (isOrdered(program, flow) ? checkOrder(onKey, stored) : null) ??
+      (isOrdered(program, flow) ? checkOrder(onKey, stored, mayResend) : null) ??
       (isHealthy ? checkReleased(key, onKey, peek) : null);
     if (problem !== null) return `${key} ${problem}`;
   }
@@ -74,17 +75,27 @@ function checkCount(flow: Flow, calls: readonly CallRecord[], stored: State): st
   return Number(stored) < increments.length ? `is ${stored} after ${increments.length} increments` : null;
 }
 
-/** Predicts each result, up to a write that is in doubt, which later reads may overtake. */
-function checkOrder(calls: readonly CallRecord[], stored: State): string | null {
+/**
+ * Predicts each result, up to a write that is in doubt, which later reads may overtake. A read that is resent may see
+ * later writes.
+ */
+function checkOrder(calls: readonly CallRecord[], stored: State, mayResend: boolean): string | null {
   let state: State = 0;
+  let unexplained: { problem: string; matches(later: State): boolean }[] = [];
   for (const [index, { kind, own, status, isInDoubt, result }] of calls.entries()) {
     const { model, effect } = kindOf(kind);
     if (isInDoubt && effect !== undefined) return null;
     if (status !== 'done' || model === undefined) continue;
     const [next, expected] = model(state, own);
-    if (result !== expected) return `returned ${result} instead of ${expected} in call ${index + 1}, ${kind}`;
+    if (result !== expected) {
+      const problem = `returned ${result} instead of ${expected} in call ${index + 1}, ${kind}`;
+      if (!mayResend || effect !== undefined) return problem;
+      unexplained.push({ problem, matches: (later) => model(later, own)[1] === result });
+    }
+    unexplained = unexplained.filter(({ matches }) => !matches(next));
     state = next;
   }
+  if (unexplained[0] !== undefined) return unexplained[0].problem;
   return stored === state ? null : `ends as ${stored} instead of ${state}`;
 }
 

@@ -132,3 +132,8 @@ it('waiters behind a slow wrapper connect only once, although their reads find t
   const { slowestMs } = await run([{ kinds: ['lead'], steps: 1 }], { clients: 31, link, wrapper: 'delays calls' });
   expect(slowestMs).toBeLessThan(2 * link.handshakeMs);
 });
+
+it("a wrapper's slow read before the write does not shorten a lock's lease", async () => {
+  const flow = { kinds: ['lock'], steps: 1, ttlSeconds: 3, keepMs: 500 };
+  await run([flow], { link: linkOf(800), wrapper: 'copies the client' });
+});
