@@ -66,8 +66,11 @@ function compare(program: Program, candidate: Runner, references: Runner[]): Pic
   const counts = { finished: Number(first.isFinished), flawless: Number(isFlawless(first)) };
   const violationOf = (check: string, lines: readonly string[]) =>
     lines.length === 0 ? null : { check, message: [...lines, formatProgram(program)].join('\n') };
-  if (first.brokenPromise !== null) return { counts, violation: violationOf('promises', [first.brokenPromise]) };
+  // The released clients of a mixed fleet have faults of their own.
   const baseline = references.find(({ name }) => name === BASELINE);
+  const isInherited = () => program.fleet === 'mixed' && program.clients > 1 && baseline?.run(0).brokenPromise;
+  if (first.brokenPromise !== null && !isInherited())
+    return { counts, violation: violationOf('promises', [first.brokenPromise]) };
   const lines = references.flatMap((reference) => {
     const excuse = reference.name.startsWith('0.') ? baseline : undefined;
     if (excuse === undefined) Object.assign(counts, costRatiosOf(reference.name, first, reference.run(0)));
