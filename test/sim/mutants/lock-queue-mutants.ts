@@ -55,8 +55,8 @@ export const lockQueueMutants: readonly Mutant[] = [
   {
     name: 'reconnect-loses-waiters',
     fault: 'does not report its waiters after reconnecting to the leader',
-    file: 'replica/locks/router.ts',
-    find: 'if (peer === this.core.leader) this.onLeaderChanged();',
+    file: 'replica/locks/waiters.ts',
+    find: 'for (const [id, waiter] of this.#waiters) this.#sendJoin(id, waiter);',
     replace: '',
     test,
   },
