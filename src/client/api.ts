@@ -51,8 +51,8 @@ export interface CallOptions {
 }
 
 /**
- * The options, or what a method gets in their place when it is used as a callback, such as the key in `map.forEach(add)`.
- * A misspelled option, a bare signal and a function remain errors.
+ * The options, or what a method gets in their place when it is used as a callback, such as the key in
+ * `map.forEach(add)`. A misspelled option, a bare signal and a function remain errors.
  */
 export type CallOptionsOrIgnored = CallOptions &
   AnyValue & { readonly onabort?: never; readonly [Symbol.hasInstance]?: never };

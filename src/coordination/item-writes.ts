@@ -16,7 +16,7 @@ import { RETRY_DELAY_MS } from './held-items.ts';
 
 /** An item that this client has stored. It is recognized by its cas unique, or failing that, by its value. */
 interface OwnItem {
-  readonly unique?: string;
+  readonly unique: string;
   readonly value?: Buffer;
   readonly ttlSeconds: number;
 }
@@ -113,7 +113,7 @@ function readTickets(client: Client, key: string): Promise<Item | null> {
 }
 
 async function deleteOnce(client: Deleter, key: string, item: OwnItem): Promise<boolean> {
-  if (item.unique !== undefined && (await client.delete(key, item.unique))) return true;
+  if (await client.delete(key, item.unique)) return true;
   const unique = item.value === undefined ? null : await readUniqueOf(client, key, item.value);
   return unique !== null && deleteOnce(client, key, { ...item, unique });
 }

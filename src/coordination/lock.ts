@@ -74,7 +74,9 @@ export interface LockRequest extends WaitOptions {
 const SAFE_TTL_FRACTION = 0.9;
 /** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
 const RELEASE_GRACE_MS = 500;
-/** The backoff while `tryLock` leaves a free lock to its waiters: from about one handover, to half a second in total. */
+/**
+ * The backoff while `tryLock` leaves a free lock to its waiters: from about one handover, to half a second in total.
+ */
 const YIELD_MS = { min: 8, max: 256 };
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 

@@ -19,8 +19,8 @@ const EMPTY_KEY = Buffer.alloc(0);
 const NUL_BYTE = Buffer.alloc(1);
 
 /**
- * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I and W of `follow` and the L of
- * `list`. Returns what `RequestParser.parse` does.
+ * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I and W of `follow` and the L
+ * of `list`. Returns what `RequestParser.parse` does.
  */
 export function readListing(
   request: TextRequest,

@@ -118,7 +118,9 @@ export async function namesInResponse(response: Response): Promise<Facts> {
 
 const DENIED_VOTES = ['declined', 'wouldNotVote', 'refused', 'rejected'];
 
-/** Removes what only a busy machine causes: elections without a winner, denied votes, stalls and leadership transfers. */
+/**
+ * Removes what only a busy machine causes: elections without a winner, denied votes, stalls and leadership transfers.
+ */
 function withoutTimingEffects(view: ClusterView): ClusterView {
   const hasWinner = ({ leader }: { readonly leader: number | null }) => leader !== null;
   const nodes = view.nodes.map(({ sample, ...node }) => ({

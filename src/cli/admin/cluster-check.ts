@@ -62,7 +62,9 @@ interface NameVerifier {
   verify(server: TextConnection, endpoint: string): Promise<void>;
 }
 
-/** Without a configuration, every address must be a node, and report the same cluster name as the first that responds. */
+/**
+ * Without a configuration, every address must be a node, and report the same cluster name as the first that responds.
+ */
 export function createNameVerifier(): NameVerifier {
   let name: string | undefined;
   return {

@@ -25,9 +25,13 @@ export const DEFAULT_CLIENT_LIMITS = {
    * have held the most for the longest are closed. It fits next to the store in the heap that a node requests.
    */
   heldBytesMax: 128 * MIB,
-  /** A connection may have this many requests outside the `RequestWindow`, so that a light client never needs a turn. */
+  /**
+   * A connection may have this many requests outside the `RequestWindow`, so that a light client never needs a turn.
+   */
   exemptRequestsMax: 8,
-  /** The event loop time that the requests in the window may need. Less leaves a node idle while distant peers reply. */
+  /**
+   * The event loop time that the requests in the window may need. Less leaves a node idle while distant peers reply.
+   */
   windowWorkMs: 100,
   /** The window has room for this many more, which keeps batches efficient on a slow node. */
   windowRequestsMin: 1024,

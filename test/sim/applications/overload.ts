@@ -7,7 +7,9 @@ const PAGES_PER_TIMEOUT = 20;
 /** The manual allows one and a half for recovery, and a call that is made then may take another. */
 const RECOVERY_TIMEOUTS = 3;
 
-/** Makes an application write more than its link can carry, so that the calls of its workloads are held and rejected. */
+/**
+ * Makes an application write more than its link can carry, so that the calls of its workloads are held and rejected.
+ */
 export async function overload(stage: Stage, app: Application): Promise<void> {
   const { store, random, timeoutMs, name, nowMs: fromMs } = app;
   const untilMs = stage.workUntilMs + RECOVERY_TIMEOUTS * timeoutMs;

@@ -5,7 +5,9 @@ import { DIRECT_PORT } from '../link.ts';
 import { hostOf } from '../process.ts';
 import { outcomeOf, range, type Scene, type Scripts, SETTLE_MS } from './scene.ts';
 
-/** What the locks guide promises for the leader's queue. These scenes stop nodes, so each needs a cluster of its own. */
+/**
+ * What the locks guide promises for the leader's queue. These scenes stop nodes, so each needs a cluster of its own.
+ */
 
 const LEASE = { ttlSeconds: 60 };
 
