@@ -55,24 +55,26 @@ describe('a flood of pipelines', { tags: 'long' }, () => {
       for (const node of cluster.nodes) limitCpu(cluster, node, 10);
       // Two seconds of work.
       const replyCounts = flood(cluster.first, 100);
+      // A cold node takes itself for ten times as fast, until it has measured its first window.
+      cluster.run(3000);
       const latenciesMs = cluster.keepWriting(cluster.first, 250);
       cluster.run(6000);
       expect(latenciesMs.length).toBeGreaterThan(20);
       expect(Math.max(...latenciesMs)).toBeLessThan(1000);
-      expect(replyCounts.reduce((sum, count) => sum + count)).toBeGreaterThan(0.9 * 60_000);
+      expect(replyCounts.reduce((sum, count) => sum + count)).toBeGreaterThan(0.9 * 90_000);
       expect(Math.min(...replyCounts)).toBeGreaterThan(Math.max(...replyCounts) / 2);
       expect(cluster.elections).toBe(0);
     }),
   );
 
   it(
-    'loses at most two round trips on a cold cluster that only waits for distant peers',
+    'loses at most one round trip on a cold cluster that only waits for distant peers',
     simulate((cluster) => {
       cluster.setRoundTrips(() => 40);
-      const replyCounts = flood(cluster.first, 50);
+      const replyCounts = flood(cluster.first, 100);
       // Without a window, eleven pipelines complete in this time.
       cluster.run(490);
-      expect(Math.min(...replyCounts)).toBeGreaterThanOrEqual(9 * DEPTH);
+      expect(Math.min(...replyCounts)).toBeGreaterThanOrEqual(10 * DEPTH);
     }),
   );
 });

@@ -6,8 +6,11 @@ import type { Clock } from '../../base/clock.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ClientLimits } from './limits.ts';
 
-/** An estimate from a shorter time would be optimistic, because a CPU limit may not have set in yet. */
-const MEASURED_MS_MIN = 25;
+/**
+ * The first measurement is assumed: about what one core does before its code is optimized. Otherwise, the first burst
+ * would need several round trips to open the window.
+ */
+const ASSUMED = { requests: 2500, ms: 25 };
 /** Earlier measurements fade out. This spans two periods of a container's CPU limit. */
 const MEASURED_MS_MAX = 200;
 
@@ -27,14 +30,14 @@ export class RequestWindow {
   readonly #limits: Limits;
   readonly #activeMs: () => number;
   #waiting = new Set<WindowClient>();
-  #size: number;
+  #size = 0;
   #inFlight = 0;
   /** Lifts the limit during an outage, so that requests time out together instead of one window after another. */
   #didLastRequestTimeOut = false;
   /** Null under a light load, whose small batches say little about the node's capacity. */
   #measuredUntilMs: number | null = null;
-  #measuredMs = 0;
-  #measuredRequests = 0;
+  #measuredMs = ASSUMED.ms;
+  #measuredRequests = ASSUMED.requests;
   #isResumeScheduled = false;
 
   /** @param activeMs returns the total time for which the event loop has not been idle */
@@ -42,7 +45,7 @@ export class RequestWindow {
     this.#clock = clock;
     this.#limits = limits;
     this.#activeMs = activeMs;
-    this.#size = limits.windowRequestsMin;
+    this.#resize();
   }
 
   /** Returns false if the client has to wait for its turn. */
@@ -72,20 +75,23 @@ export class RequestWindow {
 
   readonly #resume = (): void => {
     this.#isResumeScheduled = false;
+    this.#measure();
     this.#resize();
     if (this.#waiting.size > 0) this.#startTurns();
     if (this.#inFlight === 0) this.#measuredUntilMs = null;
   };
 
-  #resize(): void {
-    const { windowRequestsMin, windowWorkMs } = this.#limits;
+  #measure(): void {
     const activeMs = this.#activeMs();
     const measuredMs = this.#measuredMs + activeMs - (this.#measuredUntilMs ?? activeMs);
-    const requestsPerMs = this.#measuredRequests / Math.max(measuredMs, MEASURED_MS_MIN);
-    this.#size = windowRequestsMin + requestsPerMs * windowWorkMs;
     this.#measuredUntilMs = activeMs;
     this.#measuredMs = Math.min(measuredMs, MEASURED_MS_MAX);
-    if (measuredMs > MEASURED_MS_MAX) this.#measuredRequests = requestsPerMs * MEASURED_MS_MAX;
+    this.#measuredRequests *= this.#measuredMs / measuredMs;
+  }
+
+  #resize(): void {
+    const { windowRequestsMin, windowWorkMs } = this.#limits;
+    this.#size = windowRequestsMin + (this.#measuredRequests / this.#measuredMs) * windowWorkMs;
   }
 
   /** Each client's turn is its share of the window, so that it waits for about one window. */

@@ -90,6 +90,13 @@ describe('a full request window', () => {
   });
 });
 
+it('a cold node admits a burst of thousands of requests before it has completed any', async () => {
+  const { send, countOf, until } = await setUp({ windowWorkMs: 100 });
+  for (let i = 0; i < 20; i++) await send(set('burst', 200));
+  await until(() => countOf('burst') >= 4000);
+  expect(countOf('burst')).toBe(4000);
+});
+
 it('the window is not used up by unread replies, an open transaction or a waiting add', async () => {
   const { port, send, replica, server, countOf, until } = await setUp();
   replica.release();

@@ -14,7 +14,7 @@ export const floodMutants: readonly Mutant[] = [
     name: 'window-never-grows',
     fault: 'throttles a cluster that is only waiting',
     file: 'server/sharing/request-window.ts',
-    find: '+ requestsPerMs * windowWorkMs',
+    find: '+ (this.#measuredRequests / this.#measuredMs) * windowWorkMs',
     replace: '',
     test: 'test/sim/floods.test.ts',
   },
