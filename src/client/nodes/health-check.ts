@@ -28,6 +28,7 @@ const PROBE_INTERVAL_RATIO = 1 / 5;
 /**
  * Silence starts at most one round per this many probe delays: 3 s by default. A round opens a connection to every
  * node, and an overloaded cluster is slow for all of its clients at once, so frequent rounds would keep it overloaded.
+ * If even the round's fastest handshake takes longer than a probe delay, the interval is that many handshakes.
  */
 const ROUND_INTERVAL_RATIO = 12;
 
@@ -61,7 +62,8 @@ export class HealthCheck {
   readonly #owner: HealthCheckOwner;
   readonly #probeDelayMs: number;
   readonly #nodes = new WeakMap<Endpoint, NodeHealth>();
-  #nextRoundAtMs = 0;
+  #roundStartMs = Number.NEGATIVE_INFINITY;
+  #fastestHandshakeMs: number | null = null;
   #comparison: ProbeRound | null = null;
   #nextComparisonAtMs = 0;
   #lastAlternative: Endpoint | null = null;
@@ -97,7 +99,12 @@ export class HealthCheck {
   }
 
   postponeRound(): void {
-    this.#nextRoundAtMs = this.#settings.clock.monotonicMs() + this.#probeDelayMs * ROUND_INTERVAL_RATIO;
+    this.#roundStartMs = this.#settings.clock.monotonicMs();
+    this.#fastestHandshakeMs = null;
+  }
+
+  get #nextRoundAtMs(): number {
+    return this.#roundStartMs + ROUND_INTERVAL_RATIO * Math.max(this.#probeDelayMs, this.#fastestHandshakeMs ?? 0);
   }
 
   readonly stopComparison = (): void => {
@@ -127,7 +134,10 @@ export class HealthCheck {
       });
     };
     const probe = round.connect(suspect, {
-      onReady: () => probe(),
+      onReady: (handshakeMs) => {
+        this.#fastestHandshakeMs ??= handshakeMs;
+        probe();
+      },
       onAnswer: (responseMs) => {
         // A comparison would only confirm this.
         if (responseMs <= SLOW_RESPONSE_MS)
@@ -148,7 +158,10 @@ export class HealthCheck {
   #probeAlternative(suspect: Endpoint, alternative: Endpoint, round: ProbeRound): void {
     let answers = 0;
     const probe = round.connect(alternative, {
-      onReady: () => probe(),
+      onReady: (handshakeMs) => {
+        this.#fastestHandshakeMs ??= handshakeMs;
+        probe();
+      },
       onAnswer: () => {
         if (++answers < PROBES_BEFORE_FAILOVER) round.after(this.#probeDelayMs * PROBE_INTERVAL_RATIO, probe);
         else this.#fail(suspect, alternative);

@@ -8,7 +8,7 @@ import { isNodeFailure } from './outcomes.ts';
 export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
 
 interface ProbeEvents {
-  onReady(): void;
+  onReady(handshakeMs: number): void;
   onAnswer(responseMs: number): void;
   onClosed?(info: CloseInfo): void;
 }
@@ -29,13 +29,14 @@ export class ProbeRound {
   /** Returns a function that sends a probe, to be called after `onReady`. */
   connect(node: Endpoint, events: ProbeEvents): () => void {
     const { clock } = this.#settings;
+    const startMs = clock.monotonicMs();
     let isStopped = false;
     let isReady = false;
     const connection: Connection<number> = new Connection<number>(node, this.#settings, {
       onReady: () => {
         isReady = true;
         this.#onContact(node, null);
-        events.onReady();
+        events.onReady(clock.monotonicMs() - startMs);
       },
       onSlowChange: (isSlow) => {
         if (isSlow && !isReady) this.#onContact(node, `${node.label} does not answer new connections`);
@@ -61,8 +62,7 @@ export class ProbeRound {
 
   /** Keeps probing `node`. After each answer, `onTimes` gets the growing list of response times. */
   measure(node: Endpoint, onClosed: () => void, onTimes: (timesMs: number[], handshakeMs: number) => void): void {
-    const { clock, random } = this.#settings;
-    const startMs = clock.monotonicMs();
+    const { random } = this.#settings;
     const timesMs: number[] = [];
     let handshakeMs = 0;
     const keepProbing = () => {
@@ -71,8 +71,8 @@ export class ProbeRound {
       this.after((PROBE_DELAY_MS * (0.5 + random())) / 2, keepProbing);
     };
     const probe = this.connect(node, {
-      onReady() {
-        handshakeMs = clock.monotonicMs() - startMs;
+      onReady(ms) {
+        handshakeMs = ms;
         keepProbing();
       },
       onAnswer(responseMs) {

@@ -141,6 +141,25 @@ describe('a client whose node is healthy', () => {
     expect(nodes[0].dials - dials).toBe(2);
   });
 
+  it('probes less often while all nodes are slow to accept connections, but not if only one is', async () => {
+    const roundsWith = async (slowNodeCount: number) => {
+      const { nodes, incr, run, timeOf } = await createConnectedNetwork();
+      for (const node of nodes.slice(0, slowNodeCount)) node.handshakeMs = 1_000;
+      // These answer greetings, but give the client no reason to move.
+      for (const node of nodes.slice(1)) node.state = 'no-leader';
+      const { dials } = nodes[0];
+      for (let i = 0; i < 12; i++) {
+        nodes[0].slowRequests = /incr/;
+        const count = incr();
+        await run(2_000);
+        nodes[0].slowRequests = null;
+        await timeOf(count);
+      }
+      return nodes[0].dials - dials;
+    };
+    expect([await roundsWith(3), await roundsWith(1)]).toEqual([2, 8]);
+  });
+
   it.each([100, 400, 1_000])('stays on a network with a round trip of %i ms', async (roundTripMs) => {
     const { nodes, events, incr, run, timeOf } = await createConnectedNetwork({ roundTripMs });
     nodes[0].slowRequests = /incr/;
