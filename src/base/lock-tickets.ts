@@ -7,6 +7,9 @@
 /** Those clients leave a free lock alone for this long, times log2(1 + the number of tickets ahead of theirs). */
 export const TICKET_TIMEOUT_MS = 100;
 
+/** Removes the tickets of clients that have died. It must outlast the time for which a lock is held. */
+export const TICKETS_TTL = { ttlSeconds: 600 };
+
 export const ticketsKeyOf = (lockKey: string): string => `${lockKey}.waiting`;
 
 export function parseTickets(value: string): { readonly served: number; readonly issued: number } {

@@ -7,7 +7,7 @@ import { randomInt } from 'node:crypto';
 import { pause, unlessAborted } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { TURN_MS_MAX } from '../base/lock-id.ts';
-import { TICKET_TIMEOUT_MS, ticketsKeyOf } from '../base/lock-tickets.ts';
+import { TICKET_TIMEOUT_MS, TICKETS_TTL, ticketsKeyOf } from '../base/lock-tickets.ts';
 import type { Context } from './context.ts';
 import { discardTickets } from './item-writes.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
@@ -17,8 +17,6 @@ import { isLockHeld, TurnWait, type WaitEnd } from './turn-wait.ts';
 const TURN_MS_MIN = 100;
 /** A client is starving once it has lost the free lock this often, and has waited this long. */
 const STARVING = { losses: 2, waitedMs: 500 };
-/** Removes the request of a starving client that has died. It must outlast the time for which a lock is held. */
-const TICKETS_TTL = { ttlSeconds: 600 };
 
 export interface Bid {
   /** The call on whose behalf the client competes. Replaced when the next call takes over. */

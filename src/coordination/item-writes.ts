@@ -1,7 +1,7 @@
 /** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
 import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
-import { ticketsKeyOf } from '../base/lock-tickets.ts';
+import { TICKETS_TTL, ticketsKeyOf } from '../base/lock-tickets.ts';
 import type { Client, Item } from '../client/api.ts';
 import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import {
@@ -100,8 +100,12 @@ export async function deleteItem(
 /** Unused tickets would make every later call yield. A waiter who is still there takes a new one. */
 export async function discardTickets(client: Client, key: string): Promise<void> {
   const tickets = await readTickets(client, key).catch(() => null);
-  // An item without a TTL is the application's.
-  if (tickets && tickets.ttlSeconds !== null) await client.delete(ticketsKeyOf(key), tickets.unique).catch(() => {});
+  if (tickets && canBeTickets(tickets)) await client.delete(ticketsKeyOf(key), tickets.unique).catch(() => {});
+}
+
+/** Anything else is the application's. Version 0.2.0 writes an empty value. */
+function canBeTickets({ value, ttlSeconds }: Item): boolean {
+  return ttlSeconds !== null && ttlSeconds <= TICKETS_TTL.ttlSeconds && /^\d*$/.test(value.toString());
 }
 
 /** A lock with a very long key has no tickets. */

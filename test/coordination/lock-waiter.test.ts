@@ -175,18 +175,30 @@ describe('the queue of a lock', () => {
     expect(order).toEqual([1, 2, 3, 4, 5]);
   });
 
-  it.each(['', 'text', '500', `${5n << 32n}`])(
-    "gets past an earlier client's tickets %j, and removes them",
-    async (value) => {
-      const { store, replica, advance } = await newStore();
-      await store.set('job.waiting', value, TTL);
-      const waiting = lock(store, 'job', TTL);
-      await vi.waitUntil(() => replica.lockWaiters.size > 0, { timeout: 60_000 });
-      await advance(1_200);
-      await waiting;
-      await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
-    },
-  );
+  it.each(['', '500', `${5n << 32n}`])("gets past an earlier client's tickets %j, and removes them", async (value) => {
+    const { store, replica, advance } = await newStore();
+    await store.set('job.waiting', value, { ttlSeconds: 600 });
+    const waiting = lock(store, 'job', TTL);
+    await vi.waitUntil(() => replica.lockWaiters.size > 0, { timeout: 60_000 });
+    await advance(1_200);
+    await waiting;
+    await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
+  });
+
+  it.each([
+    ['["ada"]', { ttlSeconds: 60 }],
+    ['3', TTL],
+    ['3', {}],
+  ])("keeps an application's item %j with %j under the key of the tickets", async (value, options) => {
+    const { store, replica, advance } = await newStore();
+    await store.set('job.waiting', value, options);
+    const waiting = lock(store, 'job', TTL);
+    await vi.waitUntil(() => replica.lockWaiters.size > 0, { timeout: 60_000 });
+    await advance(1_200);
+    await (await waiting).release();
+    // The first read comes after the client's own, and the second after any deletion.
+    expect([await store.get('job.waiting'), await store.get('job.waiting')]).toEqual([value, value]);
+  });
 
   it('works for the longest key', async () => {
     const { store, newClient } = await newStore();
