@@ -2,8 +2,9 @@ import type { IncomingMessage } from 'node:http';
 import { RaftkvError } from '../../base/errors.ts';
 import { bytesText } from '../../base/format.ts';
 import { terminalProgressLine } from '../terminal/progress-line.ts';
-import { type OperatorAccess, requestAdmin, requestChecked } from './admin-client.ts';
+import { type OperatorAccess, requestChecked } from './admin-client.ts';
 import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
+import { whileResponsive } from './liveness.ts';
 import {
   type AdminAddress,
   allFailedError,
@@ -13,15 +14,10 @@ import {
   NodeFailure,
 } from './node-failure.ts';
 
-/**
- * Downloads a backup from a node's admin port. There is no overall timeout, only an idle timeout. The node first writes
- * the whole snapshot to its disk and sends nothing meanwhile, so during that phase a successful `/livez` probe counts
- * as activity.
- */
+/** Downloads a backup from a node's admin port. There is no overall timeout. */
 
-/** A node that shows no activity for this long is considered dead. */
+/** A download that makes no progress for this long has failed. */
 const IDLE_TIMEOUT_MS = 60_000;
-const LIVENESS_CHECK_MS = 10_000;
 
 /** The connection broke before the download was complete. The message gives the offset and the cause. */
 export class InterruptedDownloadError extends NodeFailure {}
@@ -33,21 +29,11 @@ async function requestDownload(
   path: string,
 ): Promise<AsyncIterable<Buffer>> {
   const idleTimeout = createIdleTimeout(IDLE_TIMEOUT_MS);
-  const checkLiveness = () => requireAlive(access, node).then(idleTimeout.reset, () => {});
-  const liveChecks = setInterval(checkLiveness, LIVENESS_CHECK_MS);
-  try {
-    const response = await requestChecked(access, node, { path, msMax: IDLE_TIMEOUT_MS, signal: idleTimeout.signal });
-    return readChunks(response, idleTimeout);
-  } catch (error) {
-    idleTimeout.end();
-    throw error;
-  } finally {
-    clearInterval(liveChecks);
-  }
-}
-
-async function requireAlive(access: OperatorAccess, node: AdminAddress): Promise<undefined> {
-  (await requestAdmin({ ...access, login: null }, node, { path: '/livez', msMax: LIVENESS_CHECK_MS })).resume();
+  // The node writes the whole snapshot to its disk before it responds.
+  idleTimeout.pause();
+  const timeout = { msMax: IDLE_TIMEOUT_MS, signal: idleTimeout.signal };
+  const responding = requestChecked(access, node, { path, ...timeout }, timeout);
+  return readChunks(await whileResponsive(access, node, idleTimeout.end, responding), idleTimeout);
 }
 
 /**

@@ -1,6 +1,8 @@
-import { createMembersClient, loadOperatorAccess } from './admin-client.ts';
+import { loadOperatorAccess } from './admin-client.ts';
 import { loadClientConfig } from './client-config.ts';
+import { withSilenceWarnings } from './liveness.ts';
 import { selectNodes } from './members.ts';
+import { createMembersClient } from './members-client.ts';
 
 /** Connection setup for the commands that go through the leader: `member`, `upgrade finish` and `check`. */
 
@@ -13,7 +15,7 @@ export interface MemberOptions {
 
 export async function connectMembersClient(options: MemberOptions) {
   const config = loadClientConfig(options.config);
-  const access = await loadOperatorAccess(config);
+  const access = withSilenceWarnings(await loadOperatorAccess(config));
   const nodes = await selectNodes(config, options.node);
   const others = config.nodes.filter((node) => !nodes.includes(node));
   return {

@@ -1,7 +1,8 @@
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import { UsageError } from '../terminal/output.ts';
-import { createMembersClient, loadOperatorAccess, type OperatorAccess } from './admin-client.ts';
+import { loadOperatorAccess, type OperatorAccess } from './admin-client.ts';
+import { createMembersClient } from './members-client.ts';
 import type { AdminAddress } from './node-failure.ts';
 import {
   fetchAllStatuses,

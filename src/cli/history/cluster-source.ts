@@ -3,6 +3,7 @@ import type { Config } from '../../config/schema.ts';
 import { CLUSTER_ID_HEADER, decodeLogFrames } from '../../server/admin/log-frames.ts';
 import { type OperatorAccess, requestAdmin } from '../admin/admin-client.ts';
 import { createIdleTimeout } from '../admin/idle-timeout.ts';
+import { whileResponsive } from '../admin/liveness.ts';
 import { discoverMembers } from '../admin/members.ts';
 import { type AdminAddress, failureOf, formatNodeFailure } from '../admin/node-failure.ts';
 import { findStatusMistake, mainClusterId, type NodeReport } from '../admin/node-status.ts';
@@ -85,7 +86,11 @@ async function* download({ access, node, clusterId, path, signal, firstMsMax, id
   for (const each of [signal, timeout.signal]) each.addEventListener('abort', abort);
   try {
     signal.throwIfAborted();
-    const response = await requestAdmin(access, node, { path, msMax: firstMsMax, signal: request.signal });
+    const responding = requestAdmin(access, node, { path, msMax: firstMsMax, signal: request.signal });
+    // A log stream's heartbeats make probes unnecessary.
+    const response = await (idleMsMax > LOG_IDLE_MS_MAX
+      ? whileResponsive(access, node, abort, responding)
+      : responding);
     // A new snapshot has no such header, but every snapshot is checked by its content.
     const found = response.headers[CLUSTER_ID_HEADER] ?? clusterId;
     if (found !== clusterId) throw new Error(`it has the cluster id ${found}`);

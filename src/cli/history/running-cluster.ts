@@ -7,13 +7,13 @@ import { type Clock, systemClock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { withSilenceWarnings } from '../admin/liveness.ts';
+import { LEADER_WAIT_MS } from '../admin/members-client.ts';
 import { unreachableError } from '../admin/node-failure.ts';
 import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
 import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
 
-/** Longer than an election or a leadership transfer, which a working cluster may have at any time. */
-const LEADER_WAIT_MS = 2000;
 const LEADER_POLL_MS = 100;
 
 /** The running cluster, as the commands that read an archive see it. */
@@ -27,26 +27,28 @@ export interface RunningCluster {
 }
 
 /** @throws RaftkvError if the operator's credentials cannot be read, but not if the cluster is down */
-export async function surveyCluster(config: Config): Promise<RunningCluster> {
-  const access = await loadOperatorAccess(config);
+export async function surveyCluster(config: Config, leaderWaitMs = LEADER_WAIT_MS): Promise<RunningCluster> {
+  const access = withSilenceWarnings(await loadOperatorAccess(config));
   let reports: readonly NodeReport[] = [];
   const onReports = (received: readonly NodeReport[]) => {
     reports = received;
   };
   const source = createClusterSource(config, () => access, onReports);
   const startedAtMs = Date.now();
-  const survey = await surveyAfterElection(source, systemClock);
+  const survey = await surveyAfterElection(source, systemClock, leaderWaitMs);
   // Without a leader, the few nodes that respond may be the ones with wrong clocks.
   const skew = hasLeader(survey) ? measureSkew(filterByClusterId(reports, survey.clusterId), startedAtMs) : NO_SKEW;
   return { config, access, source, survey, skew };
 }
 
-/** Waits briefly if nodes respond but none leads. */
-export async function surveyAfterElection(source: Source, clock: Clock): Promise<Survey> {
-  const deadlineMs = clock.monotonicMs() + LEADER_WAIT_MS;
+/** Waits for up to `waitMs` if nodes respond but none leads. */
+export async function surveyAfterElection(source: Source, clock: Clock, waitMs = LEADER_WAIT_MS): Promise<Survey> {
+  const deadlineMs = clock.monotonicMs() + waitMs;
   for (;;) {
+    // A frozen leader delays a survey, which then shows the other nodes as they were before their election.
+    const isLast = clock.monotonicMs() >= deadlineMs;
     const survey = await source.survey();
-    if (survey.nodes.length === 0 || hasLeader(survey) || clock.monotonicMs() >= deadlineMs) return survey;
+    if (survey.nodes.length === 0 || hasLeader(survey) || isLast) return survey;
     await pause(LEADER_POLL_MS, undefined, clock);
   }
 }

@@ -84,7 +84,12 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     this.#pendingRequests++;
     await runLeaderRequest(this.loop, {
       start: () => this.#propose(to),
-      poll: () => this.#level >= to || undefined,
+      poll: () => {
+        if (this.#level >= to) return true;
+        // The next leader may not have the entry, so the caller must repeat the request there.
+        if (this.loop.stopReason === null) assertLeader(this.loop);
+        return undefined;
+      },
       timeoutMs: this.context.timing.requestTimeoutMs,
       onAbort(_, text) {
         throw upgradeRejectedError(text);

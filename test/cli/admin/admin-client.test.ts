@@ -4,7 +4,8 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { createMembersClient, loadOperatorAccess, requestAdmin } from '../../../src/cli/admin/admin-client.ts';
+import { loadOperatorAccess, requestAdmin } from '../../../src/cli/admin/admin-client.ts';
+import { createMembersClient } from '../../../src/cli/admin/members-client.ts';
 import { fetchStatus } from '../../../src/cli/admin/node-status.ts';
 import { fakeConfig } from '../fake-cluster.ts';
 

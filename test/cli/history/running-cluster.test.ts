@@ -15,11 +15,11 @@ async function survey(nodeCount: number, electedAtMs: number) {
 
 describe("a command that reads the cluster's history", () => {
   it('waits for an election to end', async () => {
-    expect(await survey(3, 600)).toEqual({ hasLeader: true, waitedMs: 600 });
+    expect(await survey(3, 8000)).toEqual({ hasLeader: true, waitedMs: 8000 });
   });
 
   it('gives up on a cluster that has lost its majority', async () => {
-    expect(await survey(1, Infinity)).toEqual({ hasLeader: false, waitedMs: 2000 });
+    expect(await survey(1, Infinity)).toEqual({ hasLeader: false, waitedMs: 10_000 });
   });
 
   it.each([0, 3])('does not wait for a stopped or a working cluster (%i nodes)', async (nodeCount) => {

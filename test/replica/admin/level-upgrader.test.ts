@@ -145,7 +145,7 @@ describe('the cluster level', () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const asked = cluster.leader();
-    const raising = expect(cluster.replica(asked).raiseLevel()).rejects.toMatchObject({ code: 'UPGRADE_REFUSED' });
+    const raising = expect(cluster.replica(asked).raiseLevel()).rejects.toThrow(NotLeaderError);
     cluster.isolate(asked);
     // The other nodes overwrite the unreplicated entry.
     await cluster.run(2 * ELECTION_MS);

@@ -2,7 +2,7 @@ import { type Catalog, wasPruned } from '../../../archive/catalog.ts';
 import { type ClusterDigest, type Verification, verifyByReplay } from '../../../archive/verify.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
-import { createMembersClient } from '../../admin/admin-client.ts';
+import { createMembersClient } from '../../admin/members-client.ts';
 import {
   type ArchiveFolder,
   type ArchiveOptions,

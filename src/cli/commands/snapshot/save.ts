@@ -18,6 +18,7 @@ import {
   InterruptedDownloadError,
   incompleteBackupError,
 } from '../../admin/download.ts';
+import { withSilenceWarnings } from '../../admin/liveness.ts';
 import { discoverMembers, findUnlocated, selectNodes } from '../../admin/members.ts';
 import type { AdminAddress } from '../../admin/node-failure.ts';
 import { filterByClusterId, mainClusterId, type NodeReport } from '../../admin/node-status.ts';
@@ -65,7 +66,7 @@ export async function snapshotSaveCommand(
   if (!isStream) requireNewFile(file);
   if (options.at !== undefined) return saveMoment(file, options.at, historyOptionsOf(options, command));
   const config = loadClientConfig(options.config);
-  const access = await loadOperatorAccess(config);
+  const access = withSilenceWarnings(await loadOperatorAccess(config));
   const isNewestWanted = options.stale && options.node === undefined;
   const nodes = await (isNewestWanted ? findNewestNodes(config, access) : selectNodes(config, options.node));
   const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };

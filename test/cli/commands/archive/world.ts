@@ -8,7 +8,7 @@ import { ArchiveWriter } from '../../../../src/archive/writer.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { RaftkvError } from '../../../../src/base/errors.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
-import * as adminClient from '../../../../src/cli/admin/admin-client.ts';
+import * as membersClient from '../../../../src/cli/admin/members-client.ts';
 import * as clusterSource from '../../../../src/cli/history/cluster-source.ts';
 import { fileDisk } from '../../../../src/storage/disk/disk.ts';
 import { START_MS } from '../../../kv/harness.ts';
@@ -32,11 +32,11 @@ export class World {
   };
 
   constructor() {
-    const { createMembersClient } = adminClient;
+    const { createMembersClient } = membersClient;
     Object.assign(fileDisk, blockingDisk);
     vi.spyOn(Date, 'now').mockImplementation(() => this.nowMs);
     vi.spyOn(clusterSource, 'createClusterSource').mockReturnValue(this.#source);
-    vi.spyOn(adminClient, 'createMembersClient').mockImplementation((...args) =>
+    vi.spyOn(membersClient, 'createMembersClient').mockImplementation((...args) =>
       Object.assign(createMembersClient(...args), { check: async () => this.node.check() }),
     );
     const nodes = [{ id: 1, host: '127.0.0.1', clientPort: 11211, peerPort: 12211, adminPort: 13211 }];

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { createMembersClient } from '../../../../src/cli/admin/admin-client.ts';
+import { createMembersClient } from '../../../../src/cli/admin/members-client.ts';
 import {
   memberAddCommand,
   memberListCommand,
@@ -254,6 +254,22 @@ describe('leader discovery', () => {
     const [first] = await cluster(() => redirect(next++, portOf(0)));
     await expect(client(0).view()).rejects.toMatchObject({ code: 'QUORUM_LOST' });
     expect(first?.asked()).toBe(32);
+  });
+
+  it('recognizes its removal while the next leader is still completing it', async () => {
+    const leaving = membersBody([...three, memberView(9, { role: 'leaving' })], { changing: true });
+    await cluster(serves([leaving, membersBody(three)], [LEADERLESS, refusal('a change is still in progress')]));
+    await expect(client(10_000).change({ op: 'remove', id: 9 })).resolves.toBeUndefined();
+  });
+
+  it('still waits for an election after a request that took longer than that wait', async () => {
+    const answer = serves([LEADERLESS, membersBody(three)]);
+    await cluster((asked) => {
+      // This advances the clock.
+      setTimeout(() => {}, 60_000);
+      return answer(asked);
+    });
+    expect((await client(10_000).view()).members).toHaveLength(3);
   });
 
   it('applies a change only once if its response was lost', async () => {

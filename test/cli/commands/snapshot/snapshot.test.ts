@@ -100,15 +100,14 @@ describe('raftkv snapshot save', () => {
       } else send = () => response.end(backup);
     });
     const saving = snapshotSaveCommand('-', { config, stale: false });
-    for (let minutes = 0; minutes < 10; minutes++) {
-      for (let checks = 0; checks < 6; checks++) {
-        const before = liveChecks;
-        await vi.advanceTimersByTimeAsync(10_000);
-        while (liveChecks === before) await new Promise((resolve) => setImmediate(resolve));
+    for (let minutes = 0; minutes < 3; minutes++) {
+      for (let checks = 0; checks < 60; checks++) {
+        await vi.advanceTimersByTimeAsync(1_000);
         // Let the response arrive.
         for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
       }
     }
+    expect(liveChecks).toBeGreaterThan(0);
     send();
     await saving;
     expect(Buffer.concat(output).equals(backup)).toBe(true);
