@@ -309,10 +309,22 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     for (const id of majority) cluster.pause(id);
     await expect.poll(async () => (await cluster.status(survivor))?.role, { timeout: MINUTE_MS }).not.toBe('follower');
     await sleep(1000 * FREEZE_SECONDS);
+    await tab.open(`http://${HOST}:${cluster.nodes.find(({ id }) => id === survivor)?.adminPort}/`);
+    await page.getByRole('heading', { name: 'There is no leader.' }).waitFor();
+    expect(await page.locator('.incidents').innerText()).toContain('Requests wait or fail until there is a leader.');
+    expect(await page.locator('#journey').innerText()).toMatch(/^The path of a write\s+Every write .* now\.$/);
+    await page
+      .getByRole('row', { name: /^Node \d unreachable/ })
+      .nth(1)
+      .waitFor();
+    if (wantsScreenshots) await page.screenshot({ path: packageFile('build/pictures/outage.png'), fullPage: true });
     for (const id of majority) cluster.resume(id);
     await cluster.leader();
+    await page.locator('#diagram svg').first().waitFor();
+    await page.getByText('none can commit now').waitFor({ state: 'detached' });
     for (const { host, adminPort } of cluster.nodes) {
       await tab.open(`http://${host}:${adminPort}/`);
+      await page.getByText('There was no leader for').first().waitFor();
       for (const label of ['No leader', ...majority.map((id) => `Node ${id}`)]) {
         const total = page.getByText(new RegExp(`^${label} for [\\d.]+ s$`));
         const seconds = async () => Number((await total.textContent())?.split(' ').at(-2));

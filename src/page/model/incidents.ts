@@ -7,14 +7,14 @@ import type { Outage } from './history.ts';
 
 /**
  * The incidents on the live page's timeline. Each node reports only what it saw, and forgets it on restart, so the page
- * accumulates the reports of all nodes and merges those that describe the same event. Elections are derived from fields
- * that version 0.2.0 also sends; the other kinds need `NodeSample.incidents`.
+ * accumulates the reports of all nodes and merges those that describe the same event. Outages and elections are derived
+ * from fields that version 0.2.0 also sends; the other kinds need `NodeSample.incidents`.
  */
 
 export interface Incident {
   /** By the watched node's clock. */
   readonly atMs: number;
-  readonly kind: 'Election' | 'Transfer' | 'Stall' | 'Flush' | 'Membership';
+  readonly kind: 'Outage' | 'Election' | 'Transfer' | 'Stall' | 'Flush' | 'Membership';
   readonly text: string;
 }
 
@@ -75,13 +75,13 @@ export function recordIncidents(
   };
 }
 
-/** Shorter stalls are routine on a busy machine, and are only listed as incidents. */
-const FREEZE_MS_MIN = 1_000;
+/** Shorter stalls and elections are routine on a busy machine, and do not count as outages. */
+const OUTAGE_MS_MIN = 1_000;
 
 /** Returns the stalls that were long enough to count as an outage of their node. */
 export function listFreezes({ reports }: IncidentReports): Outage[] {
   return [...reports.values()].flatMap(({ kind, by, atMs, durationMs = 0 }) =>
-    kind === 'stall' && durationMs >= FREEZE_MS_MIN ? [{ fromMs: atMs, toMs: atMs + durationMs, nodes: [by] }] : [],
+    kind === 'stall' && durationMs >= OUTAGE_MS_MIN ? [{ fromMs: atMs, toMs: atMs + durationMs, nodes: [by] }] : [],
   );
 }
 
@@ -109,6 +109,29 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
     if (description !== null) incidents.push({ atMs: report.atMs, ...description });
   }
   return incidents.filter(({ atMs }) => atMs >= sinceMs).sort((a, b) => a.atMs - b.atMs);
+}
+
+/**
+ * Returns the periods without a leader. One that has ended counts only if it outlasted an ordinary election.
+ * @param noticedAtMs since when the headline has shown no leader, which `elections` may not record; otherwise null
+ */
+export function listLeaderless(
+  elections: readonly Election[],
+  sinceMs: number,
+  noticedAtMs: number | null,
+): Incident[] {
+  const outages = elections.flatMap(({ atMs, leader }, i) => {
+    const endMs = elections[i + 1]?.atMs ?? atMs;
+    if (leader !== null || endMs < sinceMs || endMs - atMs < OUTAGE_MS_MIN) return [];
+    return { atMs, text: `There was no leader for ${millisecondsText(endMs - atMs)}, so requests waited or failed.` };
+  });
+  const last = elections.at(-1);
+  if (noticedAtMs !== null)
+    outages.push({
+      atMs: last?.leader === null ? last.atMs : noticedAtMs,
+      text: 'Requests wait or fail until there is a leader.',
+    });
+  return outages.map((outage) => ({ ...outage, kind: 'Outage' }));
 }
 
 type Description = Omit<Incident, 'atMs'>;

@@ -125,7 +125,8 @@ const ROLE_LABELS: Record<NodeSample['role'], string> = {
 };
 
 export function roleText({ reachable, silentMs, sample }: NodeView): string {
-  if (!reachable) return `silent for ${durationText(silentMs / 1000)}`;
+  // Without a sample, the silence counts only from when the page was opened.
+  if (!reachable) return sample === null ? 'unreachable' : `silent for ${durationText(silentMs / 1000)}`;
   return sample === null ? 'starting' : `${ROLE_LABELS[sample.role]}${sample.slowness ? ', slow' : ''}`;
 }
 

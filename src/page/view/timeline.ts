@@ -2,8 +2,22 @@ import type uPlot from 'uplot';
 import { timeText } from '../../base/format.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
-import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
-import { type Incident, listFreezes, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
+import {
+  EMPTY_HISTORY,
+  findLeader,
+  HISTORY_WINDOW_MS,
+  type History,
+  type HistoryPoint,
+  recordView,
+} from '../model/history.ts';
+import {
+  type Incident,
+  listFreezes,
+  listIncidents,
+  listLeaderless,
+  NO_REPORTS,
+  recordIncidents,
+} from '../model/incidents.ts';
 import {
   findOutages,
   type LeadershipsByNode,
@@ -34,6 +48,7 @@ export function createTimeline() {
   let reports = NO_REPORTS;
   let incidents: readonly Incident[] = [];
   let nowMs = 0;
+  let leaderlessSinceMs: number | null = null;
   let pasts: HistoriesByNode = new Map();
   let hovered: number | null = null;
 
@@ -65,7 +80,9 @@ export function createTimeline() {
     setText(requireElement('moment'), isPast ? `At ${timeText(point.atMs)}.` : HOVER_HINT);
   };
   const show = () => {
-    incidents = listIncidents(reports, elections, nowMs - HISTORY_WINDOW_MS);
+    const sinceMs = nowMs - HISTORY_WINDOW_MS;
+    const outages = listLeaderless(elections, sinceMs, leaderlessSinceMs);
+    incidents = [...listIncidents(reports, elections, sinceMs), ...outages].sort((a, b) => a.atMs - b.atMs);
     const xs = history.points.map(({ atMs }) => secondsAgo(atMs));
     for (const { chart, plot } of charts) {
       plot.setData([xs, ...chart.series.map(({ value }) => history.points.map(value))]);
@@ -87,6 +104,7 @@ export function createTimeline() {
     /** Records a view. Call for every view, even while the page is hidden. */
     record(view: ClusterView) {
       nowMs = view.atMs;
+      leaderlessSinceMs = findLeader(view) === null ? (leaderlessSinceMs ?? nowMs) : null;
       history = recordView(history, view);
       const updatedPasts = recordNodeHistories(pasts, view);
       if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);

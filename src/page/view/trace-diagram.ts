@@ -1,5 +1,6 @@
 import { millisecondsText, timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
+import { findLeader } from '../model/history.ts';
 import { buildMessageTrace, type FollowerRoundTrip, type MessageTrace } from '../model/message-trace.ts';
 import { createSvg, requireElement, setText } from './elements.ts';
 import {
@@ -23,6 +24,7 @@ import {
 
 const TRACE_DISPLAY_MS = 5_000;
 const AXIS_TICK_COUNT = 4;
+const NO_LEADER = 'Every write goes through the leader, so none can commit now.';
 
 export function createTraceDiagram(): (view: ClusterView) => void {
   const showDiagram = createDiagramHost(requireElement('diagram'));
@@ -38,10 +40,16 @@ export function createTraceDiagram(): (view: ClusterView) => void {
 
   return (view) => {
     const trace = buildMessageTrace(view);
+    const outage = findLeader(view) === null ? NO_LEADER : '';
+    setText(
+      requireElement('journey-outage'),
+      shown && outage ? `${outage} The diagram is from before the outage.` : outage,
+    );
     if (isPaused || trace === null || trace.key === shown?.key) return;
     const isSameKind = trace.kind === shown?.kind && trace.leader === shown.leader;
     if (isSameKind && performance.now() - shownAtMs < TRACE_DISPLAY_MS) return;
     shown = trace;
+    requireElement('journey').classList.remove('empty');
     shownAtMs = performance.now();
     setText(
       requireElement('journey-title'),

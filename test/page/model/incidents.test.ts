@@ -3,6 +3,7 @@ import {
   type Incident,
   layOutMarkers,
   listIncidents,
+  listLeaderless,
   NO_REPORTS,
   recordIncidents,
 } from '../../../src/page/model/incidents.ts';
@@ -32,6 +33,22 @@ const transferTo = (node: number, reason: string, ageMs: number) => ({
   reason,
   atMs: ageMs,
   ageMs,
+});
+
+describe('a period without a leader', () => {
+  const lost = [...NODE_2_ELECTED, { atMs: 1_000, term: 5, leader: null }];
+  const endingAt = (atMs: number) => [...lost, { atMs, term: 6, leader: 1 }];
+
+  it('is an incident while it lasts, however old it is, and even if no node has recorded its start', () => {
+    expect(listLeaderless(lost, 900_000, 950_000)).toMatchObject([{ atMs: 1_000, kind: 'Outage' }]);
+    expect(listLeaderless([], 0, 2_000)).toMatchObject([{ atMs: 2_000, kind: 'Outage' }]);
+  });
+
+  it('remains one only if it outlasted an election, and ended recently', () => {
+    expect(listLeaderless(endingAt(31_000), 5_000, null)[0]?.text).toContain('no leader for 30');
+    expect(listLeaderless(endingAt(1_400), 0, null)).toEqual([]);
+    expect(listLeaderless(endingAt(31_000), 40_000, null)).toEqual([]);
+  });
 });
 
 describe('the incidents', () => {

@@ -42,8 +42,11 @@ it('only cells with a limit have a meter', () => {
   expect(shares.filter((fillRatio) => fillRatio !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
 });
 
-it('an unreachable node is shown as silent, regardless of its last role', () => {
-  expect(view.nodes.map(roleText)).toEqual(['leader', 'follower', 'silent for 1 min 5 s']);
+it('an unreachable node is shown as silent, regardless of its last role, if the page knows for how long', () => {
+  expect(view.nodes.map(roleText)).toEqual(['leader', 'follower', 'unreachable']);
+  expect(view.nodes.map((node) => roleText({ ...node, reachable: false, silentMs: 65_000 }))[0]).toBe(
+    'silent for 1 min 5 s',
+  );
 });
 
 it('a slow node is marked next to its role', () => {
