@@ -4,6 +4,7 @@ import type { SessionData } from 'express-session';
 import type { TransactionContext } from '../../src/library/main.ts';
 import { commonHandlers, type ItemHandlers, readClientSettings, serveCalls } from './calls.ts';
 import { readPassword, readTls } from './credentials.ts';
+import { LOCK_SECONDS, LOCK_WAIT_MS_MAX, workUnderLock } from './locks.ts';
 
 interface Job {
   readonly key: string;
@@ -27,10 +28,6 @@ const { sessionStore } = await load<typeof import('../../src/adapters/session.ts
 const { rateLimitStore } = await load<typeof import('../../src/adapters/rate-limit.ts')>('raftkv/rate-limit');
 const jobs = await load<JobsExample>('./node_modules/raftkv/examples/jobs.js');
 
-/** Shorter than the longer freezes, so that holders lose their locks. */
-const LOCK_SECONDS = 4;
-const LOCK_WAIT_MS_MAX = 15_000;
-const LOCK_HOLD_MS = 20;
 const RETRY_MS = 1000;
 
 const { folder, nodes, touchAfter } = readClientSettings();
@@ -87,9 +84,6 @@ async function loadSession(id: string) {
     data && (sessions.createSession(request, data) as ReturnType<typeof sessions.createSession> & { step: number })
   );
 }
-
-/** The system's monotonic clock, which all processes share. */
-const nowMicroseconds = () => Number(process.hrtime.bigint() / 1000n);
 
 const items: ItemHandlers = {
   async get(key) {
@@ -148,11 +142,9 @@ const handlers = {
       throw error;
     });
     if (held === null) return null;
-    const from = nowMicroseconds();
-    await sleep(LOCK_HOLD_MS);
-    const to = nowMicroseconds();
+    const period = await workUnderLock();
     await held.release();
-    return { token: Number(held.token), from, to, wasLost: held.signal.aborted };
+    return { token: Number(held.token), ...period, wasLost: held.signal.aborted };
   },
 
   enqueue: (job: Job) => store.transact(async (transaction) => jobs.enqueue(transaction, 'soak', job)),

@@ -12,6 +12,7 @@ import type { ApplicationHandlers } from './application.ts';
 import type { ClientSettings, CommonHandlers, ItemHandlers } from './calls.ts';
 import { handOutCertificates, passwordFile, readPassword, readTls, replaceSecret } from './credentials.ts';
 import type { Journal } from './journal.ts';
+import type { LockHandlers } from './locks.ts';
 import { PATIENCE_SECONDS, startWaiting } from './patience.ts';
 import { leakFlags, openFaultyRelay, type Plant } from './plants.ts';
 import { Program } from './processes.ts';
@@ -29,7 +30,7 @@ import { Program } from './processes.ts';
 type Library = typeof import('../../src/library/main.ts');
 type User = 'ops' | 'deploy' | 'app' | 'plain';
 export type Deployment = Awaited<ReturnType<typeof deploy>>;
-export type ItemClient = Program<CommonHandlers & ItemHandlers>;
+export type ItemClient = Program<CommonHandlers & ItemHandlers & LockHandlers>;
 
 export const NEVER_RESTARTED = ['node-1', 'archiver', 'app-1'];
 export const SMALL_QUOTA = { prefix: 'app:small:', bytesMax: 1024 };

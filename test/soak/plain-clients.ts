@@ -8,9 +8,11 @@ import { connect, type MemcachedClient, NodeStoppingError } from '../support/mem
 import { basicAuth, textLogin } from '../support/users.ts';
 import { commonHandlers, type ItemHandlers, readClientSettings, serveCalls } from './calls.ts';
 import { readPassword, readTls } from './credentials.ts';
+import { LOCK_SECONDS, type LockHandlers, plainLockHandlers } from './locks.ts';
 
 const USER = 'plain';
 const TIMEOUT_MS = 3000;
+const LOCK_WAIT_MS = TIMEOUT_MS / 2;
 const REQUESTS_PER_CONNECTION = 100;
 
 const { folder, nodes } = readClientSettings();
@@ -51,7 +53,7 @@ async function logIn(port: number): Promise<MemcachedClient> {
   throw new Error(reply);
 }
 
-function memcachedHandlers(): ItemHandlers {
+function memcachedHandlers(): ItemHandlers & LockHandlers {
   const withConnection = createPool(async ({ clientPort }) => {
     const client = await logIn(clientPort).catch((error: unknown) => {
       throw coded(/CLIENT_ERROR/.test(String(error)) ? 'ACCESS_REFUSED' : 'NOT_DONE', error);
@@ -71,15 +73,24 @@ function memcachedHandlers(): ItemHandlers {
       if (match === null) throw coded(reply.startsWith('SERVER_ERROR') ? 'OUTCOME_UNKNOWN' : 'UNEXPECTED', reply);
       return match.slice(1);
     });
-  const store = async (command: string, key: string, value: string, tail = '') => {
-    const line = `${command} ${key} 0 0 ${value.length}${tail}`;
+  const store = async (command: string, key: string, value: string, tail = '', ttlSeconds = 0) => {
+    const line = `${command} ${key} 0 ${ttlSeconds} ${value.length}${tail}`;
     return (await send(`${line}\r\n${value}`, /^(?:(STORED)|NOT_STORED|EXISTS|NOT_FOUND)$/))[0] !== undefined;
   };
+  const get: ItemHandlers['get'] = async (key) => {
+    const [version = '', value] = await send(`gets ${key}`, /^(?:VALUE \S+ \d+ \d+ (\d+)\r\n(.*)\r\n)?END$/);
+    return value === undefined ? null : { value, version };
+  };
   return {
-    async get(key) {
-      const [version = '', value] = await send(`gets ${key}`, /^(?:VALUE \S+ \d+ \d+ (\d+)\r\n(.*)\r\n)?END$/);
-      return value === undefined ? null : { value, version };
-    },
+    ...plainLockHandlers({
+      async acquire(key, value, waitedMs) {
+        if (!(await store('add', key, value, ` wait=${LOCK_WAIT_MS},${waitedMs}`, LOCK_SECONDS))) return null;
+        const item = await get(key);
+        return item?.value === value ? item.version : null;
+      },
+      release: (key, token) => send(`md ${key} C${token}`, /^(?:HD|NF|EX)$/),
+    }),
+    get,
     set: (key, value) => store('set', key, value),
     add: (key, value) => store('add', key, value),
     cas: (key, value, version) => store('cas', key, value, ` ${version}`),
@@ -88,7 +99,7 @@ function memcachedHandlers(): ItemHandlers {
   };
 }
 
-function httpHandlers(): ItemHandlers {
+function httpHandlers(): ItemHandlers & LockHandlers {
   const withConnection = createPool(async ({ httpPort }) => {
     const agent = new Agent({ keepAlive: true, ...readTls(folder) });
     return { agent, port: httpPort, close: () => agent.destroy() };
@@ -123,6 +134,14 @@ function httpHandlers(): ItemHandlers {
     });
   const pathOf = (key: string) => `/items/${encodeURIComponent(key)}`;
   return {
+    ...plainLockHandlers({
+      async acquire(key, value, waitedMs) {
+        const query = `ttl=${LOCK_SECONDS}&waitMs=${LOCK_WAIT_MS}&waitedMs=${waitedMs}`;
+        const { ok, etag } = await send('PUT', `${pathOf(key)}?${query}`, value, { 'if-none-match': '*' });
+        return ok ? etag.slice(1, -1) : null;
+      },
+      release: (key, token) => send('DELETE', pathOf(key), '', { 'if-match': `"${token}"` }),
+    }),
     async get(key) {
       const { ok, body, etag } = await send('GET', pathOf(key));
       return ok ? { value: body, version: etag.slice(1, -1) } : null;

@@ -263,20 +263,21 @@ function sessions(soak: Soak): Workload {
   return ({ repeat }) => repeat([1, 2, 3], 200, () => visit(`user-${++users}`));
 }
 
-/** All applications compete for one lock. */
+/** All clients compete for one lock, those without the library with an `add` that waits. */
 function locks(soak: Soak): Workload {
   /** Includes the previous rounds' last holds, because rounds overlap. */
   const recent: LockHold[] = [];
   const holdsKept = 200;
   return ({ repeat }) =>
-    repeat(soak.deployment.applications, 800, async (application) => {
-      const outcome = await soak.observe(application.call('holdLock', 'app:lock'), { isTimed: false });
+    repeat(soak.deployment.itemClients, 400, async (client) => {
+      const outcome = await soak.observe(client.call('holdLock', 'shared:lock'), { isTimed: false });
       if (outcome.status !== 'ok' || outcome.result === null) return;
       if (recent.push(outcome.result) > holdsKept) recent.shift();
       const finding = checkLockHolds(recent);
       soak.report(finding);
       if (finding !== null) recent.length = 0;
       soak.journal.count(outcome.result.wasLost ? 'locks reported lost' : 'lock holds checked');
+      if (soak.deployment.plainClients.includes(client)) soak.journal.count(`locks taken over ${client.name}`);
     });
 }
 
