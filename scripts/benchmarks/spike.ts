@@ -131,8 +131,9 @@ async function measure(cluster: Cluster, pattern: Pattern): Promise<unknown[]> {
   const call: Call = () => pattern(stores[++index % stores.length] ?? first, index).then(() => 'done', codeOf);
   const term = () => cluster.metric(1, 'raftkv_term');
   await first.set('page', PAGE);
-  // Throttled nodes would take minutes to optimize their code.
-  if (options.throttle) await measureRate(call, WARM_UP_CALLERS, WARM_UP_MS);
+  // Throttled nodes would take minutes to optimize their code. Also, leadership moves to the writer's node, which
+  // would raise the capacity if it happened during the spike.
+  await measureRate(call, WARM_UP_CALLERS, WARM_UP_MS);
   const held = await lock(first, 'lock', { ttlSeconds: 10 });
   const restore = await slowDown(cluster);
   const capacity = await measureCapacity(call);

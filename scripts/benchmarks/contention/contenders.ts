@@ -1,10 +1,10 @@
-/** The clients that contend for a lock or key: raftkv's library, and a minimal client for etcd's HTTP gateway. */
+/** The clients that contend for a lock or key: raftkv's library, and a minimal client for etcd's gRPC API. */
 import { once } from 'node:events';
-import { Agent, request } from 'node:http';
-import { json } from 'node:stream/consumers';
+import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type * as Library from '../../../src/library/main.ts';
 import { HOST } from '../compare/processes.ts';
+import { call, decode } from './grpc.ts';
 
 const { connect, lock }: typeof Library = await import(new URL('../../../dist/library.js', import.meta.url).href);
 
@@ -31,49 +31,44 @@ export async function connectRaftkv(port: number): Promise<Contender> {
   };
 }
 
-interface EtcdResponse {
-  readonly ID?: string;
-  readonly key?: string;
-  readonly succeeded?: boolean;
-  readonly kvs?: readonly { readonly value: string; readonly version: string }[];
-}
+let lastLeaseId = 0;
 
+/** The comments name the numbered fields, as etcd's API defines them. */
 export async function connectEtcd(port: number): Promise<Contender> {
-  const agent = new Agent({ keepAlive: true });
-  const post = async (path: string, body: object): Promise<EtcdResponse> => {
-    const sent = request({ host: HOST, port, agent, method: 'POST', path: `/v3/${path}` }).end(JSON.stringify(body));
-    const [response] = await once(sent, 'response');
-    const content = await json(response);
-    if (response.statusCode !== 200) throw new Error(`etcd rejected ${path}: ${JSON.stringify(content)}`);
-    return content as EtcdResponse;
-  };
-  const grantLease = (): Promise<EtcdResponse> =>
-    post('lease/grant', { TTL: LOCK_TTL_SECONDS }).catch((error) =>
-      error.code === 'ECONNREFUSED' ? sleep(STARTUP_POLL_MS).then(grantLease) : Promise.reject(error),
-    );
+  const session = await openSession(port);
+  const leaseId = ++lastLeaseId;
+  await call(session, 'etcdserverpb.Lease/LeaseGrant', { 1: LOCK_TTL_SECONDS, 2: leaseId });
   const readItem = async (key: string) => {
-    const { value = '', version = '0' } = (await post('kv/range', { key: btoa(key) })).kvs?.[0] ?? {};
-    return { count: Number(atob(value)), version };
+    const found = (await call(session, 'etcdserverpb.KV/Range', { 1: key })).get(2); // kvs
+    const item = Buffer.isBuffer(found) ? decode(found) : undefined;
+    return { version: Number(item?.get(4) ?? 0), count: Number(item?.get(5) ?? 0) };
   };
-  const { ID: lease } = await grantLease();
   return {
     async withLock(name, work) {
-      const { key } = await post('lock/lock', { name: btoa(name), lease });
+      const key = (await call(session, 'v3lockpb.Lock/Lock', { 1: name, 2: leaseId })).get(2);
       await work();
-      await post('lock/unlock', { key });
+      await call(session, 'v3lockpb.Lock/Unlock', { 1: String(key) });
     },
     async update(key) {
       for (;;) {
         const { count, version } = await readItem(key);
-        const compare = [{ key: btoa(key), target: 'VERSION', version }];
-        const success = [{ requestPut: { key: btoa(key), value: btoa(`${count + 1}`) } }];
-        if ((await post('kv/txn', { compare, success })).succeeded) return;
+        const compare = { 3: key, 4: version };
+        const success = { 2: { 1: key, 2: `${count + 1}` } }; // request_put
+        if ((await call(session, 'etcdserverpb.KV/Txn', { 1: compare, 2: success })).get(2)) return; // succeeded
       }
     },
     read: async (key) => (await readItem(key)).count,
     async close() {
-      await post('lease/revoke', { ID: lease });
-      agent.destroy();
+      await call(session, 'etcdserverpb.Lease/LeaseRevoke', { 1: leaseId });
+      session.close();
     },
   };
+}
+
+function openSession(port: number): Promise<ClientHttp2Session> {
+  const session = connectHttp2(`http://${HOST}:${port}`);
+  return once(session, 'connect').then(
+    () => session,
+    (error) => (error.code === 'ECONNREFUSED' ? sleep(STARTUP_POLL_MS, port).then(openSession) : Promise.reject(error)),
+  );
 }
