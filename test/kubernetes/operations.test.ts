@@ -1,4 +1,7 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { ROOT } from '../hosts/runner.ts';
 import { runAsStory } from '../hosts/story.ts';
 import { type Application, startApplication } from './application.ts';
 import { MANIFEST, useNamespace } from './namespace.ts';
@@ -14,11 +17,29 @@ describe('without disturbing the application, an operator', () => {
     await cluster.edit(MANIFEST, /replicas: \d/, `replicas: ${ids.length}`);
   }
 
+  /** Makes the changes of the guide's table. */
+  async function enableHttp(): Promise<void> {
+    const guide =
+      readFileSync(join(ROOT, 'docs/guides/deployment.md'), 'utf8').split('### HTTP on Kubernetes')[1] ?? '';
+    const [node, origins, container, service, policy] = [...guide.matchAll(/`([^`]+)` \|$/gm)].map((match) => match[1]);
+    const nodes = (await cluster.config()).nodes.map((each) => ({ ...each, ...JSON.parse(`{${node}}`) }));
+    await cluster.configure({ nodes, ...JSON.parse(`{${origins}}`) });
+    await cluster.edit(MANIFEST, /(\n +)- \{ name: client, containerPort.*/, `$&$1${container}`);
+    await cluster.edit(MANIFEST, /(\n +)- \{ name: client, port.*/g, `$&$1${service}`);
+    await cluster.edit(MANIFEST, /(\n +)- \{ port: client.*/, `$&$1${policy}`);
+  }
+
   it('installs a cluster, whose service serves memcached clients', async () => {
+    await enableHttp();
     await cluster.follow('Kubernetes');
     application = await startApplication(cluster);
     const client = String.raw`exec 3<>/dev/tcp/raftkv/11211; printf "set a 0 0 1\r\nb\r\n" >&3; head -1 <&3`;
     expect(await cluster.retry(`kubectl exec application -- bash -ec '${client}'`)).toBe('STORED\r\n');
+  });
+
+  it('reads that item over HTTP through the service', async () => {
+    const client = 'fetch("http://raftkv:15211/items/a").then((response) => response.text()).then(console.log)';
+    expect(await cluster.retry(`kubectl exec application -- node -e '${client}'`)).toBe('b\n');
   });
 
   it('replaces a lost volume', async () => {
