@@ -41,6 +41,23 @@ it('snapshot save moves on from a node that freezes during the request', async (
   expect([code, stdout]).toEqual([0, expect.stringContaining('from node 2')]);
 });
 
+it('commands that use the client port name the frozen node that they wait for, once', async () => {
+  cluster = await startCluster();
+  await untilHighestLevel(cluster);
+  const [frozen = '', ...others] = cluster.addresses;
+  process.kill(cluster.pid(1), 'SIGSTOP');
+  const results = await Promise.all([
+    raftkv('bench', '--seconds', '1', '--warmup', '0', '--connections', '3'),
+    raftkv('usage'),
+    raftkv('export'),
+    raftkv('copy', '--from', frozen, '--dry-run'),
+  ]);
+  process.kill(cluster.pid(1), 'SIGCONT');
+  for (const { stderr } of results) expect(stderr.split(`warning: ${frozen} is not responding`)).toHaveLength(2);
+  expect(results.map(({ code }) => code)).toEqual([0, 0, 0, 1]);
+  expect(results[0].stdout.split(': ')[0]).toBe(others.join(', '));
+});
+
 it('commands wait out several seconds without a leader', async () => {
   cluster = await startCluster({ partitionable: true, quickElections: true });
   await untilHighestLevel(cluster);

@@ -48,7 +48,7 @@ export async function connectNode(node: ServerAccess): Promise<TextConnection> {
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
   try {
-    return await connectServer(node, timeout.signal);
+    return await connectServer(node, { signal: timeout.signal });
   } catch (error) {
     if (!timeout.signal.aborted) throw error;
     const endpoint = hostAndPort(node.address.host, node.address.port);

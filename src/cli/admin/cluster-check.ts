@@ -148,7 +148,7 @@ export async function verifyCluster(nodes: readonly ServerAccess[]): Promise<voi
   stopAfter(START_MS_MAX);
   const check = async (node: ServerAccess) => {
     try {
-      (await connectServer(node, stop.signal)).close();
+      (await connectServer(node, { signal: stop.signal, isQuiet: true })).close();
       stopAfter(STRAGGLER_WAIT_MS_MAX);
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code === 'WRONG_CLUSTER') throw error;
@@ -181,7 +181,7 @@ async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<
     const sockets = waiting.splice(0);
     const stop = new AbortController();
     for (const socket of sockets) socket.once('close', () => sockets.every((each) => each.destroyed) && stop.abort());
-    const failure = await connectServer(access, stop.signal).then(
+    const failure = await connectServer(access, { signal: stop.signal, isQuiet: true }).then(
       (server) => void server.close(),
       // Leave a rejected login to the socket's owner, which is about to get the same reply.
       (error: RaftkvError) => (error.code === 'ACCESS_REFUSED' ? undefined : error),

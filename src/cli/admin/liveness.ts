@@ -1,28 +1,21 @@
 import type { IncomingMessage } from 'node:http';
 import { hostAndPort } from '../../base/addresses.ts';
-import { printError } from '../terminal/output.ts';
 import { type OperatorAccess, requestAdmin } from './admin-client.ts';
 import { type AdminAddress, NodeFailure } from './node-failure.ts';
+import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from './silence.ts';
 
 /**
  * A node sends nothing while it writes a snapshot or compares the replicas, which can take many minutes. No timeout
  * can tell that from a frozen node, but `/livez` can.
  */
 
-const PROBE_INTERVAL_MS = 1_000;
-/** About when an operator starts to wonder. */
-const SILENCE_WARNING_MS = 3_000;
 /** Far longer than a flooded node takes to answer a probe. */
 const SILENCE_MS_MAX = 10_000;
 
 /** Makes a command say, once per node, that it is waiting for a frozen node. */
 export function withSilenceWarnings(access: OperatorAccess): OperatorAccess {
-  const reportedIds = new Set<number>();
-  const onSilence = ({ id, host, adminPort }: AdminAddress): void => {
-    if (!reportedIds.has(id))
-      printError(`raftkv: warning: node ${id} (${hostAndPort(host, adminPort)}) is not responding`);
-    reportedIds.add(id);
-  };
+  const onSilence = ({ id, host, adminPort }: AdminAddress): void =>
+    warnOfSilence(`node ${id} (${hostAndPort(host, adminPort)})`);
   return { ...access, onSilence };
 }
 
@@ -40,7 +33,7 @@ export async function whileResponsive(
 ): Promise<IncomingMessage> {
   let response: IncomingMessage | undefined;
   let failure: NodeFailure | undefined;
-  const stop = watchSilence(
+  const stop = watchLiveness(
     access,
     node,
     () => response?.socket?.bytesRead ?? 0,
@@ -60,35 +53,33 @@ export async function whileResponsive(
   }
 }
 
-/** Probes the node while no bytes arrive, and keeps reporting how long it has been silent. Returns a stop function. */
-function watchSilence(
+/** Like `watchSilence`, but probes the node while no bytes arrive. */
+function watchLiveness(
   access: OperatorAccess,
   node: AdminAddress,
   countBytes: () => number,
   onSilence: (silentMs: number) => void,
 ): () => void {
   const stopped = new AbortController();
-  let byteCount = 0;
-  // Counted in ticks, so that a suspended command does not blame the node.
-  let silentMs = 0;
+  let answerCount = 0;
   let isProbing = false;
   const probe = async (): Promise<void> => {
     isProbing = true;
     const livez = { path: '/livez', msMax: SILENCE_MS_MAX, signal: stopped.signal };
     const response = await requestAdmin({ ...access, login: null }, node, livez).catch(() => null);
     response?.resume();
-    if (response !== null) silentMs = 0;
+    if (response !== null) answerCount++;
     isProbing = false;
   };
-  const timer = setInterval(() => {
-    silentMs = countBytes() === byteCount ? silentMs + PROBE_INTERVAL_MS : 0;
-    byteCount = countBytes();
-    if (silentMs === 0) return;
-    if (!isProbing) void probe();
-    onSilence(silentMs);
-  }, PROBE_INTERVAL_MS).unref();
+  const stop = watchSilence(
+    () => countBytes() + answerCount,
+    (silentMs) => {
+      if (!isProbing) void probe();
+      onSilence(silentMs);
+    },
+  );
   return () => {
-    clearInterval(timer);
+    stop();
     stopped.abort();
   };
 }

@@ -7,6 +7,7 @@ import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
 import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
 import { keyText } from '../terminal/output.ts';
 import { TLS_REFUSED } from './node-failure.ts';
+import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from './silence.ts';
 
 /** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
 
@@ -39,7 +40,7 @@ export interface TextConnection {
    * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, MESSAGE_INVALID; any error thrown by `onLine`
    */
   send(request: string, onLine: OnLine): Promise<void>;
-  /** Turns off the reply timeout, for a stream that is silent while nothing happens. */
+  /** Turns off the reply timeout and its warning, for a stream that is silent while nothing happens. */
   disableIdleTimeout(): void;
   close(): void;
 }
@@ -64,13 +65,22 @@ function remediesFor({ verify }: ServerAccess): typeof NODE_REMEDIES {
   return verify === undefined ? COPY_SOURCE_REMEDIES : NODE_REMEDIES;
 }
 
+interface ConnectOptions {
+  /** Closes the connection when aborted. */
+  readonly signal?: AbortSignal;
+  /** Omits the warning about a silent server, if the command does not depend on this one. */
+  readonly isQuiet?: boolean;
+}
+
 /**
  * Connects, logs in if the server requires it, and runs the cluster check if `access` has one.
- * @param signal closes the connection when aborted
  * @throws RaftkvError WRONG_CLUSTER, or any error of `TextConnection.send`
  */
-export async function connectServer(access: ServerAccess, signal?: AbortSignal): Promise<TextConnection> {
-  const server = openConnection(access);
+export async function connectServer(
+  access: ServerAccess,
+  { signal, isQuiet = false }: ConnectOptions = {},
+): Promise<TextConnection> {
+  const server = openConnection(access, isQuiet);
   signal?.addEventListener('abort', server.close);
   try {
     await logInIfRequired(server, access);
@@ -148,7 +158,7 @@ export async function readStats(server: TextConnection, command: string): Promis
   return stats;
 }
 
-function openConnection(access: ServerAccess): TextConnection {
+function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection {
   const { address, tls } = access;
   const remedy = remediesFor(access).connection;
   const protocolError = (message: string) => new RaftkvError('MESSAGE_INVALID', message, remedy);
@@ -193,16 +203,20 @@ function openConnection(access: ServerAccess): TextConnection {
     pending?.reject(failure);
     pending = null;
   });
+  const onSilence = (silentMs: number): void => {
+    if (silentMs >= SILENCE_WARNING_MS && !isQuiet && socket.timeout !== 0) warnOfSilence(endpoint);
+  };
   return {
     send(request, onLine) {
-      return new Promise((resolve, reject) => {
+      const stopWatching = watchSilence(() => socket.bytesRead, onSilence);
+      return new Promise<void>((resolve, reject) => {
         if (failure !== null) {
           reject(failure);
           return;
         }
         pending = { onLine, resolve, reject };
         socket.write(request, 'latin1');
-      });
+      }).finally(stopWatching);
     },
     disableIdleTimeout: () => void socket.setTimeout(0),
     close: () => socket.destroy(),

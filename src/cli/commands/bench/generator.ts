@@ -1,5 +1,6 @@
 import { hostAndPort } from '../../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../../base/errors.ts';
+import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from '../../admin/silence.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { type LoadConnection, openLoadConnection } from './connection.ts';
 import type { Outcome } from './reply-scanner.ts';
@@ -18,6 +19,8 @@ interface LoadPhase {
 }
 
 export interface LoadGenerator {
+  /** The servers that have accepted a connection. */
+  readonly reachedServers: ReadonlySet<ServerAccess>;
   /** Runs a phase. Resolves once the phase has ended and no requests are in flight. */
   run(phase: LoadPhase): Promise<void>;
   /** Ends the current phase, so that no more requests are sent. */
@@ -43,6 +46,7 @@ const IDLE_PHASE: LoadPhase = { pipelineDepth: 0, nextRequest: () => null, onRep
 export async function createGenerator(servers: readonly ServerAccess[], count: number): Promise<LoadGenerator> {
   const states: ConnectionState[] = Array.from({ length: count }, () => ({ connection: null, requests: [] }));
   const open = new Set<LoadConnection>();
+  const reachedServers = new Set<ServerAccess>();
   let phase: LoadPhase = IDLE_PHASE;
   let isPhaseOver = true;
   let inFlight = 0;
@@ -100,6 +104,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     const connection = openLoadConnection(access, {
       onReady() {
         state.connection = connection;
+        reachedServers.add(access);
         onConnectResult(null);
         fillPipeline(state, phase.pipelineDepth, performance.now());
       },
@@ -137,9 +142,14 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     for (const connection of open) connection.destroy();
   };
 
+  const warnOfUnreached = (silentMs: number): void => {
+    if (silentMs < SILENCE_WARNING_MS) return;
+    for (const server of servers.slice(0, count)) if (!reachedServers.has(server)) warnOfSilence(formatAddress(server));
+  };
+  const stopWatching = watchSilence(() => reachedServers.size, warnOfUnreached);
   const failures = await Promise.all(
     states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult), servers)),
-  );
+  ).finally(stopWatching);
   // With fewer connections than requested, the result would describe a different load.
   const isFatal = (each: RaftkvError | null) => each?.code === 'ACCESS_REFUSED' || each?.reason === 'CONNECTIONS_FULL';
   const failure = failures.find(isFatal) ?? (failures.includes(null) ? null : failures[0]);
@@ -148,6 +158,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     throw failure;
   }
   return {
+    reachedServers,
     run(next) {
       return new Promise((resolve) => {
         finish = () => {
