@@ -141,7 +141,7 @@ function heartbeatTrace(leader: number, followers: Followers, atMs: number): Mes
       return { node: id, arrivedMs: middleMs, respondedMs: middleMs, responseMs: roundTripMs };
     }),
     axisEndMs: roundUpAxisEnd(lastMs),
-    description: `The leader sends heartbeats. As long as they arrive, the followers do not start an election. The last response took ${listText(times)}. Send a write to see its path here.`,
+    description: `The leader sends heartbeats. As long as they arrive, the followers do not start an election. The last response took ${listText(times)}. The next write that commits will appear here.`,
   };
 }
 

@@ -40,7 +40,7 @@ function summarizeOutages(segments: readonly TimelineStripSegment[]): string[] {
   const totalsMs = new Map<string, number>();
   for (const { totals, fromMs, toMs } of segments)
     for (const text of totals) totalsMs.set(text, (totalsMs.get(text) ?? 0) + toMs - fromMs);
-  return [...totalsMs].map(([text, ms]) => `${text} for ${millisecondsText(ms)}`);
+  return [...totalsMs].map(([text, ms]) => `${text} for ${millisecondsText(ms)} in total`);
 }
 
 /**
