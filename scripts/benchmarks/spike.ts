@@ -39,7 +39,8 @@ const ARRIVAL_INTERVAL_MS = 5;
 const FIRST_CALLERS = 200;
 /** Enough to exercise the code for large batches. */
 const WARM_UP_CALLERS = 2000;
-const WARM_UP_MS = 8000;
+/** Long enough for a second attempt to move leadership, which follows ten seconds after the first. */
+const WARM_UP_MS = 15_000;
 const HEAP_SAMPLES = 5;
 const PAGE = 'x'.repeat(20_000);
 const timeoutMs = Number(options.timeout);
