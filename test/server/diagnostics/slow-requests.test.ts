@@ -61,7 +61,7 @@ async function setUp(options: Parameters<typeof serveStore>[2] = {}) {
 
 describe('the cause of a slow request', () => {
   it('is backpressure if it has waited for a turn, and every request of a burst counts', async () => {
-    const limits = { exemptRequestsMax: 1, windowRequestsMin: 2 };
+    const limits = { exemptRequestsMax: 1, windowRequestsMin: 2, windowWorkMs: 0 };
     const { replica, send, pass, client, slowRequests, server } = await setUp({ limits });
     replica.hold = true;
     await send(SET.repeat(10));
