@@ -55,6 +55,8 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   /** Round-robin position: the connection that gets the next due request. */
   let cursor = 0;
   let isClosed = false;
+  /** How often a connection has become ready or has closed. */
+  let resultCount = 0;
 
   const cancelWake = () => {
     clearTimeout(wakeTimer);
@@ -105,6 +107,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
       onReady() {
         state.connection = connection;
         reachedServers.add(access);
+        resultCount++;
         onConnectResult(null);
         fillPipeline(state, phase.pipelineDepth, performance.now());
       },
@@ -124,6 +127,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
       hasPendingRequests: () => state.requests.length > 0,
       onClosed({ message, reason }, isLoginRejected) {
         open.delete(connection);
+        resultCount++;
         state.connection = null;
         const cause = `${formatAddress(access)}: ${message}`;
         onConnectResult(isLoginRejected ? loginError(cause) : connectError(cause, reason));
@@ -143,10 +147,11 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   };
 
   const warnOfUnreached = (silentMs: number): void => {
-    if (silentMs < SILENCE_WARNING_MS) return;
+    // Before the first result, this process may still be busy with its own TLS handshakes.
+    if (resultCount === 0 || silentMs < SILENCE_WARNING_MS) return;
     for (const server of servers.slice(0, count)) if (!reachedServers.has(server)) warnOfSilence(formatAddress(server));
   };
-  const stopWatching = watchSilence(() => reachedServers.size, warnOfUnreached);
+  const stopWatching = watchSilence(() => resultCount, warnOfUnreached);
   const failures = await Promise.all(
     states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult), servers)),
   ).finally(stopWatching);
