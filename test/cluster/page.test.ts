@@ -326,8 +326,8 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       await tab.open(`http://${host}:${adminPort}/`);
       await page.getByText('There was no leader for').first().waitFor();
       for (const label of ['No leader', ...majority.map((id) => `Node ${id}`)]) {
-        const total = page.getByText(new RegExp(`^${label} for [\\d.]+ s$`));
-        const seconds = async () => Number((await total.textContent())?.split(' ').at(-2));
+        const total = page.getByText(new RegExp(`^${label} for [\\d.]+ s in total$`));
+        const seconds = async () => Number((await total.textContent())?.split(' ').at(-4));
         await expect.poll(seconds, { timeout: MINUTE_MS }).toBeGreaterThan(FREEZE_SECONDS / 2);
       }
     }
