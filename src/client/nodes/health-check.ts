@@ -18,7 +18,7 @@
  */
 import { type ClientSettings, type Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { type ContactListener, ProbeRound } from './probe-round.ts';
+import { type ContactListener, type ProbeEvents, ProbeRound } from './probe-round.ts';
 import { MUCH_SLOWER_FACTOR, ResponseTimes, SLOW_RESPONSE_MS } from './response-times.ts';
 
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
@@ -133,11 +133,7 @@ export class HealthCheck {
         else this.#probeSilentNode(suspect, round);
       });
     };
-    const probe = round.connect(suspect, {
-      onReady: (handshakeMs) => {
-        this.#fastestHandshakeMs ??= handshakeMs;
-        probe();
-      },
+    this.#connectAndProbe(suspect, round, {
       onAnswer: (responseMs) => {
         // A comparison would only confirm this.
         if (responseMs <= SLOW_RESPONSE_MS)
@@ -157,16 +153,24 @@ export class HealthCheck {
 
   #probeAlternative(suspect: Endpoint, alternative: Endpoint, round: ProbeRound): void {
     let answers = 0;
-    const probe = round.connect(alternative, {
-      onReady: (handshakeMs) => {
-        this.#fastestHandshakeMs ??= handshakeMs;
-        probe();
-      },
+    const probe = this.#connectAndProbe(alternative, round, {
       onAnswer: () => {
         if (++answers < PROBES_BEFORE_FAILOVER) round.after(this.#probeDelayMs * PROBE_INTERVAL_RATIO, probe);
         else this.#fail(suspect, alternative);
       },
     });
+  }
+
+  /** Returns the function that sends another probe. */
+  #connectAndProbe(node: Endpoint, round: ProbeRound, events: Omit<ProbeEvents, 'onReady'>): () => void {
+    const probe = round.connect(node, {
+      ...events,
+      onReady: (handshakeMs) => {
+        this.#fastestHandshakeMs ??= handshakeMs;
+        probe();
+      },
+    });
+    return probe;
   }
 
   #fail(node: Endpoint, alternative: Endpoint): void {

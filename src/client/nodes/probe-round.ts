@@ -7,7 +7,7 @@ import { isNodeFailure } from './outcomes.ts';
 /** Every version supports `get`, the key does not need to exist, and every user may request it. */
 export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
 
-interface ProbeEvents {
+export interface ProbeEvents {
   onReady(handshakeMs: number): void;
   onAnswer(responseMs: number): void;
   onClosed?(info: CloseInfo): void;
