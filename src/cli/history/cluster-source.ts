@@ -10,11 +10,21 @@ import { findStatusMistake, mainClusterId, type NodeReport } from '../admin/node
 
 /** Reads a cluster's log and snapshots through the nodes' admin ports. */
 
+/** Time spent by the consumer does not count. */
+interface Timeouts {
+  /** For the response headers. */
+  readonly firstMsMax: number;
+  /** Between two chunks. */
+  readonly idleMsMax: number;
+  /** Without heartbeats, only probes can tell a busy node from a frozen one. */
+  readonly hasHeartbeats: boolean;
+}
+
 /** A log stream has a heartbeat every second. */
-const LOG_IDLE_MS_MAX = 5_000;
-const DOWNLOAD_IDLE_MS_MAX = 60_000;
+const LOG_TIMEOUTS: Timeouts = { firstMsMax: 5_000, idleMsMax: 5_000, hasHeartbeats: true };
+const STORED_SNAPSHOT_TIMEOUTS: Timeouts = { firstMsMax: 60_000, idleMsMax: 60_000, hasHeartbeats: false };
 /** A node sends nothing while it writes a new snapshot. This is enough for the largest store on a slow disk. */
-const NEW_SNAPSHOT_MS_MAX = 30 * 60_000;
+const NEW_SNAPSHOT_TIMEOUTS: Timeouts = { ...STORED_SNAPSHOT_TIMEOUTS, firstMsMax: 30 * 60_000 };
 
 /**
  * Creates a source that starts with the configured nodes and then tracks the membership, so it keeps working after
@@ -51,17 +61,17 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
     }
     if (replica.role === 'leader') leaderTimeMs = serverTimeMs;
     const { commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex } = replica;
-    const get = (path: string, signal: AbortSignal, idleMsMax: number, firstMsMax = idleMsMax) =>
-      download({ access, node, clusterId, path, signal, idleMsMax, firstMsMax });
+    const get = (path: string, signal: AbortSignal, timeouts: Timeouts) =>
+      download({ access, node, clusterId, path, signal }, timeouts);
     nodes.push({
       ...{ id: node.id, isLeader: replica.role === 'leader' },
       ...{ commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex },
       streamLog: (fromIndex, signal) =>
-        withSourceErrors(decodeLogFrames(get(`/log?from=${fromIndex}`, signal, LOG_IDLE_MS_MAX))),
+        withSourceErrors(decodeLogFrames(get(`/log?from=${fromIndex}`, signal, LOG_TIMEOUTS))),
       downloadSnapshot: (which, signal) =>
         which === 'stored'
-          ? get('/snapshot/stored', signal, DOWNLOAD_IDLE_MS_MAX)
-          : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
+          ? get('/snapshot/stored', signal, STORED_SNAPSHOT_TIMEOUTS)
+          : get('/snapshot', signal, NEW_SNAPSHOT_TIMEOUTS),
     });
   }
   return { clusterId, nodes, failures, mistake: findStatusMistake(reports), leaderTimeMs };
@@ -73,12 +83,10 @@ interface Download {
   readonly clusterId: string;
   readonly path: string;
   readonly signal: AbortSignal;
-  /** Timeouts for the response headers, and between two chunks. Time spent by the consumer does not count. */
-  readonly firstMsMax: number;
-  readonly idleMsMax: number;
 }
 
-async function* download({ access, node, clusterId, path, signal, firstMsMax, idleMsMax }: Download) {
+async function* download({ access, node, clusterId, path, signal }: Download, timeouts: Timeouts) {
+  const { firstMsMax, idleMsMax, hasHeartbeats } = timeouts;
   const request = new AbortController();
   const abort = () => request.abort();
   let msMax = firstMsMax;
@@ -87,10 +95,7 @@ async function* download({ access, node, clusterId, path, signal, firstMsMax, id
   try {
     signal.throwIfAborted();
     const responding = requestAdmin(access, node, { path, msMax: firstMsMax, signal: request.signal });
-    // A log stream's heartbeats make probes unnecessary.
-    const response = await (idleMsMax > LOG_IDLE_MS_MAX
-      ? whileResponsive(access, node, abort, responding)
-      : responding);
+    const response = await (hasHeartbeats ? responding : whileResponsive(access, node, abort, responding));
     // A new snapshot has no such header, but every snapshot is checked by its content.
     const found = response.headers[CLUSTER_ID_HEADER] ?? clusterId;
     if (found !== clusterId) throw new Error(`it has the cluster id ${found}`);
@@ -116,6 +121,6 @@ async function* withSourceErrors<T>(items: AsyncIterable<T>): AsyncGenerator<T> 
   try {
     yield* items;
   } catch (error) {
-    throw error instanceof SourceError ? error : new SourceError(failureOf(error, LOG_IDLE_MS_MAX).message);
+    throw error instanceof SourceError ? error : new SourceError(failureOf(error, LOG_TIMEOUTS.idleMsMax).message);
   }
 }

@@ -35,14 +35,14 @@ interface StatusOptions extends ArchiveOptions {
 /** How long the archive may take to reach the cluster's commit index. A healthy archiver needs less than a second. */
 const CATCH_UP_MS_MAX = 3_000;
 /** Outlasts an election, but is shorter than for other commands, so that monitoring learns of an outage in time. */
-const LEADER_WAIT_MS = 2_000;
+const MONITORING_LEADER_WAIT_MS = 2_000;
 const POLL_MS = 100;
 
 /** @throws RaftkvError FILE_MISSING, WRONG_CLUSTER, FORMAT_UNSUPPORTED; UsageError */
 export async function archiveStatusCommand(options: StatusOptions, command: Command) {
   const config = loadOptionalConfig(options, command);
   const directory = requireArchiveDirectory(config, options.archive);
-  const cluster = config && (await surveyCluster(config, LEADER_WAIT_MS));
+  const cluster = config && (await surveyCluster(config, MONITORING_LEADER_WAIT_MS));
   const survey = cluster?.survey ?? NO_SURVEY;
   const folder = await awaitCatchUp(directory, config, survey);
   // Compare first: verifying a large archive gives the nodes time to compact the entry to compare.
