@@ -55,8 +55,8 @@ export const NODE_REMEDIES = {
 };
 const COPY_SOURCE_REMEDIES = {
   connection:
-    'The server must be memcached or raftkv and accept the text protocol, which rules out SASL (-S). ' +
-    'If it uses TLS, pass --from-tls with its CA file.',
+    'Check that the server is running and reachable. It must be memcached or raftkv and accept the text protocol, ' +
+    'which rules out SASL (-S). If it uses TLS, pass --from-tls with its CA file.',
   login: 'Pass --from-auth-file with a file containing one line, user:password.',
 };
 
