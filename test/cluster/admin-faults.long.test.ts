@@ -45,14 +45,14 @@ it('commands that use the client port name the frozen node that they wait for, o
   cluster = await startCluster();
   await untilHighestLevel(cluster);
   const [frozen = '', ...others] = cluster.addresses;
-  process.kill(cluster.pid(1), 'SIGSTOP');
+  cluster.pause(1);
   const results = await Promise.all([
     raftkv('bench', '--seconds', '1', '--warmup', '0', '--connections', '3'),
     raftkv('usage'),
     raftkv('export'),
     raftkv('copy', '--from', frozen, '--dry-run'),
   ]);
-  process.kill(cluster.pid(1), 'SIGCONT');
+  cluster.resume(1);
   for (const { stderr } of results) expect(stderr.split(`warning: ${frozen} is not responding`)).toHaveLength(2);
   expect(results.map(({ code }) => code)).toEqual([0, 0, 0, 1]);
   expect(results[0].stdout.split(': ')[0]).toBe(others.join(', '));
