@@ -81,4 +81,12 @@ export const floodMutants: readonly Mutant[] = [
     replace: 'LAGGING_MS = Infinity',
     test: 'test/sim/floods.test.ts',
   },
+  {
+    name: 'probes-ignore-slow-handshakes',
+    fault: 'keeps opening connections to nodes that are slow to accept them',
+    file: 'client/nodes/health-check.ts',
+    find: 'this.#fastestHandshakeMs ??= handshakeMs;',
+    replace: '',
+    test: 'test/client/nodes/early-failover.test.ts',
+  },
 ];

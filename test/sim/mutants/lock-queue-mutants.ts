@@ -108,4 +108,12 @@ export const lockQueueMutants: readonly Mutant[] = [
     replace: 'false',
     test,
   },
+  {
+    name: 'item-taken-for-tickets',
+    fault: "deletes an application's item whose key ends in .waiting",
+    file: 'coordination/item-writes.ts',
+    find: ' && canBeTickets(tickets)',
+    replace: '',
+    test: 'test/coordination/lock-waiter.test.ts',
+  },
 ];
