@@ -23,6 +23,12 @@ export default class Reporter {
     if (reasons.length > 0) this.#warnings.set(taskId, [...(this.#warnings.get(taskId) ?? []), ...reasons]);
   }
 
+  /** vitest explains failures only at the end of a run, which can take an hour. */
+  onTestCaseResult(test) {
+    const { state, errors } = test.result();
+    if (state === 'failed') console.log(`FAILED ${describeFailure(nameOf(test), errors)}`);
+  }
+
   onTestRunEnd(files, unhandledErrors) {
     const testsThat = (state) => files.flatMap(({ children }) => [...children.allTests(state)]);
     const suites = files.flatMap((file) => [file, ...file.children.allSuites()]);
