@@ -81,7 +81,12 @@ it.each([
 ])('a backlog of %s regains its rate once the other writer stops', { tags: 'long' }, (_, backlog, contend) =>
   play(async (s, store) => {
     const uncontendedMs = await timeBacklog(s, store, backlog);
-    const [recoveredMs] = await Promise.all([timeBacklog(s, store, backlog), contend(s)]);
+    const [secondHalfMs, stoppedAtMs] = await Promise.all([
+      timeBacklog(s, store, backlog),
+      contend(s).then(() => s.app.nowMs),
+    ]);
+    // Updates of the other keys can complete the first half while the writer is still running.
+    const recoveredMs = Math.min(secondHalfMs, s.app.nowMs - stoppedAtMs);
     s.between('the time of the second half', recoveredMs, 0, SLOWDOWN_MAX * uncontendedMs + SLACK_MS);
   }),
 );
