@@ -1,11 +1,13 @@
 import { type ChildProcess, fork } from 'node:child_process';
+import { cpuMs } from '../support/stored-data.ts';
 import { failedRun, type RunResult } from './run-result.ts';
 
 /**
- * A seed that takes this long is stuck in a loop. Seeds need a few seconds of CPU time at most, but `.ci/run` gives
- * them the lowest priority, which can be 1% of a core.
+ * A seed that uses this much CPU time is stuck in a loop. The slowest need about a minute. Elapsed time says little,
+ * because `.ci/run` gives them the lowest priority, which can be 1% of a core.
  */
-const SEED_MS_MAX = 10 * 60_000;
+const SEED_CPU_MS_MAX = 10 * 60_000;
+const WATCHDOG_INTERVAL_MS = 10_000;
 
 interface Simulator {
   /** As returned by `bundleSimulator`. */
@@ -42,12 +44,12 @@ function runUntilItEnds(
     let seed: number | null = first;
     let watchdog: NodeJS.Timeout | undefined;
     const give = () => {
-      clearTimeout(watchdog);
+      clearInterval(watchdog);
       if (seed === null) {
         worker.disconnect();
         return;
       }
-      watchdog = setTimeout(() => worker.kill('SIGKILL'), SEED_MS_MAX);
+      watchdog = startWatchdog(worker);
       worker.send(seed);
     };
     worker.on('message', (result) => {
@@ -56,7 +58,7 @@ function runUntilItEnds(
       give();
     });
     worker.on('exit', (code, signal) => {
-      clearTimeout(watchdog);
+      clearInterval(watchdog);
       if (signal === 'SIGTERM' || signal === 'SIGINT') {
         reject(new Error('stopped from outside'));
         return;
@@ -66,4 +68,14 @@ function runUntilItEnds(
     });
     give();
   });
+}
+
+function startWatchdog(worker: ChildProcess): NodeJS.Timeout {
+  let startMs: number | undefined;
+  return setInterval(() => {
+    // Without /proc, elapsed time has to do.
+    const usedMs = process.platform === 'linux' && worker.pid ? cpuMs(worker.pid) : performance.now();
+    startMs ??= usedMs;
+    if (usedMs - startMs > SEED_CPU_MS_MAX) worker.kill('SIGKILL');
+  }, WATCHDOG_INTERVAL_MS);
 }
