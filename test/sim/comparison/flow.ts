@@ -21,12 +21,13 @@ export interface FlowOutcome {
   totalMs: number;
   slowestMs: number;
   functionRuns: number;
+  locksTaken: number;
   /** The latest holder of each lock. */
   readonly holders: Map<string, { readonly token: bigint; isHolding(): boolean }>;
 }
 
 export function emptyFlowOutcome(): FlowOutcome {
-  const costs = { totalMs: 0, slowestMs: 0, functionRuns: 0 };
+  const costs = { totalMs: 0, slowestMs: 0, functionRuns: 0, locksTaken: 0 };
   return { calls: [], failure: null, brokenPromise: null, holders: new Map(), ...costs };
 }
 
@@ -129,6 +130,7 @@ export class FlowRunner {
         outcome.brokenPromise ??= `the lock of ${key} has two holders, or a token that has not increased`;
       // A blocked process cannot be told that it has lost its lock.
       const isHolding = () => isKept && !signal?.aborted && process.nowMs === process.world.nowMs;
+      outcome.locksTaken++;
       outcome.holders.set(key, { token, isHolding });
     }
     if (this.#flow.keepMs > 0) await sleep(process, this.#flow.keepMs);

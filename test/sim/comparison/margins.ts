@@ -76,9 +76,11 @@ function compareCosts(program: Program, candidate: Outcome, reference: Outcome, 
   const burstMs = sumOf((flow) => flow.burst * (functionMsOf(flow) + bytesOf(flow) / link.bytesPerMs));
   // A node that turns slow magnifies a few extra round trips, if the reference has finished by then.
   const allowedMs = ALLOWED_ROUND_TRIPS * (link.roundTripMs + extraRoundTripMsOf(fault) + syncMs + CLUSTER_MS);
-  const excusedMs = burstMs + standstillMsOf(program) + (sharesLocks ? OPEN_TURN_MS : 0);
-  for (const [index, { name }] of flows.entries()) {
+  const waitMs = burstMs + standstillMsOf(program) + (sharesLocks ? OPEN_TURN_MS : 0);
+  for (const [index, { name, keepMs }] of flows.entries()) {
     const [ours, theirs] = [candidate.flows[index], reference.flows[index]] as [FlowOutcome, FlowOutcome];
+    // A call's time includes keeping its lock, so one that gets the lock would seem slower than one that does not.
+    const excusedMs = waitMs + (ours.locksTaken > theirs.locksTaken ? keepMs : 0);
     compare(`mean ms of flow ${name}`, allowedMs, meanMsOf(ours), meanMsOf(theirs), excusedMs);
     compare(`slowest ms of flow ${name}`, 2 * allowedMs, ours.slowestMs, theirs.slowestMs, excusedMs);
     compare(`function runs of flow ${name}`, ours.calls.length, ours.functionRuns, theirs.functionRuns);
