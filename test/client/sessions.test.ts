@@ -399,6 +399,34 @@ describe('a session', () => {
     await newer;
   });
 
+  it('is resumed only once if a write times out meanwhile, and that write never replaces a later one', async () => {
+    const time = createManualClock();
+    const { replica, nodes, client } = await newCluster(time.clock);
+    await client.set('x', 'x');
+    nodes[0].freeze();
+    nodes[1].freezeAt('session');
+    const abandoned = client.incr('abandoned').catch((error) => error.code);
+    await nodes[0].received('ma abandoned');
+    time.advance(14_999);
+    const later = client.incr('later');
+    await nodes[1].received('session');
+    time.advance(1);
+    expect(await abandoned).toBe('OUTCOME_UNKNOWN');
+    nodes[1].freezeAt('ma later');
+    nodes[1].thaw();
+    await nodes[1].received('ma later');
+    expect(nodes[1].sent()).toContain('2 ma later');
+    // The abandoned write has the same number, and arrives first.
+    replica.hold = true;
+    nodes[0].thaw();
+    while (replica.pendingWrites < 1) await turn();
+    replica.release();
+    nodes[1].thaw();
+    expect(await later).toBe(1n);
+    expect(['abandoned', 'later'].map((key) => replica.get(key)?.value.toString())).toEqual([undefined, '1']);
+    expect(nodes[1].sent().match(/^session/gm)).toHaveLength(1);
+  });
+
   it('ends with its client', async () => {
     const time = createManualClock();
     const { nodes, client } = await newCluster(time.clock);

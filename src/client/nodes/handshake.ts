@@ -30,6 +30,8 @@ export class Handshake {
   readonly #window: SessionWindow<Call>;
   readonly #clock: Clock;
   #cancelRetry = () => {};
+  /** Of the latest request. It never decreases within a session, so a delayed request skips no further number. */
+  #resumeSequence = 1;
 
   constructor(calls: PendingCalls, window: SessionWindow<Call>, clock: Clock) {
     this.#calls = calls;
@@ -94,8 +96,8 @@ export class Handshake {
   /** Resumes the session, or requests a new one if there is none. */
   #requestSession(channel: Channel<Call>): void {
     channel.enter('resuming');
-    if (this.#window.hasSession)
-      channel.sendControl('session', this.#window.session, this.#calls.dropAbandonedWrites());
+    this.#resumeSequence = this.#calls.dropAbandonedWrites();
+    if (this.#window.hasSession) channel.sendControl('session', this.#window.session, this.#resumeSequence);
     else channel.sendControl('session');
   }
 
@@ -127,7 +129,7 @@ export class Handshake {
     this.#window.session = session;
     channel.sessionRetryAtMs = session === '' ? this.#clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
     channel.enter('ready');
-    this.#window.closeGaps(lastApplied);
+    this.#window.closeGaps(Math.max(lastApplied, this.#resumeSequence - 1));
     for (const call of this.#window.values()) {
       if (call.number > lastApplied) call.endAttempt('fenced');
       call.startAttempt(channel, this.#clock.monotonicMs());

@@ -64,17 +64,18 @@ export class SessionWindow<Call extends SequencedCall> {
   }
 
   /**
-   * Renumbers the unapplied writes consecutively. Each write that a node rejects before the log leaves a gap, and
-   * resuming skips only the first. Call this right after resuming, when no earlier attempt can take effect anymore.
+   * Renumbers the unapplied writes consecutively, after `lastConsumed`. A write leaves a gap if a node rejects it
+   * before the log, or if it times out while the session is resuming. Resuming again would skip only the first gap, and
+   * another write could time out meanwhile.
    *
-   * The oldest of these writes keeps its number, because a delayed `session` command may still abandon all lower ones.
+   * Call this right after resuming, when no earlier attempt can take effect anymore.
+   * @param lastConsumed the highest number that the cluster has applied, or has been asked to skip
    */
-  closeGaps(lastApplied: number): void {
-    const [oldest, ...later] = [...this.#unsettledCalls].filter(({ number }) => number > lastApplied);
-    if (oldest === undefined) return;
-    for (const number of this.#settledOutOfOrder) if (number > oldest.number) this.#settledOutOfOrder.delete(number);
-    this.lastSequenceNumber = oldest.number;
-    for (const call of later) call.number = ++this.lastSequenceNumber;
+  closeGaps(lastConsumed: number): void {
+    for (const number of this.#settledOutOfOrder) if (number > lastConsumed) this.#settledOutOfOrder.delete(number);
+    this.#settledUpToSequence = Math.min(this.#settledUpToSequence, lastConsumed);
+    this.lastSequenceNumber = lastConsumed;
+    for (const call of this.#unsettledCalls) if (call.number > lastConsumed) call.number = ++this.lastSequenceNumber;
   }
 
   /** Whether the call would be resent after a failure. */

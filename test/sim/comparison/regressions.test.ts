@@ -6,7 +6,7 @@ import { execute } from './execute.ts';
 import * as library from './library.ts';
 import type { Flow, Program } from './program.ts';
 
-/** Programs that are too large to be generated, or that few seeds resemble. Each works with 0.5.0 or 0.6.0. */
+/** Programs that are too large to be generated, or that few seeds resemble. */
 
 const flowOf = (flow: Partial<Flow>): Flow => ({
   ...{ name: 'a', isShared: true, kinds: ['update', 'touch'], steps: 200, burst: flow.steps ?? 200, gapMs: 0 },
@@ -17,7 +17,7 @@ const flowOf = (flow: Partial<Flow>): Flow => ({
 const linkOf = (roundTripMs: number, bytesPerMs = Infinity) => ({ roundTripMs, bytesPerMs, handshakeMs: 0 });
 const every = (everyMs: number, isRegular = true) => ({ everyMs, isRegular });
 
-async function run(flows: readonly Partial<Flow>[], environment: Partial<Program>) {
+async function runWithFailures(flows: readonly Partial<Flow>[], environment: Partial<Program>) {
   const program: Program = {
     ...{ seed: 1, clients: 1, timeoutMs: 15_000, isBalanced: false, hasTls: false, isWarm: true, syncMs: 1 },
     ...{
@@ -34,6 +34,11 @@ async function run(flows: readonly Partial<Flow>[], environment: Partial<Program
   };
   const outcome = await outsideMicrotask(() => execute(program, [library], 0, GENEROUS_EVENTS_MAX));
   expect(outcome).toMatchObject({ isFinished: true, brokenPromise: null });
+  return outcome;
+}
+
+async function run(flows: readonly Partial<Flow>[], environment: Partial<Program>) {
+  const outcome = await runWithFailures(flows, environment);
   expect(outcome.flows.flatMap(({ failure }) => failure ?? [])).toEqual([]);
   return { bytes: outcome.bytes, ...outcome.flows.at(-1) };
 }
@@ -64,6 +69,13 @@ it('a steady service on a contended key recovers from an outage', async () => {
   const flow = { kinds: ['update', 'getItem'], steps: 400, burst: 1, gapMs: 20, functionMs: 1 };
   const { slowestMs } = await run([flow], { writer: every(100), fault: { kind: 'stall', atMs: 500, forMs: 2_900 } });
   expect(slowestMs).toBeLessThan(4_000);
+});
+
+it.each([400, 600, 800, 1_000])('steady writes that time out in a restart of %i ms succeed again', async (forMs) => {
+  const flow = { kinds: ['incr'], isShared: false, steps: 500, keys: 500, burst: 1, gapMs: 10 };
+  const fault = { kind: 'kill all nodes', atMs: 200, forMs } as const;
+  const { flows } = await runWithFailures([flow], { timeoutMs: 1_000, link: linkOf(40), fault });
+  expect(flows[0]?.calls.slice(250).filter(({ status }) => status !== 'done')).toHaveLength(0);
 });
 
 it('quick updates stay pipelined although most attempts lose', async () => {

@@ -240,4 +240,13 @@ export const backlogMutants: readonly Mutant[] = [
     replace: 'true',
     test: OVERLOAD,
   },
+  {
+    name: 'timeout-leaves-sequence-gap',
+    fault: 'resumes its session over and over if a write times out each time, as 1.0.0-rc.1 did',
+    file: 'client/nodes/handshake.ts',
+    within: '#complete',
+    find: 'this.#resumeSequence - 1',
+    replace: 'this.#calls.dropAbandonedWrites() - 1',
+    test: REGRESSIONS,
+  },
 ];
