@@ -29,6 +29,8 @@ const EVENTS_MAX = 30_000;
 export const GENEROUS_EVENTS_MAX = 10 * EVENTS_MAX;
 /** Clients share their schedules. But a client that is compared with itself would then prove nothing. */
 const SELF_SCHEDULE_OFFSET = 500;
+/** A fault of the baseline may depend on timing, and so be missing from its first run. */
+const INHERITED_FAULT_SCHEDULES = [0, 1, 2, 3];
 
 interface Runner {
   readonly name: string;
@@ -68,7 +70,10 @@ function compare(program: Program, candidate: Runner, references: Runner[]): Pic
     lines.length === 0 ? null : { check, message: [...lines, formatProgram(program)].join('\n') };
   // The released clients of a mixed fleet have faults of their own.
   const baseline = references.find(({ name }) => name === BASELINE);
-  const isInherited = () => program.fleet === 'mixed' && program.clients > 1 && baseline?.run(0).brokenPromise;
+  const isInherited = () =>
+    program.fleet === 'mixed' &&
+    program.clients > 1 &&
+    INHERITED_FAULT_SCHEDULES.some((each) => baseline?.run(each).brokenPromise);
   if (first.brokenPromise !== null && !isInherited())
     return { counts, violation: violationOf('promises', [first.brokenPromise]) };
   const lines = references.flatMap((reference) => {
