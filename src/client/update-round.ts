@@ -72,7 +72,9 @@ export class UpdateRounds {
       const functionsMs = (clock.monotonicMs() - readAtMs) * (1 + 1 / count);
       return sizes[0]?.isExhaustedBy(functionsMs, bytes, kind, this.#contended.size) === true;
     };
-    const plan = planRound(round, items, this.#mayPipeline(updates), isExhaustedBy);
+    const mayPipeline = this.#mayPipeline(updates);
+    if (mayPipeline) this.#rejectLateWrites(round);
+    const plan = planRound(round, items, mayPipeline, isExhaustedBy);
     const { isPipeline, wasCut, bytes } = plan;
     const plannedAtMs = clock.monotonicMs();
     if (isPipeline) this.#slots.take();
@@ -102,6 +104,19 @@ export class UpdateRounds {
     const { level, hasSession } = this.#sender;
     const mayUseGuards = updates.every(({ work }) => work.kind !== 'update' || work.guardsLeft > 0);
     return level >= PIPELINING_LEVEL && hasSession && mayUseGuards && this.#slots.hasFree;
+  }
+
+  /**
+   * A write that is predicted and then rejected makes the next guard fail. Each round would complete only one update,
+   * so the calls behind it would be late too, and the overload would never end.
+   */
+  #rejectLateWrites(round: readonly QueuedCall[]): void {
+    const lastUpdate = round.findLastIndex(({ work }) => work.kind === 'update');
+    for (const call of round.slice(0, lastUpdate)) {
+      if (call.isSettled || call.work.kind !== 'request' || call.work.effect !== 'once') continue;
+      const error = this.#sender.findWriteRejection(call.msLeft);
+      if (error !== null) call.fail(error);
+    }
   }
 
   async #write({ steps, isPipeline, wasCut }: Plan, backlogOf: BacklogOf): Promise<WriteReport> {

@@ -40,6 +40,7 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
     whenHaltDrained: Promise.resolve(),
     explainTimeout: () => ({ message: 'timed out' }),
     findOutage: () => null,
+    findWriteRejection: () => null,
     async drain() {},
     async close() {},
   };

@@ -67,13 +67,16 @@ export class Admission {
   judge(call: Pick<Call, 'skipsQueue' | 'deadlineMs' | 'byteLength'>, { bytesInFlight }: Load, nowMs: number): Verdict {
     if (call.skipsQueue) return 'send';
     const leftMs = call.deadlineMs - nowMs;
-    const isOverloaded = this.#isOverloaded(nowMs);
-    if (isOverloaded && leftMs < this.#times.neededMs()) return 'reject';
+    if (this.rejects(leftMs, nowMs)) return 'reject';
     if (bytesInFlight === 0) return 'send';
-    const isQueueing = isOverloaded || this.#backlog !== 'none';
+    const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
     if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#times.responseBytes) return 'wait';
     const factor = isQueueing ? SAFETY_FACTOR : 1;
     return factor * this.#times.estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
+  }
+
+  rejects(leftMs: number, nowMs: number): boolean {
+    return this.#isOverloaded(nowMs) && leftMs < this.#times.neededMs();
   }
 
   /** Whether new calls would have to wait long for requests that have all timed out. */

@@ -62,6 +62,12 @@ export class Dispatcher {
     if (channel.state !== 'retired') this.#admissions[channel.name].recordResponse(call, nowMs);
   }
 
+  findWriteRejection(leftMs: number): RaftkvError | null {
+    const channel = this.#channels.writes;
+    const isRejected = channel !== null && this.#admissions.writes.rejects(leftMs, this.#clock.monotonicMs());
+    return isRejected ? this.#rejectionError(channel) : null;
+  }
+
   recordExpiry(call: Call): void {
     this.#admissions[call.route].recordExpiry(this.#clock.monotonicMs());
   }
@@ -111,11 +117,10 @@ export class Dispatcher {
     for (let call: Call | undefined = queue.first; call !== undefined; call = queue.first) {
       const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
       if (verdict === 'reject') {
-        const why = `${channel.node.label} is busy with this client's earlier calls`;
-        error ??= notDoneError(`the call could not finish within ${this.#timeoutMs} ms; ${why}`, 'BACKLOG');
+        error ??= this.#rejectionError(channel);
         this.recordExpiry(call);
         this.#pool.postponeProbes();
-        this.#calls.fail(call, why, error);
+        this.#calls.fail(call, describeBacklog(channel), error);
       } else if (verdict === 'send' && this.#fitsWindow(call)) {
         queue.delete(call);
         this.#send(call, channel, nowMs);
@@ -123,6 +128,11 @@ export class Dispatcher {
         return;
       }
     }
+  }
+
+  #rejectionError(channel: Channel<Call>): RaftkvError {
+    const message = `the call could not finish within ${this.#timeoutMs} ms; ${describeBacklog(channel)}`;
+    return notDoneError(message, 'BACKLOG');
   }
 
   #send(call: Call, channel: Channel<Call>, nowMs: number): void {
@@ -142,4 +152,8 @@ export class Dispatcher {
   #canSendOn(channel: Channel<Call>): boolean {
     return channel.state === 'ready' && channel.connection.isOpen && this.#channels.reasonToLeave === null;
   }
+}
+
+export function describeBacklog({ node }: Channel<Call>): string {
+  return `${node.label} is busy with this client's earlier calls`;
 }

@@ -26,7 +26,7 @@ import { Call, type RequestEffect, type ResponseShape, type SendOptions } from '
 import type { Channel, ControlRequest } from './channel.ts';
 import { Channels } from './channels.ts';
 import { type ClientSettings, type CloseInfo, PROBE_DELAY_MS } from './connection.ts';
-import { Dispatcher } from './dispatcher.ts';
+import { Dispatcher, describeBacklog } from './dispatcher.ts';
 import { Handshake, type HandshakeResult } from './handshake.ts';
 import {
   accessRefusedError,
@@ -86,6 +86,8 @@ export interface GracefulSender extends Sender {
   explainTimeout(): Failure;
   /** Describes all nodes if the client is not being served. */
   findOutage(): Failure | null;
+  /** The error with which an overload would reject a write that has this much time left. */
+  findWriteRejection(leftMs: number): RaftkvError | null;
   /** Resolves when the calls that are pending now have settled. Never rejects. */
   drain(): Promise<void>;
   /**
@@ -181,6 +183,10 @@ class FailoverSender implements GracefulSender {
 
   get pendingCount(): number {
     return Math.max(this.#calls.size, ...this.#channels.active.map(({ connection }) => connection.pendingCount));
+  }
+
+  findWriteRejection(leftMs: number): RaftkvError | null {
+    return this.#dispatcher.findWriteRejection(leftMs);
   }
 
   async drain(): Promise<void> {
@@ -363,7 +369,7 @@ class FailoverSender implements GracefulSender {
     if (route === undefined)
       return { message: 'earlier calls for the same key are still pending', reason: isBacklog ? 'BACKLOG' : undefined };
     if (!isBacklog) return { message: `${current.node.label} has not answered yet` };
-    return { message: `${current.node.label} is busy with this client's earlier calls`, reason: 'BACKLOG' };
+    return { message: describeBacklog(current), reason: 'BACKLOG' };
   }
 
   #handleCallTimeout(call: Call): void {

@@ -78,6 +78,16 @@ it.each([400, 600, 800, 1_000])('steady writes that time out in a restart of %i 
   expect(flows[0]?.calls.slice(250).filter(({ status }) => status !== 'done')).toHaveLength(0);
 });
 
+it.each([
+  ['stall', 15_000, 15_000, 80],
+  ['kill all nodes', 700, 1_000, 20],
+] as const)('increments between updates succeed again after the fault "%s"', async (kind, forMs, timeoutMs, gapMs) => {
+  const stepsPerTimeout = Math.ceil(timeoutMs / gapMs);
+  const flow = { kinds: ['incr', 'update'], isShared: false, steps: 4 * stepsPerTimeout, burst: 1, gapMs };
+  const { flows } = await runWithFailures([flow], { timeoutMs, link: linkOf(40), fault: { kind, atMs: 200, forMs } });
+  expect(flows[0]?.calls.slice(-2 * stepsPerTimeout).filter(({ status }) => status !== 'done')).toHaveLength(0);
+});
+
 it('quick updates stay pipelined although most attempts lose', async () => {
   const { slowestMs } = await run([{}], { writer: every(20, false), link: linkOf(20) });
   expect(slowestMs).toBeLessThan(2_000);

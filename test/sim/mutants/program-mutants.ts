@@ -23,8 +23,9 @@ export const programMutants: readonly Mutant[] = [
     name: 'rejected-call-is-sent',
     fault: 'sends a call that it has rejected, if the connection is idle',
     file: 'client/nodes/dispatcher.ts',
-    find: 'this.#calls.fail(call, why, error);',
-    replace: 'this.#calls.fail(call, why, error); if (channel.bytesInFlight === 0) this.#send(call, channel, nowMs);',
+    find: 'this.#calls.fail(call, describeBacklog(channel), error);',
+    replace:
+      'this.#calls.fail(call, describeBacklog(channel), error); if (channel.bytesInFlight === 0) this.#send(call, channel, nowMs);',
     comparison: true,
   },
   {
