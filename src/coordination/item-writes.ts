@@ -83,6 +83,7 @@ export async function deleteItem(
 ): Promise<boolean> {
   const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
   let mayHaveDeleted = false;
+  let wasBacklog = false;
   for (let isRetry = false; ; isRetry = true) {
     try {
       return (await deleteOnce((isRetry && internalsOf(client)?.urgent) || client, key, item)) || mayHaveDeleted;
@@ -91,7 +92,10 @@ export async function deleteItem(
       // A backlog can also make the client reconnect, after which it cannot name the reason for a timeout.
       const isUnexplained = isTimeout(error) && !reasonOf(error) && internalsOf(client)?.findOutage() === null;
       const isBacklog = reasonOf(error) === 'BACKLOG' || isUnexplained;
-      if (!isBacklog || clock.monotonicMs() >= expiryMs) throw error;
+      // On a full link, one long gap between responses looks like an outage.
+      const mayRetry = isBacklog || (wasBacklog && isTimeout(error));
+      if (!mayRetry || clock.monotonicMs() >= expiryMs) throw error;
+      wasBacklog = isBacklog;
       if (isRetry) await pause(RETRY_DELAY_MS, closeSignal, clock);
     }
   }

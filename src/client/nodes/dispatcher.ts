@@ -68,8 +68,9 @@ export class Dispatcher {
     return isRejected ? this.#rejectionError(channel) : null;
   }
 
+  /** Urgent calls are repeated until the connection has drained, so they would make an overload outlast its cause. */
   recordExpiry(call: Call): void {
-    this.#admissions[call.route].recordExpiry(this.#clock.monotonicMs());
+    if (!call.skipsQueue) this.#admissions[call.route].recordExpiry(this.#clock.monotonicMs());
   }
 
   /** Closing a connection is the only way to take its requests back. Calls that are waiting then open another. */

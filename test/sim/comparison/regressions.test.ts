@@ -159,3 +159,34 @@ it("a wrapper's slow read before the write does not shorten a lock's lease", asy
   const flow = { kinds: ['lock'], steps: 1, ttlSeconds: 3, keepMs: 500 };
   await run([flow], { link: linkOf(800), wrapper: 'copies the client' });
 });
+
+/** One call on each of its own keys. */
+const arrivals = (name: string, kind: string, steps: number, gapMs: number, flow: Partial<Flow>): Partial<Flow> => ({
+  ...{ name, kinds: [kind], isShared: false, steps, keys: steps, burst: 1, gapMs, ttlSeconds: 600 },
+  ...flow,
+});
+
+it('releases that are repeated on a full link do not get a later call rejected', async () => {
+  const { flows } = await runWithFailures(
+    [
+      arrivals('a', 'hold', 42, 500, { burst: 6, valueBytes: 2_000, ttlSeconds: 3 }),
+      arrivals('b', 'lock', 21, 167, { aborts: { share: 1, msMax: 140 } }),
+      arrivals('c', 'incr', 2, 0, { kinds: ['list', 'currentLeader', 'incr'], keys: 1, startMs: 5_300 }),
+    ],
+    { timeoutMs: 700, link: linkOf(7.5, 16) },
+  );
+  expect(flows.at(-1)?.failure).toBeNull();
+});
+
+it('a lock is released although a full link briefly looks like an outage', async () => {
+  const { flows } = await runWithFailures(
+    [
+      arrivals('a', 'hold', 68, 283, { burst: 4, valueBytes: 1_900, ttlSeconds: 10 }),
+      arrivals('b', 'hold', 10, 480, { startMs: 824, aborts: { share: 1, msMax: 720 } }),
+      arrivals('c', 'lead', 21, 229, { startMs: 544 }),
+    ],
+    { timeoutMs: 960, link: linkOf(2.8, 5.3) },
+  );
+  // A candidate would otherwise wait for the lock of its own earlier attempt to expire.
+  expect(flows.at(-1)?.slowestMs).toBeLessThan(60_000);
+});
