@@ -6,7 +6,8 @@ import { runSeed } from './run.ts';
 import { range, Scene } from './scenes/scene.ts';
 import type { Stage, Workload } from './stage.ts';
 
-const SEEDS = 2;
+/** With about one seed in five, the other keys finish before the first conflict halts a pipeline. */
+const SEEDS = 5;
 const ROUND_TRIP_MS = 40;
 const CONTENTION_MS = 1_000;
 /** Longer than the pause that follows a contended key's last commit. */
