@@ -1,8 +1,12 @@
 import { readdirSync, readlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
+import fc from 'fast-check';
 import { afterAll } from 'vitest';
 import './support/buffer-equality.ts';
+import { SEED } from './support/seed.ts';
+
+fc.configureGlobal({ seed: SEED });
 
 /**
  * vitest runs this for every test file. It fails a file that leaves

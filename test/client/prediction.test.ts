@@ -4,6 +4,8 @@ import type { Item, RaftkvClient, TransactionContext } from '../../src/client/ap
 import { createSender, type Sender } from '../../src/client/nodes/failover.ts';
 import { resolveOptions } from '../../src/client/options.ts';
 import { predict } from '../../src/client/prediction.ts';
+import { seededRandom } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { newStore } from './support.ts';
 
 /**
@@ -90,7 +92,7 @@ const contentOf = (item: Item | null | undefined) => item && { value: `${item.va
 
 /** The senders' class is not exported, so this takes it from an instance, which never connects. */
 function spyOnSenders() {
-  const settings = { ...resolveOptions({ nodes: ['127.0.0.1'] }), clock: systemClock, random: Math.random };
+  const settings = { ...resolveOptions({ nodes: ['127.0.0.1'] }), clock: systemClock, random: seededRandom(SEED) };
   const prototype: Sender = Object.getPrototypeOf(createSender({ ...settings, hasSession: false }));
   const spy = vi.spyOn(prototype, 'send');
   onTestFinished(() => spy.mockRestore());

@@ -1,10 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
+import { SEED } from '../support/seed.ts';
 import { itSurvivesCrashes } from './crashes.ts';
 import { expectLinearizableUnderFaults } from './fault-history.ts';
-
-/** Records one short history that includes every kind of fault. The long tests record many longer ones. */
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 
 let cluster: Cluster;
 showLogOfFailure(() => cluster);
@@ -14,6 +12,7 @@ beforeAll(async () => {
 beforeEach(() => cluster.heal());
 afterAll(() => cluster?.stop());
 
+// One short history that includes every kind of fault. The long tests record many longer ones.
 describe('a history recorded under kills, pauses and partitions', () => {
   it(`is linearizable (RAFTKV_SEED=${SEED})`, () =>
     expectLinearizableUnderFaults(cluster, { seed: SEED, repeats: 1, progress: 150 }));

@@ -2,6 +2,7 @@ import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { showLogOfFailure, until } from '../support/cluster.ts';
 import { seededRandom } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { findLogLines, findMismatches } from '../support/stored-data.ts';
 import { sampleOf } from '../support/sweep.ts';
 import {
@@ -12,7 +13,6 @@ import {
   healed,
   NODES,
   placeAt,
-  SEED,
   startClients,
   startHealingCluster,
   VICTIM,

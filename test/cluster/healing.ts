@@ -7,6 +7,7 @@ import { checkPartitioned } from '../support/linearizability/checker.ts';
 import { memcachedModel } from '../support/linearizability/memcached-model.ts';
 import { startKeyedLoad } from '../support/load.ts';
 import { seededRandom } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { fill, findMismatches, listFilesRecursively, localItemsOf } from '../support/stored-data.ts';
 
 /** A cluster with snapshots and a log, whose files the healing tests delete and corrupt under load. */
@@ -17,7 +18,6 @@ export interface HealingCluster {
 }
 
 const CHECK_MS_MAX = 120_000;
-export const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const MIB = 1024 * 1024;
 export const VICTIM = 3;
 export const NODES = [1, 2, 3];

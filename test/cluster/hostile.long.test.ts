@@ -5,6 +5,7 @@ import { FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from '../../src/
 import { encodeHello } from '../../src/transport/handshake.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { seededRandom } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { residentBytes } from '../support/stored-data.ts';
 
 /**
@@ -31,7 +32,6 @@ const NONSENSE = 150;
 const GROWTH_MIB_MAX = 250;
 
 const HOST = '127.0.0.1';
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const MIB = 1024 * 1024;
 /** File descriptors that this process needs for other things. */
 const SPARE_DESCRIPTORS = 500;

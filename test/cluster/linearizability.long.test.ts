@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
+import { SEED } from '../support/seed.ts';
 import { expectLinearizableUnderFaults } from './fault-history.ts';
 
 const HISTORIES = 10;
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 
 let cluster: Cluster;
 showLogOfFailure(() => cluster);

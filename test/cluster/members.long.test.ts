@@ -6,6 +6,7 @@ import { checkPartitioned } from '../support/linearizability/checker.ts';
 import { memcachedModel } from '../support/linearizability/memcached-model.ts';
 import { startKeyedLoad } from '../support/load.ts';
 import { type CommandResult, runCommand } from '../support/node-process.ts';
+import { SEED } from '../support/seed.ts';
 import { findMismatches, localItemsOf } from '../support/stored-data.ts';
 
 /**
@@ -20,7 +21,6 @@ const NODES_ASKED = 3;
 
 const CLIENTS = 12;
 const CHECK_MS_MAX = 120_000;
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 
 interface MemberList {
   readonly members: readonly { readonly id: number; readonly role: string; readonly hasRights: boolean }[];

@@ -5,11 +5,11 @@ import { createClient } from '../../src/client/client.ts';
 import type { Copy, RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import { Random } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 
 /** Clients mirror the store from three nodes while another client changes it and nodes are killed. */
 
 const SECONDS = Number(process.env['RAFTKV_SECONDS'] ?? 20);
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const WRITES_PER_SECOND = 500;
 const WRITE_INTERVAL_MS = 20;
 /** The fraction of these intervals that end with a `flush_all`. */

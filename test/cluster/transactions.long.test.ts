@@ -4,11 +4,11 @@ import { connect, type RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { check, type Model, type Operation } from '../support/linearizability/checker.ts';
 import { Random } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 
 /** Clients run transactions and updates through nodes that are killed, frozen and partitioned. */
 
 const SECONDS = Number(process.env['RAFTKV_SECONDS'] ?? 20);
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 /** Longer than the client's timeout for an unresponsive node. A value of 16,000 exceeds every timeout. */
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 4_000);
 const FAULT_INTERVAL_MS = 3_000;

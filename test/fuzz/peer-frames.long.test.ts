@@ -11,6 +11,7 @@ import { contextOf } from '../replica/support.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { runCommand } from '../support/node-process.ts';
 import { Random } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
 
@@ -19,7 +20,6 @@ import { PeerFrames, type Target } from './peer-frames.ts';
  * starts afterwards, and all three nodes must have the same state.
  */
 const FRAMES = Number(process.env['RAFTKV_FRAMES'] ?? sampleOf(500_000));
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const FRAMES_PER_VISIT = 1000;
 const IMPOSTOR = 3;
 const KEYS = 50;

@@ -3,10 +3,9 @@ import { decodeMessage, MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.
 import { isPeerProtocolError } from '../../src/transport/peer-socket.ts';
 import { Cluster, ELECTION_MS } from '../replica/cluster.ts';
 import { Random } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
 
-/** Set `RAFTKV_SEED` to reproduce a run. */
-const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const ROUNDS = 150;
 const FRAMES_PER_ROUND = 50;
 const FRAMES_DECODED_MAX = 20_000;

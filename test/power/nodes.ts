@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
-import { randomInt } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { connect, OutcomeUnknown } from '../support/memcached-client.ts';
 import { type NodeProcess, startNodeProcess } from '../support/node-process.ts';
+import { Random } from '../support/random.ts';
+import { SEED } from '../support/seed.ts';
 import { NO_SYNCS, raftkv } from './commands.ts';
 import { cutAfter, Drive, type Outcome, outcomeOf, type Report, runControl, sh } from './drive.ts';
+
+const random = new Random(SEED);
 
 /** The network namespace is private, so these ports are free. */
 const NODES = [1, 2, 3].map((id) => ({
@@ -78,7 +81,7 @@ class Cluster {
 
   /** Starts only two nodes, because every majority must have every acknowledged write. */
   async findLost(): Promise<string[]> {
-    const majority = NODES.toSpliced(randomInt(NODES.length), 1);
+    const majority = NODES.toSpliced(random.below(NODES.length), 1);
     await this.start(majority);
     const client = await connect(majority[0]?.clientPort ?? 0);
     const values = await Promise.all(this.acknowledged.map((key) => client.get(key)));
@@ -95,7 +98,7 @@ export async function cutNodes(fileSystem: string, cuts: number): Promise<Report
   raftkv('.', 'status --wait');
   for (let cut = 1; cut <= cuts; cut++) {
     await cluster.start();
-    await cluster.writeAndCut(randomInt(WRITES_PER_CUT.min, WRITES_PER_CUT.max), {
+    await cluster.writeAndCut(Math.floor(random.between(WRITES_PER_CUT.min, WRITES_PER_CUT.max)), {
       keepsLocks: cut % CUTS_PER_KEPT_LOCK === 0,
       commitsJournal: cut % 2 === 0,
     });

@@ -1,6 +1,5 @@
 /** Every kind of client shares one lock, with TLS and passwords, while the nodes fail and change their version. */
 import { execFileSync } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -11,8 +10,12 @@ import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import type { MemcachedClient } from '../support/memcached-client.ts';
 import { hasPython, PYTHON_TLS, runPython } from '../support/python.ts';
+import { Random } from '../support/random.ts';
 import { requireCommit } from '../support/releases.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
+import { SEED } from '../support/seed.ts';
+
+const random = new Random(SEED);
 
 /** The last release without the leader's queue. */
 const RELEASE = '1.0.0-rc.1';
@@ -83,7 +86,7 @@ while not select.select([sys.stdin], [], [], 0)[0]:
 async function runTextClient(name: string, option: (waitedMs: number) => string): Promise<void> {
   let connection: MemcachedClient | undefined;
   const attempt = async (request: string): Promise<string | undefined> => {
-    connection ??= await cluster.connect(randomInt(1, 4)).catch(() => undefined);
+    connection ??= await cluster.connect(random.pick([1, 2, 3])).catch(() => undefined);
     const replied = connection?.request(`${request}\r\n`, request.startsWith('gets') ? 'block' : 'line');
     const reply = await Promise.race([replied, setTimeout(NODE_TIMEOUT_MS, undefined, { ref: false })]).catch(
       () => undefined,

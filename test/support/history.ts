@@ -52,7 +52,7 @@ export function record(cluster: Cluster, options: RecordingOptions): Recording {
     pauseBetweenRequestsMs: options.pauseBetweenRequestsMs ?? 0,
     requestsPerConnection: REQUESTS_PER_CONNECTION,
     async request(client, clientNumber, round) {
-      const random = randoms[clientNumber] ?? Math.random;
+      const random = randoms[clientNumber] ?? seededRandom(options.seed);
       const input = chooseInput(random, options, `${clientNumber}.${round}`, (key) =>
         seen.get(`${clientNumber} ${key}`),
       );

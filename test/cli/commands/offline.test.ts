@@ -58,6 +58,8 @@ import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { openWal } from '../../../src/storage/wal/wal.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { mountMemory, mountSkipReason, unmountAll } from '../../support/mounts.ts';
+import { seededRandom } from '../../support/random.ts';
+import { SEED } from '../../support/seed.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { createFakeAdmin, createFakeNode, type FakeAdmin } from './fake-admin.ts';
 
@@ -133,7 +135,7 @@ async function makeNode(
   const node = {
     disk: fileDisk,
     clock: systemClock,
-    random: Math.random,
+    random: seededRandom(SEED),
     directory,
     clusterName: 'demo',
     nodeId: id,
@@ -146,7 +148,7 @@ async function makeNode(
   const third = sealEntry(last, 'data', 4, 13, lastNames ?? digestOf(second));
   const entries = [first, second, third];
   const { wal } = await openWal({
-    ...{ disk: fileDisk, clock: systemClock, clusterName: 'demo', random: Math.random, logger: silentLogger },
+    ...{ disk: fileDisk, clock: systemClock, clusterName: 'demo', random: seededRandom(SEED), logger: silentLogger },
     directory: join(directory, 'wal'),
     mustExist: true,
     onDamage: null,

@@ -7,6 +7,8 @@ import { createWorkload, OPERATIONS, type WorkloadOptions } from '../../../../sr
 import { createCredentials } from '../../../../src/server/access/credentials.ts';
 import { newClient, serveStore } from '../../../support/client-port.ts';
 import { FakeReplica } from '../../../support/fake-replica.ts';
+import { seededRandom } from '../../../support/random.ts';
+import { SEED } from '../../../support/seed.ts';
 
 const PREFIX = 'bench:';
 /** Runs stop after this many requests, so that no test waits for a timer. */
@@ -28,7 +30,7 @@ function runOf(workload: Partial<WorkloadOptions>, run: Partial<RunOptions> = {}
     valueBytes: 10,
     prefix: PREFIX,
     ttlSeconds: 100,
-    random: Math.random,
+    random: seededRandom(SEED),
     ...workload,
   });
   let count = 0;
