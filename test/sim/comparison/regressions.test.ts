@@ -71,10 +71,16 @@ it('a steady service on a contended key recovers from an outage', async () => {
   expect(slowestMs).toBeLessThan(4_000);
 });
 
-it.each([400, 600, 800, 1_000])('steady writes that time out in a restart of %i ms succeed again', async (forMs) => {
+// In each case, the oldest write times out during the round trip that resumes the session.
+it.each([
+  [600, 40],
+  [400, 100],
+  [500, 100],
+  [600, 100],
+])('steady writes that time out in a restart of %i ms succeed again, %i ms away', async (forMs, roundTripMs) => {
   const flow = { kinds: ['incr'], isShared: false, steps: 500, keys: 500, burst: 1, gapMs: 10 };
   const fault = { kind: 'kill all nodes', atMs: 200, forMs } as const;
-  const { flows } = await runWithFailures([flow], { timeoutMs: 1_000, link: linkOf(40), fault });
+  const { flows } = await runWithFailures([flow], { timeoutMs: 1_000, link: linkOf(roundTripMs), fault });
   expect(flows[0]?.calls.slice(250).filter(({ status }) => status !== 'done')).toHaveLength(0);
 });
 
