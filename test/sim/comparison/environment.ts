@@ -9,7 +9,7 @@ import { extraRoundTripMsOf, type Flow, type Program } from './program.ts';
 import { LOGIN, type Service, startService } from './service.ts';
 
 /** From the failure of a leader, or the start of the nodes, until a leader serves. */
-export const ELECTION_MS = 400;
+const ELECTION_MS = 400;
 /** The other writer spreads its writes over this many moments of each period. */
 const WRITER_SLOTS_MAX = 4;
 /** It appends to a larger value, which is quicker to simulate than replacing it. */

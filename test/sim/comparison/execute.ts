@@ -22,6 +22,8 @@ export interface Outcome {
   readonly flows: readonly FlowOutcome[];
 }
 
+export const isFlawless = ({ isFinished, flows }: Outcome) => isFinished && flows.every((f) => f.failure === null);
+
 /** After the last call, abandoned requests and releases get this many timeouts to take effect. */
 const SETTLE_TIMEOUTS = 3;
 

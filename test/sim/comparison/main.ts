@@ -7,9 +7,9 @@ import { outsideMicrotask } from '../seeds.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
 import { runSeeds } from '../workers.ts';
 import { loadComparison } from './compare.ts';
-import type { Outcome } from './execute.ts';
-import { completedOf, meanMsOf } from './margins.ts';
-import { bundleLibrary, CURRENT, RELEASES } from './releases.ts';
+import { MEAN_COST_RATIO_MAX, meanCostRatios } from './costs.ts';
+import { bundleLibraries, CURRENT, REFERENCES } from './releases.ts';
+import { showRun } from './show-run.ts';
 
 /**
  * Compares the client with the released clients, on generated programs.
@@ -26,15 +26,14 @@ const { values: options } = parseArgs({
     jobs: { type: 'string', default: `${availableParallelism()}` },
     seed: { type: 'string' },
     candidate: { type: 'string', default: CURRENT },
-    against: { type: 'string', default: Object.keys(RELEASES).join() },
+    against: { type: 'string', default: REFERENCES.join() },
     'stop-early': { type: 'boolean', default: false },
   },
 });
 
 const folder = temporaryFolder();
-const libraries: string[] = [];
-for (const name of [options.candidate, ...options.against.split(',').filter(Boolean)])
-  libraries.push(await bundleLibrary(name, folder));
+const references = options.against.split(',').filter(Boolean);
+const libraries = await bundleLibraries([options.candidate, ...references], folder);
 const failedSeeds: number[] = [];
 const totals: Record<string, number> = {};
 
@@ -47,18 +46,26 @@ const { seeds = 0, finished = 0, flawless = 0 } = totals;
 console.log(
   `${seeds} programs, of which the candidate finished ${finished}, ${flawless} without a failed call; ${failedSeeds.length} findings`,
 );
-for (const name of options.against.split(',')) {
-  const programs = totals[`programs ${name}`] ?? 0;
-  const meanOf = (cost: string) => Math.exp((totals[`${cost} ${name}`] ?? 0) / programs).toFixed(3);
-  if (programs > 0) console.log(`mean cost ratio to ${name}: time ${meanOf('time')}, bytes ${meanOf('bytes')}`);
-}
 if (failedSeeds.length > 0) {
   const { candidate, against } = options;
   console.log(`replay: npm run sim:clients -- --candidate ${candidate} --against '${against}' --seed ${failedSeeds}`);
 }
-// If no client can complete the programs, the generator is broken, and finding no regression proves nothing.
-const isConclusive = options.seed !== undefined || flawless > seeds / 3;
-process.exitCode = failedSeeds.length === 0 && isConclusive ? 0 : 1;
+const areTotalsGood = options.seed !== undefined || judgeTotals();
+process.exitCode = failedSeeds.length === 0 && areTotalsGood ? 0 : 1;
+
+function judgeTotals(): boolean {
+  const problems: string[] = [];
+  for (const name of references) {
+    const { time, bytes } = meanCostRatios(name, totals);
+    console.log(`mean cost ratio to ${name}: time ${time.toFixed(3)}, bytes ${bytes.toFixed(3)}`);
+    if (Math.max(time, bytes) > MEAN_COST_RATIO_MAX)
+      problems.push(`a mean cost ratio to ${name} exceeds ${MEAN_COST_RATIO_MAX}`);
+  }
+  // If no client can complete the programs, the generator is broken, and finding no regression proves nothing.
+  if (flawless <= seeds / 3) problems.push('too few programs ran without a failed call');
+  for (const problem of problems) console.log(`FAILED: ${problem}`);
+  return problems.length === 0;
+}
 
 async function runMany(): Promise<void> {
   let next = Number(options.from);
@@ -73,14 +80,4 @@ function report({ seed, violation, counts }: RunResult): void {
   if (violation === null) return;
   failedSeeds.push(seed);
   console.log(`seed ${seed} FAILED:\n${violation.message.replace(/^/gm, '  ')}\n`);
-}
-
-function showRun(name: string, { isFinished, brokenPromise, bytes, flows }: Outcome): void {
-  console.log(`${name}: ${brokenPromise ?? (isFinished ? `${bytes} bytes` : 'not finished')}`);
-  for (const flow of flows) {
-    const { calls, slowestMs, functionRuns, failure } = flow;
-    const times = `mean ${Math.round(meanMsOf(flow))} ms, slowest ${Math.round(slowestMs)} ms`;
-    const costs = `${completedOf(flow)} of ${calls.length} calls, ${times}, ${functionRuns} function runs`;
-    console.log(`  ${costs}${failure === null ? '' : `; ${failure}`}`);
-  }
 }

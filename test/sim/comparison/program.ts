@@ -26,9 +26,9 @@ export interface Flow {
   readonly ttlSeconds: number;
 }
 
-const WRAPPERS = ['copies the client', 'delays calls', 'forwards only methods and named options'] as const;
+export const WRAPPERS = ['copies the client', 'delays calls', 'forwards only methods and named options'] as const;
 
-const FAULTS = [
+export const FAULTS = [
   'stall',
   'kill node',
   'kill leader',
@@ -38,7 +38,7 @@ const FAULTS = [
   'slow node',
 ] as const;
 
-interface Interval {
+export interface Interval {
   readonly atMs: number;
   readonly forMs: number;
 }
@@ -47,7 +47,7 @@ export interface Program {
   readonly seed: number;
   readonly clients: number;
   readonly timeoutMs: number;
-  /** In a `mixed` fleet, every other client is the last release's. `older nodes` have no lock queues. */
+  /** In a `mixed` fleet, every other client is 1.0.0-rc.1's. `older nodes` have no lock queues. */
   readonly fleet: 'uniform' | 'mixed' | 'older nodes';
   readonly isBalanced: boolean;
   readonly hasTls: boolean;

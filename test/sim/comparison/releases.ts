@@ -1,23 +1,29 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import { releasesFrom, requireCommit } from '../../support/releases.ts';
+import { LAST_RELEASE, requireCommit } from '../../support/releases.ts';
 import { root } from '../mutants/patched.ts';
 
-/** The commits of the releases that a client must keep up with. Earlier ones did not keep the order of calls. */
-export const RELEASES: Readonly<Record<string, string>> = Object.fromEntries(
-  releasesFrom('0.5.0').map(({ version, commit }) => [version, commit]),
-);
+/** The releases that a client must keep up with: the first that promised compatibility, and the latest. */
+export const REFERENCES: readonly string[] = ['1.0.0-rc.1', LAST_RELEASE.version];
 
 /** The name of the working tree, including uncommitted changes. */
 export const CURRENT = 'current';
 
 const ENTRY = 'test/sim/comparison/library.ts';
 
+/** Returns the path of each client's bundle in `folder`, and creates those that are not there yet. */
+export async function bundleLibraries(names: readonly string[], folder: string): Promise<string[]> {
+  for (const name of names) if (!existsSync(pathOf(name, folder))) await bundleLibrary(name, folder);
+  return names.map((name) => pathOf(name, folder));
+}
+
+const pathOf = (name: string, folder: string) => join(folder, `${name}.cjs`);
+
 /** Bundles the client of a release, a commit or `CURRENT` into `folder`, and returns the bundle's path. */
 export async function bundleLibrary(name: string, folder: string, workingTree = root): Promise<string> {
-  const outfile = join(folder, `${name}.cjs`);
+  const outfile = pathOf(name, folder);
   const project = name === CURRENT ? workingTree : join(folder, name);
   if (name !== CURRENT) {
     mkdirSync(project, { recursive: true });

@@ -2,11 +2,13 @@
  * Tells a regression from bad luck with a sign test. Between equal clients, a schedule is as likely to favor one as the
  * other, so a finding must recur much more often than its opposite.
  */
-import type { Findings } from './margins.ts';
+import { Random } from '../../support/random.ts';
+import type { Interval, Program } from './program.ts';
+import type { Findings } from './rule.ts';
 
 /** Equal clients reach this score less than once in a thousand findings. */
 const CONFIRMING_SCORE = 12;
-/** What a schedule subtracts from the score if the reference is the one that is much worse. */
+/** What a schedule subtracts from the score if the reference is the one that is worse. */
 const OPPOSITE_PENALTY = 3;
 /** The search ends once a finding is clearly rarer than one in this many schedules. */
 const SCHEDULES_PER_FINDING_MAX = 5;
@@ -27,4 +29,15 @@ export function confirmFindings(contest: Contest): Findings {
     if (score === CONFIRMING_SCORE) confirmed.set(name, `${finding} (under ${count} of ${schedules} schedules)`);
   }
   return confirmed;
+}
+
+/**
+ * Moves the start of the fault and of the pause, because it is a matter of chance. Otherwise a call that is only
+ * slightly slower than the reference's would be caught by the same outage under every schedule.
+ */
+export function programUnder(schedule: number, program: Program): Program {
+  const random = new Random(program.seed, 5_000 + schedule);
+  const shift = <Event extends Interval>(event: Event | null) =>
+    event && { ...event, atMs: event.atMs * random.between(0.5, 1.5) };
+  return schedule === 0 ? program : { ...program, fault: shift(program.fault), pause: shift(program.pause) };
 }
