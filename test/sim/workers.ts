@@ -9,7 +9,7 @@ import { failedRun, type RunResult } from './run-result.ts';
 const SEED_CPU_MS_MAX = 10 * 60_000;
 const WATCHDOG_INTERVAL_MS = 10_000;
 
-interface Simulator {
+export interface Simulator {
   /** As returned by `bundleSimulator`. */
   readonly path: string;
   readonly kind: 'cluster' | 'applications' | 'comparison';

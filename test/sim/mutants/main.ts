@@ -1,20 +1,20 @@
-import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { bundleSimulator } from '../bundle.ts';
 import { bundleLibrary, CURRENT } from '../comparison/releases.ts';
 import { writeMixedProject } from '../mixed-project.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
+import { outputOf, runUnitTests } from '../unit-tests.ts';
 import { runSeeds } from '../workers.ts';
 import { allMutants, changesOf, patched } from './all-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
 
 /**
- * npm run sim:mutants [-- --only name,name] [--sample N [--commit ID]] [--seeds 5000] [--from N] [--jobs J] [--record]
+ * npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J] [--record]
  *
  * Plants each bug in a copy of the source, and verifies that the simulator, or the unit test that the mutant names,
  * detects it. An undetected bug means that the simulator lacks a fault or a check. The production code is not changed.
@@ -25,7 +25,6 @@ const { values: options } = parseArgs({
   options: {
     only: { type: 'string', default: '' },
     sample: { type: 'string' },
-    commit: { type: 'string', default: '' },
     seeds: { type: 'string', default: '5000' },
     from: { type: 'string', default: '1' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
@@ -48,7 +47,7 @@ const knownSeeds: Record<string, number> = JSON.parse(readFileSync(KNOWN_SEEDS_F
 
 const only = options.only === '' ? null : options.only.split(',');
 const named = allMutants.filter(({ name }) => only?.includes(name) ?? true);
-const mutants = options.sample === undefined ? named : sampleOf(named, Number(options.sample), options.commit);
+const mutants = options.sample === undefined ? named : sampleOf(named, Number(options.sample));
 const unknown = only?.filter((name) => !named.some((mutant) => mutant.name === name)) ?? [];
 if (unknown.length > 0) throw new Error(`no such planted bug: ${unknown.join(', ')}`);
 
@@ -60,10 +59,10 @@ await requirePassingTests([...new Set(mutants.flatMap(({ test }) => test ?? []))
 await Promise.all(Array.from({ length: Number(options.jobs) }, work));
 report();
 
-/** The same commit always gets the same sample, so a failure can be reproduced. Over many commits, all bugs run. */
-function sampleOf(all: readonly Mutant[], size: number, commit: string): Mutant[] {
+/** Chooses by the hash of each name, so that the sample covers many files and rarely changes. */
+function sampleOf(all: readonly Mutant[], size: number): Mutant[] {
   if (!(size >= 1)) throw new Error('--sample must be a positive number');
-  const rank = ({ name }: Mutant) => createHash('sha256').update(`${commit} ${name}`).digest().readUInt32BE();
+  const rank = ({ name }: Mutant) => createHash('sha256').update(name).digest().readUInt32BE();
   return all.toSorted((one, other) => rank(one) - rank(other)).slice(0, size);
 }
 
@@ -72,9 +71,8 @@ async function requirePassingTests(tests: readonly string[]): Promise<void> {
   if (tests.length === 0) return;
   const copy = temporaryFolder();
   copyProject(copy, new Map());
-  const failed = (await runTests(tests, copy)).testResults.filter(({ status }) => status === 'failed');
-  if (failed.length > 0)
-    throw new Error(`tests fail without a fault: ${failed.map(({ name }) => relative(copy, name))}`);
+  const { failures } = await runUnitTests(tests, copy);
+  if (failures.length > 0) throw new Error(`tests fail without a fault: ${failures.map(({ file }) => file)}`);
 }
 
 /** Runs mutants one by one in the same copy of the project. */
@@ -141,28 +139,9 @@ async function checkTypes(mutant: Mutant, folder: string): Promise<void> {
 
 /** Runs a unit test to see whether it detects the mutant. A detection counts as one seed. */
 async function foundBy(test: string, folder: string): Promise<Outcome> {
-  const { numFailedTests, numTotalTests } = await runTests([test, '--bail=1'], folder);
-  if (numTotalTests === 0) throw new Error(`${test} has no tests`);
-  return numFailedTests > 0 ? { seeds: 1, check: test } : { seeds: null, check: '' };
-}
-
-interface TestReport {
-  readonly numFailedTests: number;
-  readonly numTotalTests: number;
-  readonly testResults: readonly { readonly name: string; readonly status: string }[];
-}
-
-async function runTests(args: readonly string[], folder: string): Promise<TestReport> {
-  const vitest = join(root, 'node_modules/vitest/vitest.mjs');
-  const output = await outputOf([vitest, 'run', '--project', 'unit', ...args, '--reporter=json'], folder);
-  return JSON.parse(output.slice(output.indexOf('{')));
-}
-
-async function outputOf(args: readonly string[], cwd: string): Promise<string> {
-  const child = spawn(process.execPath, args, { cwd, stdio: ['ignore', 'pipe', 'ignore'] });
-  let output = '';
-  for await (const bytes of child.stdout) output += bytes;
-  return output;
+  const { failedTests, totalTests } = await runUnitTests([test, '--bail=1'], folder);
+  if (totalTests === 0) throw new Error(`${test} has no tests`);
+  return failedTests > 0 ? { seeds: 1, check: test } : { seeds: null, check: '' };
 }
 
 async function firstViolation(folder: string, seeds: readonly number[], mutant?: Mutant): Promise<Outcome> {

@@ -1,0 +1,73 @@
+/** Runs `npm run explore` and `npm run findings` in a clone, in which the tests plant bugs and change generators. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { allMutants, patched } from '../sim/mutants/all-mutants.ts';
+import knownSeeds from '../sim/mutants/known-seeds.json' with { type: 'json' };
+import { root, writeSources } from '../sim/mutants/patched.ts';
+import { listFindings } from './findings.ts';
+
+let clone: string;
+const git = (...args: string[]) =>
+  execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', ...args], { cwd: clone });
+
+function commit(): void {
+  git('add', 'src', 'test');
+  git('commit', '--quiet', '--allow-empty', '--no-verify', '--no-gpg-sign', '--message', 'Change');
+}
+
+function run(script: 'explore' | 'findings', ...args: string[]) {
+  return spawnSync('npm', ['run', '--silent', script, '--', ...args], { cwd: clone, encoding: 'utf8' });
+}
+
+beforeEach(() => {
+  clone = mkdtempSync(join(tmpdir(), 'raftkv-explore-'));
+  git('clone', '--quiet', '--shared', root, '.');
+  for (const part of ['src', 'test', 'package.json']) cpSync(join(root, part), join(clone, part), { recursive: true });
+  for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(clone, part));
+  rmSync(join(clone, 'test/explore/open'), { recursive: true, force: true });
+  commit();
+});
+afterEach(() => rmSync(clone, { recursive: true }));
+
+it.each([
+  ['clients', 'aborted-addition-is-sent', 'test/sim/comparison/program.ts'],
+  ['cluster', 'commit-without-quorum', 'test/sim/plan.ts'],
+] as const)('a finding of %s outlasts a change of the generator, and is open until it is moved', (only, bug, file) => {
+  const [bugs] = allMutants.filter(({ name }) => name === bug).map(patched);
+  writeSources(clone, bugs ?? new Map());
+  commit();
+  const explored = run('explore', '--only', only, '--from', `${knownSeeds[bug]}`, '--seeds', '3');
+  const [saved = '', ...others] = listFindings(join(clone, 'test/explore/open'));
+  expect(saved, `${explored.stderr}Is the known seed of ${bug} outdated?`).toContain(`/${only}-`);
+  expect(explored.status).toBe(1);
+  for (const other of others) rmSync(other);
+
+  const generator = readFileSync(join(clone, file), 'utf8');
+  expect(generator).toContain('new Random(seed');
+  writeFileSync(join(clone, file), generator.replaceAll('new Random(seed', 'new Random(1000 + seed'));
+  const { problem } = JSON.parse(readFileSync(saved, 'utf8'));
+  expect(run('findings', 'open')).toMatchObject({ status: 1, stdout: expect.stringContaining(problem.split('\n')[0]) });
+
+  cpSync(join(root, 'src'), join(clone, 'src'), { recursive: true });
+  expect(run('findings', 'open')).toMatchObject({ status: 1, stdout: expect.stringContaining('move it to') });
+  const moved = saved.replace('/open/', '/fixed/');
+  renameSync(saved, moved);
+  expect([run('findings', 'open').status, run('findings', moved).status]).toEqual([0, 0]);
+});
+
+it('refuses to explore uncommitted changes, which no finding could name', () => {
+  writeFileSync(join(clone, 'src/new.ts'), '');
+  expect(run('explore', '--seeds', '1')).toMatchObject({ status: 2, stderr: expect.stringContaining('Commit') });
+});
+
+it('the saved programs of releases still show their bugs in those releases', () => {
+  const isOfRelease = (path: string) => /"foundIn": "\d+\./.test(readFileSync(path, 'utf8'));
+  const programs = listFindings(join(clone, 'test/explore/fixed')).filter(isOfRelease);
+  const { stdout } = run('findings', '--as-found', ...programs);
+  expect(stdout).toContain(`${programs.length} findings, of which ${programs.length} are open or fail`);
+  for (const problem of [/a rejected call took effect/, /stays after its release/, /failed with/, /is refused/])
+    expect(stdout).toMatch(problem);
+});

@@ -1,0 +1,81 @@
+/** The generators that `npm run explore` runs with fresh seeds. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
+import { bundleSimulator } from '../sim/bundle.ts';
+import { programOf } from '../sim/comparison/program.ts';
+import { bundleLibraries, CURRENT, REFERENCES } from '../sim/comparison/releases.ts';
+import { writeMixedProject } from '../sim/mixed-project.ts';
+import { root } from '../sim/mutants/patched.ts';
+import { temporaryFolder } from '../sim/temporary-folder.ts';
+import { runUnitTests } from '../sim/unit-tests.ts';
+import { runSeeds, type Simulator } from '../sim/workers.ts';
+import { Random } from '../support/random.ts';
+import type { Finding } from './findings.ts';
+
+export interface Exploration {
+  /** The commit that is being explored. */
+  readonly foundIn: string;
+  /** Returns null when the exploration is over. */
+  nextSeed(): number | null;
+  report(seed: number, finding: Finding): void;
+}
+
+/** Enough to outweigh the start of vitest, and few enough to end soon after the deadline. */
+const TEST_FILES_PER_SEED = 8;
+
+export const EXPLORERS: Readonly<Record<Finding['explorer'], (exploration: Exploration) => Promise<void>>> = {
+  cluster: (exploration) => exploreSimulator('cluster', exploration),
+  mixed: (exploration) => exploreSimulator('mixed', exploration),
+  applications: (exploration) => exploreSimulator('applications', exploration),
+  clients: exploreClients,
+  tests: exploreTests,
+};
+
+async function exploreSimulator(
+  explorer: 'cluster' | 'mixed' | 'applications',
+  { foundIn, nextSeed, report }: Exploration,
+): Promise<void> {
+  const folder = temporaryFolder();
+  if (explorer === 'mixed') writeMixedProject(folder);
+  const path = await bundleSimulator(explorer === 'mixed' ? folder : root, folder);
+  await runOnAllCores({ path, kind: explorer === 'mixed' ? 'cluster' : explorer }, nextSeed, (seed, problem) =>
+    report(seed, { explorer, problem, foundIn, seed }),
+  );
+}
+
+async function exploreClients({ foundIn, nextSeed, report }: Exploration): Promise<void> {
+  const folder = temporaryFolder();
+  const libraries = await bundleLibraries([CURRENT, ...REFERENCES], folder);
+  const path = await bundleSimulator(root, folder);
+  await runOnAllCores({ path, kind: 'comparison', libraries }, nextSeed, (seed, message) => {
+    // The message ends with the program as pseudocode.
+    const [problem = message] = message.split('\n//');
+    report(seed, { explorer: 'clients', problem, foundIn, against: [...REFERENCES], program: programOf(seed) });
+  });
+}
+
+async function runOnAllCores(
+  simulator: Simulator,
+  nextSeed: () => number | null,
+  onProblem: (seed: number, problem: string) => void,
+): Promise<void> {
+  const work = () =>
+    runSeeds(simulator, nextSeed, ({ seed, violation }) => violation && onProblem(seed, violation.message));
+  await Promise.all(Array.from({ length: availableParallelism() }, work));
+}
+
+/** Runs the unit tests that generate their input, a few files for each seed. */
+async function exploreTests({ foundIn, nextSeed, report }: Exploration): Promise<void> {
+  const generated = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
+    .map((file) => join('test', file))
+    .filter((file) => /(?<!\.long)\.test\.ts$/.test(file))
+    .filter((file) => /'fast-check'|\/seed\.ts'/.test(readFileSync(join(root, file), 'utf8')))
+    .sort();
+  for (let seed = nextSeed(); seed !== null; seed = nextSeed()) {
+    const random = new Random(seed);
+    const files = Array.from({ length: TEST_FILES_PER_SEED }, () => random.pick(generated));
+    const { failures } = await runUnitTests(files, root, seed);
+    for (const { file, problem } of failures) report(seed, { explorer: 'tests', problem, foundIn, seed, file });
+  }
+}
