@@ -1,9 +1,6 @@
 import { accessSync, constants, readFileSync, realpathSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
-import { relative } from 'node:path';
 import { defineConfig } from 'vitest/config';
-import { BaseSequencer, type TestSpecification } from 'vitest/node';
-import { secondsOf } from './test/shares.ts';
 
 // Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
 // Only npm may need it, to reach its registry: see test/support/install-packages.ts.
@@ -117,26 +114,10 @@ const withProcesses = {
   hookTimeout: 180_000,
 };
 
-/**
- * vitest starts files in order of their size, or of their duration in the previous run, which may have left out the
- * long tests. A slow file would then start late, and keep one worker busy long after the others have finished.
- */
-class SlowFilesFirst extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const seconds = ({ moduleId }: TestSpecification) => secondsOf(relative(import.meta.dirname, moduleId));
-    const sorted = await super.sort(files);
-    // A worker is reused only within a project, so each project's files stay together.
-    return [...new Set(sorted.map(({ project }) => project))].flatMap((project) =>
-      sorted.filter((file) => file.project === project).sort((a, b) => seconds(b) - seconds(a)),
-    );
-  }
-}
-
 /** Projects of different `groupOrder` run one after the other. */
 export default defineConfig({
   test: {
     maxWorkers: WORKERS,
-    sequence: { sequencer: SlowFilesFirst },
     projects: [
       {
         test: {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 
 /**
  * The vitest reporter of `.ci/run`. In the directory `$CI_REPORTS`, it writes this run's numbers of passed, failed and
- * skipped tests to `totals`, and appends to the lists `failures` and `skips`.
+ * skipped tests to `totals`, and appends to the lists `failures`, `skips` and `executed`.
  */
 
 /** Keeps a large diff from pushing the other failures out of view. */
@@ -41,10 +41,12 @@ export default class Reporter {
     const skips = testsThat('skipped')
       .filter(({ tags }) => !(this.#leavesOutLongTests && tags.includes('long')))
       .map((test) => `${nameOf(test)} [${this.#reasonToSkip(test)}]\n`);
+    const executed = [...testsThat('passed'), ...testsThat('failed')].map((test) => `${nameOf(test)}\n`);
 
     const path = (name) => join(process.env.CI_REPORTS, name);
     appendFileSync(path('failures'), failures.join(''));
     appendFileSync(path('skips'), skips.join(''));
+    appendFileSync(path('executed'), executed.join(''));
     writeFileSync(path('totals'), `${testsThat('passed').length} ${failures.length} ${skips.length}\n`);
     printDurations(files);
   }

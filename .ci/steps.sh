@@ -2,7 +2,7 @@
 
 work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$work"' EXIT
-touch "$work/steps" "$work/failures" "$work/skips"
+touch "$work/steps" "$work/failures" "$work/skips" "$work/executed"
 declare -A background_pids
 
 # measure NAME COMMAND...: returns the command's status, and sets `seconds` and `cpu_seconds`.
@@ -33,6 +33,8 @@ fail() {
 check() {
   local failed=0
   measure "$@" || failed=1
+  # What has to be installed depends on the machine.
+  [[ $1 == install* ]] || echo "${*:2}" >>"$work/executed"
   [ $failed -eq 0 ] || echo "$1 failed: ${*:2}" >>"$work/failures"
   record "$1" $((1 - failed)) $failed 0 "$seconds" "$cpu_seconds"
 }
@@ -67,6 +69,7 @@ summarize() {
   [ ! -s "$work/skips" ] || printf '\nskipped tests:\n%s\n' "$(sort -u "$work/skips")"
   processor=$(node -p '`${os.availableParallelism()} cores (${os.cpus()[0]?.model})`')
   printf '\n%s\n' "The $1 took $SECONDS seconds on $processor. Some steps overlap."
+  echo "Checksum of the commands and test names, which include the seeds: $(LC_ALL=C sort "$work/executed" | cksum)"
   printf "$row" step Node passed failed skipped seconds 'CPU seconds'
   while read -r node passed failed skipped seconds cpu_seconds name; do
     printf "$row" "$name" "$node" "$passed" "$failed" "$skipped" "$seconds" "$cpu_seconds"

@@ -1,15 +1,34 @@
 # Installs the programs that the tests of .ci/run need.
 
-PATH=$PATH:$work/kubectl/bin
+PATH=$work/kubectl/bin:$PATH
+
+# A test whose tool is missing is skipped, and a green run would then claim more than it has checked.
+require_tools() {
+  local missing
+  $allows_missing_tools && return
+  # Tests fail instead of being skipped if there is no pseudo-terminal, or if npm cannot install a package.
+  export REQUIRE_TERMINAL=1 REQUIRE_PACKAGES=1
+  has_kubectl || command -v micromamba >/dev/null ||
+    refuse 'Some tests need a recent kubectl. Install it, or micromamba to install it with.' \
+      'To skip those tests instead, pass --allow-missing-tools.'
+  if ! $installs_tools; then
+    missing=$(missing_tools)
+    [ -z "$missing" ] || refuse "Some tests need these Debian packages: $missing." \
+      'Pass --install-tools to install them with sudo, or --allow-missing-tools to skip those tests.'
+  elif [ "$(id -u)" -ne 0 ]; then
+    # The installation runs in the background, where a password prompt would go unnoticed.
+    sudo true
+  fi
+}
 
 provide_tools() {
-  local missing
-  if $installs_tools; then
-    check 'install tools' install_tools
-  elif missing=$(missing_tools) && [ -n "$missing" ]; then
-    echo "Tests that need these packages will be skipped, unless you pass --install-tools: $missing"
-  fi
-  if ! command -v kubectl >/dev/null && command -v micromamba >/dev/null; then check 'install kubectl' install_kubectl; fi
+  if $installs_tools; then check 'install tools' install_tools; fi
+  if ! has_kubectl && command -v micromamba >/dev/null; then check 'install kubectl' install_kubectl; fi
+}
+
+# Old versions, such as Debian 12's, cannot build the Kubernetes overlays, and report no Kustomize version.
+has_kubectl() {
+  kubectl version --client --kubeconfig=/dev/null 2>/dev/null | grep Kustomize >/dev/null
 }
 
 # Prints the Debian packages of the tools that some tests need, and that are missing.
@@ -28,6 +47,7 @@ missing_tools() {
   command -v haproxy >/dev/null || missing+=(haproxy)
   [ -d /usr/share/php/Symfony/Component/Lock ] || missing+=(php-symfony-cache php-symfony-lock)
   command -v zabbix_agent2 >/dev/null || missing+=(zabbix-agent2)
+  command -v ps >/dev/null || missing+=(procps)
   command -v script >/dev/null || missing+=(bsdutils)
   command -v nc >/dev/null || missing+=(netcat-openbsd)
   command -v memcached >/dev/null || missing+=(memcached)
@@ -42,6 +62,7 @@ missing_tools() {
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)
   command -v mandoc >/dev/null || missing+=(mandoc)
+  command -v groff >/dev/null || missing+=(groff-base)
   command -v promtool >/dev/null || missing+=(prometheus)
   command -v wine >/dev/null || missing+=(wine wine64)
   command -v chromium >/dev/null || missing+=(chromium)
@@ -63,22 +84,21 @@ install_tools() {
   [ -z "$missing" ] || { echo "could not install: $missing" | tee -a "$work/failures" && false; }
 }
 
-# Installs the latest release of each major version into $work. It uses the platform-specific packages, because the
+# Installs these versions of Node.js into $work. It uses the platform-specific packages, because the
 # `node` package downloads its binary in an install script, which npm doesn't run by default.
 install_nodes() {
-  local platform major packages=()
+  local platform version packages=()
   platform=$(node -p 'process.platform + "-" + process.arch')
-  for major in "$@"; do packages+=("node$major@npm:node-$platform@$major"); done
+  for version in "$@"; do packages+=("node-$version@npm:node-$platform@$version"); done
   npm install --prefix "$work" --no-save --no-bin-links --no-audit --no-fund "${packages[@]}"
 }
 
-# For the test that builds the Kubernetes overlays. Debian 12's kubectl is too old for them.
 install_kubectl() {
-  micromamba create -qy -p "$work/kubectl" --override-channels -c conda-forge kubernetes-client=1.34
+  micromamba create -qy -p "$work/kubectl" --override-channels -c conda-forge kubernetes-client=1.34.3
 }
 
-# on_node MAJOR STEP...: vitest's workers and the nodes of a cluster are started with the binary that runs vitest.
+# on_node VERSION STEP...: vitest's workers and the nodes of a cluster are started with the binary that runs vitest.
 on_node() {
-  local PATH=$work/node_modules/node$1/bin:$PATH
-  if [[ $(node -v) == v$1.* ]]; then "${@:2}"; else fail "$3" "Node.js $1 is not installed"; fi
+  local PATH=$work/node_modules/node-$1/bin:$PATH
+  if [[ $(node -v) == "v$1" ]]; then "${@:2}"; else fail "$3" "Node.js $1 is not installed"; fi
 }

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { ALWAYS, DURATIONS, divide, listTestFiles, SHARE_SECONDS, totalSeconds } from './shares.ts';
+import { parse } from 'yaml';
 import { installPackages } from './support/install-packages.ts';
 
 const root = join(import.meta.dirname, '..');
@@ -14,30 +14,45 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }));
 
 describe('.ci/run', () => {
-  const REAL_PROGRAMS = 'bash cat chmod dirname grep mkdir mktemp rm sort tail tee touch'.split(' ');
+  const REAL_PROGRAMS = 'bash cat chmod cksum dirname grep mkdir mktemp rm sort tail tee touch'.split(' ');
   /** Reports two passed tests and a skipped one, if it is run as a test step. */
-  const REPORT = `[ "$1" = -v ] || echo "ran $* with sweeps=$SWEEPS packages=$REQUIRE_PACKAGES"
+  const REPORT = `[ "$1" = -v ] || echo "ran $* with sweeps=$SWEEPS seed=$RAFTKV_SEED packages=$REQUIRE_PACKAGES"
     [ -z "$CI_REPORTS" ] || { echo 2 0 1 >"$CI_REPORTS/totals"; echo 'a test [a reason]' >>"$CI_REPORTS/skips"; }`;
   const STUBS = {
     id: 'echo 1000',
-    git: '[ $2 = HEAD ] && echo 0000a123456789 || echo false',
+    git: '[ $2 = --is-shallow-repository ] && echo false || echo $RANDOM$RANDOM$RANDOM',
     nice: 'shift 2; "$@"',
-    npx: '[ $3 = count ] && echo 10 || echo files-$3',
     sudo: 'echo "sudo $*"',
     'apt-get': 'echo "apt-get $*"',
-    node: `[[ $1 != -v ]] || { [[ $PATH =~ /node([0-9]+)/bin ]]; echo "v\${BASH_REMATCH[1]:-20}.0.0"; }; ${REPORT}`,
+    kubectl: 'echo Kustomize Version',
+    node: `[[ $1 != -v ]] || { [[ $PATH =~ /node-([0-9.]+)/bin ]]; echo "v\${BASH_REMATCH[1]:-20.0.0}"; }; ${REPORT}`,
     npm: `if [[ $3 == */lint ]]; then
         mkdir -p "$3/node_modules/.bin" && cd "$3/node_modules/.bin" && touch publint attw && chmod +x publint attw
       fi; ${REPORT}`,
   };
 
-  /** Runs the script with nothing but stubs and a few utilities in its PATH, so most tools are missing. */
-  function run(stubs: Partial<typeof STUBS>, ...argv: string[]) {
+  beforeEach(() => {
     for (const name of REAL_PROGRAMS)
       symlinkSync(execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim(), join(folder, name));
+  });
+
+  /** Runs the script with nothing but stubs and a few utilities in its PATH, so most tools are missing. */
+  function runStrictly(stubs: Partial<typeof STUBS>, argv: readonly string[], variables = {}) {
     for (const [name, script] of Object.entries({ ...STUBS, ...stubs }))
       writeFileSync(join(folder, name), `#!${folder}/bash\n${script}\n`, { mode: 0o755 });
-    return spawnSync(join(root, '.ci/run'), argv, { env: { PATH: folder }, encoding: 'utf8' });
+    return spawnSync(join(root, '.ci/run'), argv, { env: { PATH: folder, ...variables }, encoding: 'utf8' });
+  }
+
+  const run = (stubs: Partial<typeof STUBS>, ...argv: string[]) =>
+    runStrictly(stubs, ['--allow-missing-tools', ...argv]);
+
+  /** The tests and simulations among the commands that a run has started. */
+  const commandsOf = ({ stdout }: { stdout: string }) => stdout.match(/^ran (run|test|node_modules).*/gm) ?? [];
+  const checksumOf = ({ stdout }: { stdout: string }) => /^Checksum .*: (\d+ \d+)$/m.exec(stdout)?.[1];
+
+  function listFiles(): string[] {
+    const argv = ['node_modules/vitest/vitest.mjs', 'list', '--filesOnly'];
+    return execFileSync(process.execPath, argv, { cwd: root, encoding: 'utf8' }).match(/test\/.*\.ts/g) ?? [];
   }
 
   it('lists each skipped test once, counts it in its steps, and ends with the totals', () => {
@@ -48,51 +63,89 @@ describe('.ci/run', () => {
     expect(status).toBe(0);
   });
 
-  it('installs no system package without root, and says what is missing', () => {
-    const { stdout } = run({});
-    expect(stdout).not.toContain('apt-get');
-    expect(stdout).toMatch(/unless you pass --install-tools: .*\bjq\b/);
+  it.each([[[]], [['--full']]])('runs the same commands whatever the commit and the environment, with %j', (argv) => {
+    const one = run({}, ...argv);
+    const other = runStrictly({}, ['--allow-missing-tools', ...argv], { SWEEPS: 'whole', RAFTKV_SEED: '7' });
+    expect(commandsOf(one).filter((command) => command.includes('--seeds'))).not.toEqual([]);
+    expect(commandsOf(other)).toEqual(commandsOf(one));
+    expect(checksumOf(other)).toBe(checksumOf(one) ?? 'a checksum');
+  });
+
+  it('prints another checksum if another test has run', () => {
+    const npm = `${STUBS.npm}; [ "$1" != test ] || echo 'a new test' >>"$CI_REPORTS/executed"`;
+    expect(checksumOf(run({ npm }))).not.toBe(checksumOf(run({})));
+  });
+
+  it('names no test that does not exist, which vitest would ignore', () => {
+    const files = listFiles();
+    const filters = commandsOf(run({})).flatMap((command) => command.match(/(?<= )test\/\S+/g) ?? []);
+    expect(filters).toContain('test/docs/shell-scripts.test.ts');
+    expect(filters.filter((filter) => !files.some((file) => file.startsWith(filter)))).toEqual([]);
+  });
+
+  it.each([
+    ['a Debian package', {}, /\bjq\b.*--install-tools.*--allow-missing-tools/],
+    ['a recent kubectl', { kubectl: 'echo Client Version' }, /kubectl.*--allow-missing-tools/],
+  ])('fails at once if %s is missing, and installs nothing without root', (_, stubs, advice) => {
+    const { status, stdout, stderr } = runStrictly(stubs, []);
+    expect(stderr).toMatch(advice);
+    expect(stdout).toBe('0 passed, 1 failed\n');
+    expect(status).toBe(1);
+  });
+
+  it('installs no system package with --allow-missing-tools, and lets tests skip', () => {
+    const { status, stdout } = run({ id: 'echo 0' });
+    expect(stdout).not.toMatch(/apt-get|packages=1/);
+    expect(status).toBe(0);
   });
 
   it.each([
     ['as root', { id: 'echo 0' }, [], /^apt-get update/m],
     ['with --install-tools', {}, ['--install-tools'], /^sudo apt-get update/m],
   ])('fails if a tool is still missing after the installation %s', (_, stubs, argv, installation) => {
-    const { status, stdout } = run(stubs, ...argv);
+    const { status, stdout } = runStrictly(stubs, argv);
     expect(stdout).toMatch(installation);
+    expect(stdout).toMatch(/^ran test .* packages=1$/m);
     expect(stdout).toMatch(/could not install: .*\bjq\b.*\n.*\n\d+ passed, 1 failed\n$/);
     expect(status).toBe(1);
   });
 
-  it.each(['soak', 'sim -- --mixed', 'sim:clients', 'sim:mutants'])(
-    'fails and shows the output if `npm run %s` fails in the background',
-    (step) => {
-      const { status, stdout } = run(
-        { npm: `${STUBS.npm}; [[ $* != *'${step}'* ]] || { echo 'a bug' >&2; false; }` },
-        '--full',
-      );
-      expect(stdout).toMatch(/\na bug\n.* passed, 1 failed\n$/s);
-      expect(status).toBe(1);
-    },
-  );
-
-  it('takes the share and the seeds from the commit, and says how to repeat them', () => {
-    const { stdout } = run({ npm: `${STUBS.npm}; [[ $* != *--mixed* ]]` });
-    expect(stdout).toMatch(/vitest\.mjs run files-always files-2 .* with sweeps= packages=1$/m);
-    expect(stdout).toContain('npm run test:long -- $(npx tsx test/shares.ts 2)');
-    expect(stdout.match(/^ran run sim.* --from 20001 /gm)).toHaveLength(4);
-    expect(stdout).toMatch(/npm run sim -- --mixed --seeds \d+ --from 20001\n\d+ passed, 1 failed\n$/);
+  it.each([
+    ['sim -- --mixed', []],
+    ['sim:clients', []],
+    ['findings -- fixed', []],
+    ['soak', ['--full']],
+    ['sim:mutants', ['--full']],
+  ])('fails and shows the output if `npm run %s` fails', (step, argv) => {
+    const npm = `${STUBS.npm}; [[ $* != *'${step}'* ]] || { echo 'a bug' >&2; false; }`;
+    const { status, stdout } = run({ npm }, ...argv);
+    expect(stdout).toMatch(/\na bug\n.* passed, 1 failed\n$/s);
+    expect(status).toBe(1);
   });
 
-  it('runs whole sweeps in every project, and every Node.js version, with --full', () => {
+  it('runs whole sweeps in every project and shard, and every Node.js version, with --full', () => {
     const { status, stdout } = run({}, '--full');
-    for (const project of ['unit', '!unit']) expect(stdout).toMatch(new RegExp(`--project ${project} .* sweeps=whole`));
+    expect(stdout).toMatch(/--project unit .* sweeps=whole/);
+    const shards = stdout.match(/(?<=--project !unit --shard )\S+(?= .* sweeps=whole)/g) ?? [];
+    expect(shards).toEqual(Array.from({ length: shards.length || 1 }, (_, i) => `${i + 1}/${shards.length}`));
     for (const major of [22, 24, 26]) expect(stdout).toMatch(new RegExp(`^process tests +v${major}`, 'm'));
     expect(status).toBe(0);
   });
 
+  it("runs all of --full in the nightly workflow's parts", () => {
+    const { jobs } = parse(readFileSync(join(root, '.github/workflows/nightly.yml'), 'utf8'));
+    const parts: string[] = jobs.full.strategy.matrix.part;
+    const inParts = parts.flatMap((part) => commandsOf(run({}, '--full', part)));
+    expect(inParts).toEqual(commandsOf(run({}, '--full')));
+  });
+
+  it.each([[['--full', 'long-9']], [['soak']], [['--full', 'short sweeps']]])('rejects the arguments %j', (argv) => {
+    const { status, stdout, stderr } = run({}, ...argv);
+    expect([status, stdout]).toEqual([2, '']);
+    expect(stderr).toMatch(/^usage: .*\nparts: short /);
+  });
+
   it.each([
-    ['the shares cannot be listed', { npx: 'false' }, 'could not list the files'],
     ['a Node.js version is missing', { node: `echo v20.0.0; ${REPORT}` }, 'is not installed'],
     ['the clone is shallow', { git: 'echo true' }, 'git fetch --unshallow'],
   ])('fails if %s', (_, stubs, reason) => {
@@ -106,27 +159,6 @@ describe('.ci/run', () => {
     const { status, stdout } = run({ npm: `${STUBS.npm}; [ "$1" != test ]` });
     expect(stdout).toMatch(/ passed, 1 failed\n$/);
     expect(status).toBe(1);
-  });
-});
-
-describe('the shares of the long tests', () => {
-  const files = listTestFiles();
-
-  it('have every file that vitest runs, and a new one, exactly once', () => {
-    const argv = ['node_modules/vitest/vitest.mjs', 'list', '--filesOnly'];
-    const listed = execFileSync(process.execPath, argv, { cwd: root, encoding: 'utf8' }).match(/test\/.*\.ts/g) ?? [];
-    const { always, shares } = divide([...files, 'test/new.long.test.ts']);
-    expect([always, ...shares].flat().sort()).toEqual([...listed, 'test/new.long.test.ts'].sort());
-  });
-
-  it.each([0, 100])('stay within their duration with %i more files', (length) => {
-    const { shares } = divide([...files, ...Array.from({ length }, (_, i) => `test/${i}.long.test.ts`)]);
-    expect(Math.max(...shares.map(totalSeconds))).toBeLessThanOrEqual(SHARE_SECONDS);
-  });
-
-  it('name only files that exist', () => {
-    const names = [...ALWAYS, ...Object.keys(DURATIONS)];
-    expect(names.filter((name) => !files.some((file) => file.startsWith(name)))).toEqual([]);
   });
 });
 
@@ -170,6 +202,7 @@ describe("CI's reporter", () => {
   it('reports failures, and skipped tests with their reasons, but not those that are filtered out', () => {
     const read = report();
     expect(read('totals')).toBe('1 1 2\n');
+    expect(read('executed')).toBe('a.test.js: passes\na.test.js: fails\n');
     expect(read('failures')).toMatch(/^a\.test\.js: fails\nAssertionError: expected 1 to be 2/);
     expect(read('skips')).toBe(
       'a.test.js: gives a note [no network]\n' +

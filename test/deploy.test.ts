@@ -85,7 +85,7 @@ describe('the image', () => {
 
   it('runs on a release of Node.js that raftkv is tested on', () => {
     const [, major = ''] = /^ARG NODE_IMAGE=node:(\d+)/m.exec(dockerfile) ?? [];
-    expect(readFileSync(join(root, '.ci/run'), 'utf8')).toMatch(new RegExp(`^NODE_MAJORS=.*\\b${major}\\b`, 'm'));
+    expect(readFileSync(join(root, '.ci/run'), 'utf8')).toMatch(new RegExp(`^NODE_VERSIONS=.*[( ]${major}\\.`, 'm'));
   });
 
   it('has a temporary directory, and flush_all disabled, in each node of the compose file', () => {

@@ -1,4 +1,4 @@
-# The quick tier of .ci/run, the short tests on other platforms, and the Docker image.
+# The gate (.ci/run), the short tests on other platforms, and the Docker image.
 # nightly.yml runs everything that takes longer.
 name: CI
 
@@ -16,7 +16,7 @@ concurrency:
 
 jobs:
   linux:
-    name: Quick tier
+    name: Gate
     runs-on: ubuntu-latest
     timeout-minutes: 40
     steps:

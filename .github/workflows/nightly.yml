@@ -11,9 +11,13 @@ permissions:
 
 jobs:
   full:
-    name: Full tier
+    name: Full tier, ${{ matrix.part }}
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [short, sweeps, long-1, long-2, long-3, long-4, simulators, soak]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,16 +29,12 @@ jobs:
           node-version: 24
           cache: npm
       # The tests that cut power or create namespaces need root.
-      - run: sudo env "PATH=$PATH" .ci/run --full
+      - run: sudo env "PATH=$PATH" .ci/run --full ${{ matrix.part }}
 
-  simulators:
-    name: npm run ${{ matrix.script }}
+  explore:
+    name: Explore with fresh seeds
     runs-on: ubuntu-latest
-    timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        script: ['sim:mutants', 'sim -- --applications --seeds 20000 --from $((GITHUB_RUN_NUMBER * 20000))']
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
         with:
@@ -46,7 +46,30 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci
-      - run: npm run ${{ matrix.script }}
+      - run: npm run explore -- --minutes 120 --out build/findings
+      # Commit these files to test/explore/open.
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: findings
+          path: build/findings
+
+  planted-bugs:
+    name: Planted bugs
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The comparison of clients builds earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: npm run sim:mutants
 
   hosts:
     name: Hosts
