@@ -109,8 +109,7 @@ async function saveMoment(file: string, at: TimeOption | 'latest', source: Histo
     const { contents, size } = await write(tempFile).catch((error) => {
       throw explainTemporaryError(error);
     });
-    // Errors are handled in each write's callback.
-    process.stdout.on('error', () => {});
+    ignoreOutputErrorEvents();
     for await (const chunk of createReadStream(tempFile)) await sendChunk(chunk);
     printError(`Sent ${contents}, to standard output (${size}).`);
   } finally {
@@ -118,10 +117,16 @@ async function saveMoment(file: string, at: TimeOption | 'latest', source: Histo
   }
 }
 
+const ignore = () => {};
+
+/** Errors are handled in each write's callback. The listener stays, because the event comes after the callback. */
+function ignoreOutputErrorEvents(): void {
+  process.stdout.off('error', ignore).on('error', ignore);
+}
+
 /** Streams the backup to stdout. Messages go to stderr. */
 async function saveToOutput(source: BackupSource): Promise<void> {
-  // Errors are handled in each write's callback.
-  process.stdout.on('error', () => {});
+  ignoreOutputErrorEvents();
   const { node, result: head } = await downloadWithFailover(source, async (chunks, sender) => {
     let hasWritten = false;
     async function* teeToStdout(): AsyncGenerator<Buffer> {
