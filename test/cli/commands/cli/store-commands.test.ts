@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts';
 import { printable } from '../../../../src/base/printable.ts';
 import { listKeys } from '../../../../src/cli/commands/cli/keys.ts';
@@ -81,10 +81,11 @@ describe('raftkv cli commands', () => {
   });
 
   it('show an item with its properties, and as JSON', async () => {
+    vi.spyOn(Date, 'now').mockReturnValue(Date.now());
     const { run } = await newStore();
     expect(await run('set a hello --ttl 60')).toMatchObject({ text: 'stored', isSuccess: true });
     const { text, json, value } = await run('get a');
-    expect(text).toMatch(/^hello\n {2}5 bytes, expires in (59|60) s, flags 0, cas unique \d+$/);
+    expect(text).toMatch(/^hello\n {2}5 bytes, expires in 60 s, flags 0, cas unique \d+$/);
     expect(json).toMatchObject({ key: 'a', found: true, value: 'hello', encoding: 'utf8' });
     expect(value?.toString()).toBe('hello');
     expect(await run('get a b')).toMatchObject({

@@ -242,6 +242,8 @@ describe('raftkv copy from other servers', () => {
   const listed = (key: string, exp: number) => `key=${key} exp=${exp} la=1 cas=1 fetch=no cls=1 size=70\n`;
 
   it('reads from a memcached without meta commands, using its clock for TTLs', async () => {
+    // The offset between the clocks is measured in whole seconds, so it is off by one if a second ends meanwhile.
+    vi.spyOn(Date, 'now').mockReturnValue(Date.now());
     const ahead = 5000;
     const source = await serveScript((line) => {
       if (line === 'mn') return 'ERROR\r\n';
@@ -258,7 +260,7 @@ describe('raftkv copy from other servers', () => {
     });
     const target = await serveStore();
     expect((await copy(source, target)).result).toMatchObject({ added: 1, gone: 2, unreadable: 1, leftOut: ['b c'] });
-    expect(await sendRequests(target, 'mg a v f t')).toMatch(/^VA 3 f7 t(99|100)\r\nabc\r\n$/);
+    expect(await sendRequests(target, 'mg a v f t')).toBe('VA 3 f7 t100\r\nabc\r\n');
   });
 
   it('skips binary keys if memcached does not support base64 keys', async () => {
