@@ -1,9 +1,10 @@
 import { createProgram } from './program.ts';
 import { runCommandLine } from './run.ts';
+import { setProcessInvocation } from './terminal/invocation.ts';
 import { watchLauncher } from './terminal/signals.ts';
 
 /** The entry point of the `raftkv` command. */
 
 watchLauncher();
-const exitCode = await runCommandLine(createProgram(), process.argv.slice(2));
+const exitCode = await runCommandLine(createProgram(), process.argv.slice(2), setProcessInvocation);
 if (exitCode !== null) process.exit(exitCode);

@@ -1,12 +1,12 @@
 import { resolve } from 'node:path';
-import { CommanderError, Help, type Option } from 'commander';
+import { CommanderError, Help, type Option, type Command as PlainCommand } from 'commander';
 import { RaftkvError } from '../base/errors.ts';
 import { describeVersion } from '../base/package.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
+import type { Invocation } from './terminal/invocation.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
-import { invocation } from './terminal/suggested-commands.ts';
 
 /** Sets up the root command, runs a command line, and maps errors to exit codes. */
 
@@ -19,14 +19,6 @@ export function newProgram(): Command {
     .configureHelp({ optionDescription: describeOption })
     .showHelpAfterError('(raftkv --help lists the commands)')
     .exitOverride()
-    .hook('preAction', (_, command) => {
-      const { config, json, detailedExitCodes } = command.opts();
-      invocation.config = command.getOptionValueSource('config') === 'default' ? undefined : config;
-      invocation.hasConfigOption = command.getOptionValueSource('config') === 'cli';
-      invocation.usesUrl = false;
-      invocation.isJson = json;
-      invocation.hasDetailedExitCodes = detailedExitCodes;
-    })
     .configureOutput({ writeErr: (text) => printError(text.trimEnd()) });
 }
 
@@ -38,23 +30,46 @@ function describeOption(option: Option): string {
 /**
  * Runs the command line `args`. On failure, prints the error and returns the exit code; the caller must then exit,
  * because timers and connections may still be open. Otherwise returns null, and `process.exitCode` may be set.
+ * @param onParsed called before the command starts
  */
-export async function runCommandLine(program: Command, args: readonly string[]): Promise<number | null> {
+export async function runCommandLine(
+  program: Command,
+  args: readonly string[],
+  onParsed?: (invocation: Invocation) => void,
+): Promise<number | null> {
+  let invocation: Invocation = {};
+  program.hook('preAction', (_, command) => {
+    invocation = createInvocation(command, args);
+    command.setOptionValue('invocation', invocation);
+    onParsed?.(invocation);
+  });
   try {
     const [name = ''] = args;
     const equivalent = suggestCommandFor(name);
     if (equivalent !== undefined)
       program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
-    invocation.literalArgumentCount = args.includes('--') ? args.length - args.indexOf('--') - 1 : 0;
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
     // Commander has already printed its own errors.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
     const description = describeError(error);
-    printError([description, ...describePathVariables(description), ...describeApplicationAccess(error)].join('\n'));
-    return exitCodeOf(error);
+    const notes = [...describePathVariables(description), ...describeApplicationAccess(error, invocation)];
+    printError([description, ...notes].join('\n'));
+    return exitCodeOf(error, invocation.hasDetailedExitCodes);
   }
+}
+
+function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {
+  const { config, json, detailedExitCodes } = command.opts();
+  const configSource = command.getOptionValueSource('config');
+  return {
+    config: configSource === 'default' ? undefined : config,
+    hasConfigOption: configSource === 'cli',
+    isJson: json,
+    hasDetailedExitCodes: detailedExitCodes,
+    literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : 0,
+  };
 }
 
 /** Names the variables that supplied the paths in an error, because the user may not know that they are set. */
@@ -67,7 +82,7 @@ function describePathVariables(description: string): string[] {
 }
 
 /** The remedies of these errors assume a configuration file, or the options of the library. */
-function describeApplicationAccess(error: unknown): string[] {
+function describeApplicationAccess(error: unknown, invocation: Invocation): string[] {
   const code = error instanceof RaftkvError ? error.code : undefined;
   if (code === 'TLS_REFUSED' && invocation.usesUrl)
     return [

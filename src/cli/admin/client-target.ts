@@ -10,8 +10,8 @@ import { readEnvironment } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { TREE_VARIABLE } from '../processes/process-tree.ts';
 import { printWarning } from '../terminal/command.ts';
+import type { Invocation } from '../terminal/invocation.ts';
 import { UsageError } from '../terminal/output.ts';
-import { invocation } from '../terminal/suggested-commands.ts';
 import {
   type ApplicationSource,
   loadApplicationAccess,
@@ -27,6 +27,7 @@ import type { ServerAccess } from './text-connection.ts';
 
 export interface TargetOptions extends ApplicationSource {
   readonly config: string;
+  readonly invocation: Invocation;
 }
 
 export interface ClientTarget {
@@ -42,6 +43,7 @@ export interface ClientTarget {
 
 /** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID */
 export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
+  const { invocation } = options;
   const source = selectApplicationSource(options);
   invocation.usesUrl = source !== null && source.credentials === undefined;
   if (source !== null) return loadApplicationTarget(source);
@@ -56,7 +58,7 @@ export async function loadClientTarget(options: TargetOptions): Promise<ClientTa
   };
 }
 
-function selectApplicationSource({ config, url, credentials }: TargetOptions): ApplicationSource | null {
+function selectApplicationSource({ config, url, credentials, invocation }: TargetOptions): ApplicationSource | null {
   if ((url ?? credentials) !== undefined) {
     if (invocation.hasConfigOption) throw new UsageError('--config cannot be combined with --url or --credentials');
     return { url, credentials: credentials && resolve(credentials) };

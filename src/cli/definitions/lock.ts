@@ -30,6 +30,8 @@ export function addLockCommand(program: Command): void {
       integerParser(1, SECONDS_MAX),
       STOP_GRACE_SECONDS,
     )
+    // Always on, because a plain 1 could be the command's own exit code.
+    .setOptionValue('detailedExitCodes', true)
     .examples(`
   $ raftkv lock lock:migrate -- ./migrate.sh up
   $ raftkv lock --wait 0 lock:backup -- sh -c 'pg_dump shop | gzip > shop.gz'

@@ -8,8 +8,8 @@ import {
 } from 'commander';
 import { previewValue } from '../../base/errors.ts';
 import { normalizePath, unquote } from '../../base/user-input.ts';
+import type { Invocation } from './invocation.ts';
 import { printError, UsageError } from './output.ts';
-import { invocation } from './suggested-commands.ts';
 
 /** Matches the argument names and option placeholders that denote a file or directory. */
 export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
@@ -111,7 +111,7 @@ export function describeRepeat(flag: string, earlier: string, later: string): st
  * raftkv's. A key that starts with a dash needs a `--` of its own, and then the second one is among the operands.
  * @throws UsageError
  */
-export function splitOffCommand(operands: readonly string[], usage: string): readonly string[] {
+export function splitOffCommand(operands: readonly string[], usage: string, invocation: Invocation): readonly string[] {
   const followsSeparator = operands.length === invocation.literalArgumentCount;
   const argv = followsSeparator ? operands : operands[0] === '--' ? operands.slice(1) : [];
   if (!argv[0]) throw new UsageError(`usage: ${usage}`);

@@ -3,7 +3,8 @@ import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable, printableLines } from '../../base/printable.ts';
 import { CommandError, detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from './exit-codes.ts';
-import { invocation, withRunnableCommands } from './suggested-commands.ts';
+import { processInvocation } from './invocation.ts';
+import { withRunnableCommands } from './suggested-commands.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -35,10 +36,10 @@ export function rethrowWithRemedy(code: ErrorCode, remedy: string): (error: unkn
   };
 }
 
-export function exitCodeOf(error: unknown): number {
+export function exitCodeOf(error: unknown, isDetailed = false): number {
   if (error instanceof UsageError) return EXIT_USAGE;
   if (error instanceof CommandError) return error.exitCode;
-  return invocation.hasDetailedExitCodes ? detailedExitCodeOf(error) : EXIT_FAILURE;
+  return isDetailed ? detailedExitCodeOf(error) : EXIT_FAILURE;
 }
 
 /** Prints a command's report. Use `printData` for stored items, in which commands must not be rewritten. */
@@ -76,7 +77,7 @@ function handleOutputError(error: NodeJS.ErrnoException): void {
     return;
   }
   printError(describeError(explainFileError(error, 'the output') ?? error));
-  process.exit(invocation.hasDetailedExitCodes ? EXIT_OUTCOME_UNKNOWN : EXIT_FAILURE);
+  process.exit(processInvocation().hasDetailedExitCodes ? EXIT_OUTCOME_UNKNOWN : EXIT_FAILURE);
 }
 
 /** Longer error lines are truncated, since messages may echo arbitrarily long input. Any valid path still fits. */

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { shellQuote } from '../../base/shell.ts';
+import { processInvocation } from './invocation.ts';
 
 /** Messages suggest commands as `raftkv status`. This adapts them to the user's installation and configuration file. */
 
@@ -14,23 +15,8 @@ const COMMAND = new RegExp(
   'g',
 );
 
-interface Invocation {
-  /** Set if the user chose a file. */
-  config?: string;
-  /** Whether `config` comes from the command line, and not from a variable. */
-  hasConfigOption?: boolean;
-  /** Whether the command connects with a URL, and takes its certificates from variables. */
-  usesUrl?: boolean;
-  isJson?: boolean;
-  hasDetailedExitCodes?: boolean;
-  /** The number of arguments after the first `--`, which Commander does not report. */
-  literalArgumentCount?: number;
-}
-
-export const invocation: Invocation = {};
-
 /** Leaves the text unchanged unless a person is likely to read it, because scripts may match it. */
-export function withRunnableCommands(text: string): string {
+export function withRunnableCommands(text: string, invocation = processInvocation()): string {
   const isNpx = process.env['npm_lifecycle_script']?.replaceAll('"', '') === 'raftkv';
   if (invocation.isJson || !(process.stderr.isTTY || isNpx)) return text;
   const option = invocation.config === undefined ? '' : ` --config ${shellQuote(invocation.config)}`;

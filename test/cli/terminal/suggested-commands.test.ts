@@ -1,21 +1,22 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { createProgram } from '../../../src/cli/program.ts';
 import type { Command } from '../../../src/cli/terminal/command.ts';
-import { invocation, withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
+import { withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
 
 beforeEach(() => {
   vi.stubEnv('npm_lifecycle_script', 'raftkv');
   vi.stubEnv('PATH', '');
-  Object.assign(invocation, { config: 'five.json', isJson: false });
 });
 
 afterEach(() => {
   vi.unstubAllEnvs();
-  Object.assign(invocation, { config: undefined, isJson: false });
 });
 
 const adapt = (text: string) =>
-  withRunnableCommands(text).replace(withRunnableCommands('raftkv man').replace(/ man$/, ''), 'PROGRAM');
+  withRunnableCommands(text, { config: 'five.json' }).replace(
+    withRunnableCommands('raftkv man').replace(/ man$/, ''),
+    'PROGRAM',
+  );
 
 function listCommands(parent: Command, prefix = ''): [string, Command][] {
   return parent.commands.flatMap((command) => {
@@ -45,6 +46,5 @@ it.each([
 ])('leaves "%s" unchanged', (text) => expect(withRunnableCommands(text)).toBe(text));
 
 it('leaves JSON unchanged', () => {
-  invocation.isJson = true;
-  expect(withRunnableCommands('{"rerun":"raftkv undo"}')).toBe('{"rerun":"raftkv undo"}');
+  expect(withRunnableCommands('{"rerun":"raftkv undo"}', { isJson: true })).toBe('{"rerun":"raftkv undo"}');
 });

@@ -63,7 +63,8 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
     const { count, errors } = summarize(measurement).total;
     const measured = servers.filter((server) => generator.reachedServers.has(server));
     // The URL may contain a password.
-    if (json) print(`${JSON.stringify({ ...options, url: undefined, ...summarize(measurement) })}\n`);
+    if (json)
+      print(`${JSON.stringify({ ...options, url: undefined, invocation: undefined, ...summarize(measurement) })}\n`);
     else print(`${describeSetup(measured, measurement.seconds, options)}\n\n${describeResult(measurement)}\n`);
     return errors === 0 && count > 0 ? EXIT_OK : EXIT_FAILURE;
   } finally {

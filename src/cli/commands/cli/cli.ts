@@ -19,7 +19,6 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
-import { invocation } from '../../terminal/suggested-commands.ts';
 import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
 import { runOnChanges } from './follow-command.ts';
 import { listKeys } from './keys.ts';
@@ -71,14 +70,14 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
     warnOfUnusedFlags(flags, 'without a command; put it on each line that needs it');
   }
   if (words[0] === 'follow' && words.length > 2) return followWithCommand(words, options);
-  if (words[0] === 'follow' && invocation.literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
+  if (words[0] === 'follow' && options.invocation.literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
     printWarning('the word after -- is taken as the prefix; to run a command, put a prefix before --');
   return runCommands(words, options, await loadClientTarget(options));
 }
 
 async function followWithCommand(words: readonly string[], options: CliOptions): Promise<number> {
   const [name = '', prefix = '', ...rest] = words;
-  const argv = splitOffCommand(rest, 'follow [--exact] <prefix> -- <command> [<argument>...]');
+  const argv = splitOffCommand(rest, 'follow [--exact] <prefix> -- <command> [<argument>...]', options.invocation);
   checkRequest(await buildRequest([name, prefix], options));
   const target = await loadClientTarget(options);
   const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
@@ -97,7 +96,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
     const remove = (prefix: string) => deletePrefix({ ...store, prefix, signal, confirm: confirmation(request, ask) });
     const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
-    return runAndPrint(context, request, options.json, valueSuffix);
+    return runAndPrint(context, request, options, valueSuffix);
   };
   const onFailure = async (line: string) => {
     if (await transaction.handleFailedLine(line))
@@ -106,7 +105,8 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const run = async () => {
     const ask = isatty(STANDARD_INPUT) && canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
-    const context = { cluster, keys, onFailure, run: runWith('\n') };
+    const { hasDetailedExitCodes } = options.invocation;
+    const context = { cluster, hasDetailedExitCodes, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, forScript(context, transaction));
   };
   try {
@@ -171,7 +171,7 @@ async function buildRequest(words: readonly string[], options: CliOptions): Prom
 async function runAndPrint(
   context: Omit<StoreContext, 'show'>,
   request: StoreRequest,
-  asJson: boolean,
+  { json: asJson, invocation }: CliOptions,
   valueSuffix: string,
 ): Promise<number> {
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>

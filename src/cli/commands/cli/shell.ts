@@ -1,7 +1,6 @@
 import { RaftkvError } from '../../../base/errors.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
-import { invocation } from '../../terminal/suggested-commands.ts';
 import { historyFile, openHistory } from './history.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { SkippedLine } from './transaction.ts';
@@ -15,6 +14,7 @@ export type Ask = (prompt: string) => Promise<string | null>;
 /** The callbacks and settings that the shell needs from `raftkv cli`. */
 export interface ShellContext {
   readonly cluster: string;
+  readonly hasDetailedExitCodes?: boolean | undefined;
   /** Runs one command and returns its exit code. `ask` is absent without a terminal. */
   run(request: StoreRequest, signal: AbortSignal, ask?: Ask): Promise<number>;
   /** Called after a line has failed and its error has been printed. */
@@ -98,7 +98,7 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
 
 async function runText(
   text: string,
-  { run, onFailure }: ShellContext,
+  { run, onFailure, hasDetailedExitCodes }: ShellContext,
   signal: AbortSignal,
   ask?: Ask,
 ): Promise<number> {
@@ -110,7 +110,7 @@ async function runText(
   } catch (error) {
     printError(describeError(error));
     await onFailure?.(text);
-    return invocation.hasDetailedExitCodes && !(error instanceof SkippedLine) ? exitCodeOf(error) : EXIT_FAILURE;
+    return hasDetailedExitCodes && !(error instanceof SkippedLine) ? exitCodeOf(error, true) : EXIT_FAILURE;
   }
 }
 

@@ -7,7 +7,6 @@ import { loadClientTarget, openClient, type TargetOptions } from '../../admin/cl
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { printWarning, splitOffCommand } from '../../terminal/command.ts';
 import { UsageError } from '../../terminal/output.ts';
-import { invocation } from '../../terminal/suggested-commands.ts';
 import { acquire } from './acquire.ts';
 import type { LeaseGuard } from './lease-guard.ts';
 
@@ -33,8 +32,7 @@ const RELEASE_MS_MAX = 5_000;
 
 /** Returns the command's exit code. @throws UsageError; CommandError; RaftkvError LOCK_LOST, NOT_DONE and others */
 export async function lockCommand(key: string, rest: readonly string[], options: LockCommandOptions): Promise<number> {
-  invocation.hasDetailedExitCodes = true;
-  const argv = splitOffCommand(rest, 'raftkv lock [options] <key> -- <command> [<argument>...]');
+  const argv = splitOffCommand(rest, 'raftkv lock [options] <key> -- <command> [<argument>...]', options.invocation);
   requireValidKey(key);
   const target = await loadClientTarget(options);
   if (process.env['RAFTKV_LOCK_KEY'] === key)

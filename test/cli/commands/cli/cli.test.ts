@@ -30,7 +30,7 @@ describe('raftkv cli', () => {
       return line.startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n';
     });
     const config = await writeConfig(port);
-    await expect(cliCommand(['set', 'a', 'x'], { config, json: false })).rejects.toMatchObject({
+    await expect(cliCommand(['set', 'a', 'x'], { config, json: false, invocation: {} })).rejects.toMatchObject({
       code: 'NOT_DONE',
       remedy: 'Run `raftkv status` to diagnose the problem.',
     });

@@ -1,0 +1,29 @@
+/** What one run of the CLI knows beyond its options. `runCommandLine` creates it, and adds it to the command's options. */
+export interface Invocation {
+  /** Set if the user chose a file. */
+  readonly config?: string | undefined;
+  /** Whether `config` comes from the command line, and not from a variable. */
+  readonly hasConfigOption?: boolean;
+  readonly isJson?: boolean;
+  readonly hasDetailedExitCodes?: boolean;
+  /** The number of arguments after the first `--`, which Commander does not report. */
+  readonly literalArgumentCount?: number;
+  /** Whether the command connects with a URL, and takes its certificates from variables. */
+  usesUrl?: boolean;
+}
+
+let owner: Invocation = {};
+
+/**
+ * Makes the standard streams follow `invocation` until the process exits: a node keeps logging, and a write can fail,
+ * after the command has returned. Only an entry point calls this, so commands that share a process, as in tests, cannot
+ * affect each other.
+ */
+export function setProcessInvocation(invocation: Invocation): void {
+  owner = invocation;
+}
+
+/** Only for code that handles the standard streams. A command uses the invocation in its options. */
+export function processInvocation(): Invocation {
+  return owner;
+}
