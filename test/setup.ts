@@ -2,11 +2,28 @@ import { readdirSync, readlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
 import fc from 'fast-check';
-import { afterAll } from 'vitest';
+import { afterAll, expect, vi } from 'vitest';
+import { setHashSecret } from '../src/kv/records/key-hash.ts';
 import './support/buffer-equality.ts';
+import { watchProcessState } from './support/process-state.ts';
 import { SEED } from './support/seed.ts';
 
 fc.configureGlobal({ seed: SEED });
+
+// A node that an earlier file ran in this process has set a random secret, which decides the order of a store's items.
+setHashSecret({ first: 0, second: 0 });
+
+const listChanges = watchProcessState();
+
+/** Fails the file that changes the process, instead of whichever file happens to run next in the same worker. */
+afterAll(() => {
+  // These have a process of their own.
+  if (expect.getState().testPath?.endsWith('.long.test.ts')) return;
+  // vitest restores the last test's spies too, but only after this hook.
+  vi.restoreAllMocks();
+  const changes = listChanges();
+  if (changes.length > 0) throw new Error(`this file has not restored: ${changes.join(', ')}`);
+});
 
 /**
  * vitest runs this for every test file. It fails a file that leaves
