@@ -32,7 +32,7 @@ export function withSimulatedPlatform<Result>(world: World, run: () => Result): 
     ],
     [Date, { now: () => runningProcess().clock.wallMs() }],
     [net, { connect: (options: net.TcpNetConnectOpts) => runningProcess().dial(options) }],
-    [tls, { connect: connectTls, createSecureContext: () => ({}) }],
+    [tls, { connect: connectTls }],
     [dns, { lookup }],
     [
       crypto,
