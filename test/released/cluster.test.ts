@@ -29,7 +29,7 @@ it('every released name that cluster operators use still exists', async () => {
   expect(lost, lost.join('\n')).toEqual([]);
 });
 
-it('every released name of permissions, archives, undo, exports and diagnostics still exists', {
+it('every released name of permissions, archives, undo, exports, diagnostics and shell scripts still exists', {
   tags: 'long',
 }, async () => {
   const lost = lostSinceReleases('tools', await namesOfTools());

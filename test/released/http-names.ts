@@ -67,6 +67,11 @@ const REQUESTS: readonly HttpRequest[] = [
   transaction('with a stale CAS value', { op: 'cas', key: 'http:text', value: 'text', cas: '1' }),
   transaction('that adds an existing key', { op: 'add', key: 'http:text', value: 'text' }),
   transaction('with an unknown operation', { op: 'nonsense' }),
+  { line: 'PUT /items/lock?ttl=3600&waitMs=10000', headers: { 'if-none-match': '*' }, body: 'ada' },
+  { line: 'PUT /items/lock?waitMs=1&waitedMs=1', note: 'held', headers: { 'if-none-match': '*' }, body: 'grace' },
+  { line: 'PUT /items/lock?waitMs=soon', headers: { 'if-none-match': '*' }, body: 'grace' },
+  { line: 'PUT /items/lock?waitMs=1', note: 'without a condition', body: 'grace' },
+  transaction('with a null amount', { op: 'incr', key: 'http:number', by: null }),
 ];
 
 /** Returns the status codes, headers, fields and events of the HTTP client API at `base`. */

@@ -1,3 +1,4 @@
+import { vi } from 'vitest';
 import * as constantReplies from '../../src/memcached/replies.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
 import type { ClientPortOptions } from '../../src/server/clients/connection-host.ts';
@@ -17,6 +18,7 @@ import {
 } from './protocol-requests.ts';
 
 const ITEM_BYTES_MAX = 1000;
+const HANG_MS = 20_000;
 const CREDENTIALS = [{ user: 'ada', password: 'secret' }];
 const STATS = ['stats', 'stats settings', 'stats items', 'stats slabs', 'stats conns', 'stats raftkv'];
 /** Changes that `watch` shows. */
@@ -38,6 +40,7 @@ export async function namesOfProtocol(): Promise<Names> {
     'binary protocol with authFile': await binaryReplies(await serve({ credentials }), BINARY_LOGINS),
     ...(await statistics(await serve())),
     watch: await watchedFields(await serve()),
+    'lock queue': await lockQueueReplies(await serve()),
   };
 }
 
@@ -123,4 +126,31 @@ async function watchedFields(port: number): Promise<Facts> {
       return [[type, cmd, status].filter((word) => word !== '').join(' '), fields.map(([name]) => name)];
     }),
   );
+}
+
+/** These requests need connections that stay open, because a half-close ends a wait. */
+async function lockQueueReplies(port: number): Promise<Facts> {
+  const facts: Record<string, string[]> = {};
+  const start = async (request: string) => {
+    const client = await newClient(port);
+    client.send(`${request}\r\n`);
+    return async () => {
+      facts[request] = [withoutIds((await client.reply('\r\n')).trimEnd())];
+    };
+  };
+  const untilWaiters = async (count: number) => {
+    const describe = async () => (await converse(port, 'me lock\r\n')).trimEnd();
+    await vi.waitUntil(async () => (await describe()).endsWith(` waiters=${count}`), { timeout: HANG_MS });
+    facts['me lock'] = [await describe()];
+  };
+  const recordHolder = await start('add lock 0 30 3 wait=5000\r\nada');
+  await recordHolder();
+  const recordWaiter = await start('add lock 0 30 5 wait=5000,100\r\ngrace');
+  await untilWaiters(1);
+  const recordSubscriber = await start('follow lock o I1 W1000,0');
+  await recordSubscriber();
+  await untilWaiters(2);
+  await converse(port, 'delete lock\r\n');
+  await recordWaiter();
+  return facts;
 }

@@ -199,6 +199,16 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'begin\r\nguard sold\r\nsumup sold 2 60\r\nsumdown left 2 0\r\ncommit\r\nmg sold t v',
   'begin\r\nguard sold 0 d4735e3a265e16eee03f59718b9b5d03019c07d8b6c51f90da3a666eec13ab35\r\ncommit',
   'session\r\nbegin\r\nguard sold\r\n1 commit\r\n2 delete sold',
+
+  'add lock 0 30 3 wait=0\r\nada',
+  'add lock 0 30 5 wait=0\r\ngrace',
+  'add lock 0 30 3 wait=soon\r\nada',
+  'set lock 0 30 3 wait=1\r\nada',
+  'session\r\n1 add lock 0 30 3 wait=0\r\nada',
+  'session\r\n1 add lock 0 30 3 wait=1\r\nada',
+  'begin\r\nadd lock 0 30 3 wait=0\r\nada\r\ncommit',
+  'begin\r\nadd lock 0 30 3 wait=1\r\nada\r\ncommit',
+  'follow lock W1000',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */

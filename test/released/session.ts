@@ -1,4 +1,4 @@
-import type { ClusterView } from '../../src/server/feed/types.ts';
+import type { ClusterView, NodeSample } from '../../src/server/feed/types.ts';
 import type { Cluster } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import type { CommandResult } from '../support/node-process.ts';
@@ -86,7 +86,7 @@ function wordsOf(command: string, paths: Paths): string[] {
 }
 
 /** Returns the exit code, and the error codes in the human-readable output. */
-function codesOf({ code, stderr }: CommandResult): Facts {
+export function codesOf({ code, stderr }: CommandResult): Facts {
   const words = stderr.split('\n').flatMap(wordsIn);
   return { 'exit code': [`${code}`], ...(words.length > 0 && { 'error code': words.map((word) => `says ${word}`) }) };
 }
@@ -126,7 +126,7 @@ function withoutTimingEffects(view: ClusterView): ClusterView {
   const nodes = view.nodes.map(({ sample, ...node }) => ({
     ...node,
     sample: sample && {
-      ...sample,
+      ...withoutPast(sample),
       elections: sample.elections.filter(hasWinner),
       electionSteps: sample.electionSteps
         ?.filter(hasWinner)
@@ -136,6 +136,9 @@ function withoutTimingEffects(view: ClusterView): ClusterView {
   }));
   return { ...view, nodes };
 }
+
+/** A watcher gets each node's `past` only once, so the first complete event has it only by chance. */
+const withoutPast = ({ past: _, ...sample }: NodeSample): NodeSample => sample;
 
 function isWhole({ nodes }: ClusterView): boolean {
   const samples = nodes.flatMap(({ sample }) => (sample === null ? [] : [sample]));

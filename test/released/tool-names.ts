@@ -12,6 +12,7 @@ import { converse } from '../support/text-client.ts';
 import { namesInJson } from './json-names.ts';
 import type { Facts, Names } from './names.ts';
 import { namesInMetrics, Session } from './session.ts';
+import { Shell } from './shell-names.ts';
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 const USERS = {
@@ -24,8 +25,8 @@ const PASSWORD = 'secret';
 const STALL_MS = 400;
 
 /**
- * Returns what operators see of permissions, archives, undo, exports and diagnostics, on one node with logins. Must be
- * called inside a test, which stops the processes when it ends.
+ * Returns what operators see of permissions, archives, undo, exports, diagnostics and shell scripts, on one node with
+ * logins. Must be called inside a test, which stops the processes when it ends.
  */
 export async function namesOfTools(): Promise<Names> {
   const block = await reservePorts(1);
@@ -39,7 +40,15 @@ export async function namesOfTools(): Promise<Names> {
   await useExports(session);
   await sampleTraffic(session);
   await useSlowLog(session);
+  const shell = new Shell(session, 'shop', PASSWORD);
+  await useDetailedExitCodes(shell);
+  await runUnderLock(session, shell);
+  await runOnChanges(shell);
   await showAuthors(session);
+  await Promise.all([
+    shell.exitCode('cli --detailed-exit-codes get shop:a', ' and no node'),
+    shell.exitCode('lock shop:lock -- true', ' and no node'),
+  ]);
   return session.names;
 }
 
@@ -181,6 +190,27 @@ async function useSlowLog(session: Session): Promise<void> {
     'exit code': [`${code}`],
     ...namesInJson(withStalledWrite(JSON.parse(stdout))),
   };
+}
+
+async function useDetailedExitCodes(shell: Shell): Promise<void> {
+  for (const command of ['get shop:a', 'get shop:none', 'get forbidden', 'nonsense'])
+    await shell.exitCode(`cli --detailed-exit-codes ${command}`);
+  await shell.exitCode('cli get forbidden');
+}
+
+async function runUnderLock(session: Session, shell: Shell): Promise<void> {
+  for (const program of ['true', 'false', '/nothing', '/']) await shell.exitCode(`lock shop:lock -- ${program}`);
+  await shell.exitCode('lock forbidden -- true');
+  await shell.exitCode('lock shop:lock');
+  const holder = await shell.start('lock --ttl 3600 shop:lock', 'RAFTKV_LOCK_');
+  await shell.exitCode('lock --wait 0 shop:lock -- true', ' and a held lock');
+  await send(session, 'ops', 'delete shop:lock');
+  session.names['raftkv lock that loses its lock'] = { 'exit code': [await holder.exitCode] };
+}
+
+async function runOnChanges(shell: Shell): Promise<void> {
+  await (await shell.start('cli follow shop:a', 'RAFTKV_FOLLOW_')).stop();
+  await shell.exitCode('cli --detailed-exit-codes follow --exact shop:a -- /nothing');
 }
 
 /** Stops the node. */
