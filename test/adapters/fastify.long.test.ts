@@ -11,7 +11,7 @@ import { installPackages } from '../support/install-packages.ts';
 import { describeSessionRules, type Handler } from './session-rules.ts';
 
 /** A dependency of these packages declares that it needs Node.js 22, so they are not dev dependencies. */
-const PACKAGES = ['fastify@5', '@fastify/cookie@11', '@fastify/session@11'];
+const PACKAGES = ['fastify@5.12.10', '@fastify/cookie@11.1.6', '@fastify/session@11.2.2'];
 
 interface Session {
   user?: string;

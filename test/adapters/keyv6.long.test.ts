@@ -27,7 +27,7 @@ let Keyv: new (options: { store: KeyvStoreAdapter; namespace?: string; checkExpi
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
-  isInstalled = await installPackages(folder, ['keyv@6']);
+  isInstalled = await installPackages(folder, ['keyv@6.2.0']);
   if (isInstalled) ({ Keyv } = createRequire(join(folder, 'package.json'))('keyv'));
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

@@ -14,15 +14,15 @@ import { installPackages } from '../support/install-packages.ts';
  */
 const SUITES = process.env['RAFTKV_SUITES'];
 const PACKAGES = [
-  'keyv@5',
-  '@keyv/test-suite@2',
-  'unstorage@1',
-  'express@5',
-  'express-session@1',
-  'express-rate-limit@8',
+  'keyv@5.6.0',
+  '@keyv/test-suite@2.1.2',
+  'unstorage@1.17.6',
+  'express@5.3.0',
+  'express-session@1.19.0',
+  'express-rate-limit@8.7.6',
 ];
 /** Dependencies of express-session's test suite. */
-const MOCHA = ['mocha@10', 'supertest@6', 'cookie-parser@1', 'after@0.8'];
+const MOCHA = ['mocha@10.8.2', 'supertest@6.3.4', 'cookie-parser@1.4.7', 'after@0.8.2'];
 
 const PREAMBLE = `
 import * as test from 'vitest';

@@ -5,8 +5,6 @@ import { dirname, join, resolve } from 'node:path';
 const root = resolve(import.meta.dirname, '../..');
 
 export const INSTALL_ARGUMENTS = [
-  // Pins the indirect dependencies too.
-  '--before=2026-12-29',
   // All required peers are listed. Resolving the optional ones would download much more metadata.
   '--legacy-peer-deps',
   '@fastify/rate-limit@11.3.0',

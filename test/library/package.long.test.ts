@@ -34,8 +34,8 @@ const COMPILER = [
 ];
 
 const OLDEST_TYPESCRIPT_PROJECT = [
-  ...['typescript@5.0.2', '@types/node@20.16.11', '@types/express-session@1'],
-  ...['express-rate-limit@8', 'keyv@5', 'unstorage@1'],
+  ...['typescript@5.0.2', '@types/node@20.16.11', '@types/express-session@1.19.0'],
+  ...['express-rate-limit@8.7.6', 'keyv@5.6.0', 'unstorage@1.17.6'],
 ];
 
 const COMMONJS_PROGRAM = `
@@ -194,7 +194,7 @@ it.each([
   expect(await runBundle()).toEqual(EXPECTED);
 });
 
-it.for([29, 30])('works under Jest %i with its default configuration', async (version, { skip }) => {
+it.for(['29.7.0', '30.5.2'])('works under Jest %s with its default configuration', async (version, { skip }) => {
   const test = `it('works', async () => expect(await useEveryExport()).toEqual(${JSON.stringify(EXPECTED)}), 120000);`;
   const cwd = addFolder(`jest-${version}`, { 'main.test.js': programUsing('require') + test });
   skip(!(await installPackages(cwd, [`jest@${version}`])), 'npm cannot install Jest here');
@@ -214,7 +214,7 @@ it("creates and closes a client and its adapters in Jest's jsdom environment", a
       await client.close();
     }, 120000);`,
   });
-  skip(!(await installPackages(cwd, ['jest@30', 'jest-environment-jsdom@30'])), 'npm cannot install Jest here');
+  skip(!(await installPackages(cwd, ['jest@30.5.2', 'jest-environment-jsdom@30.5.2'])), 'npm cannot install Jest here');
   const argv = ['node_modules/jest/bin/jest.js', '--env', 'jsdom', '--cacheDirectory', join(cwd, 'cache')];
   const { stderr } = await run(process.execPath, argv, { cwd });
   expect(stderr).toMatch(/Tests: .*1 passed/);

@@ -15,12 +15,18 @@ export function npmEnvironment(): NodeJS.ProcessEnv {
 }
 
 /**
+ * Pins indirect dependencies, which exact versions leave floating: npm ignores whatever was published later. Move this
+ * date when a test needs a newer package.
+ */
+const PUBLISHED_BEFORE = '2026-12-29';
+
+/**
  * Makes `folder` a project with packages that are not dev dependencies. If npm cannot install them, it returns false,
  * or with `REQUIRE_PACKAGES=1` throws an error with npm's output.
  */
 export async function installPackages(folder: string, packages: readonly string[], manifest = {}): Promise<boolean> {
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
-  const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages];
+  const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', `--before=${PUBLISHED_BEFORE}`, ...packages];
   try {
     await promisify(execFile)('npm', argv, { cwd: folder, env: npmEnvironment() });
     return true;

@@ -59,7 +59,10 @@ async function startRedisSites(): Promise<Site[]> {
   const [, version] = /v=(\S+)/.exec(await run('redis-server', ['--version']).catch(() => '')) ?? [];
   const modules = join(directory, 'modules');
   mkdirSync(modules);
-  if (version === undefined || !(await installPackages(modules, ['connect-redis@9', 'redis@5', 'express-session@1']))) {
+  if (
+    version === undefined ||
+    !(await installPackages(modules, ['connect-redis@9.0.0', 'redis@5.12.5', 'express-session@1.19.0']))
+  ) {
     console.error('Measuring only raftkv: redis-server is not in PATH, or npm cannot install connect-redis.');
     return [];
   }
