@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, it } from 'vitest';
@@ -22,6 +23,20 @@ function freezingAt(path: string): string[] {
       if (request.url === '${path}' && mkdirSync(marker, { recursive: true })) process.kill(process.pid, 'SIGSTOP');
     });`;
   return ['--import', `data:text/javascript,${encodeURIComponent(source)}`];
+}
+
+/** Starts a command, and resolves once it has connected to a node. */
+async function untilConnected(args: readonly string[]) {
+  const marker = join(cluster.folder, `connected-${args[0]}`);
+  const source = `import { subscribe } from 'node:diagnostics_channel';
+    import { writeFileSync } from 'node:fs';
+    subscribe('net.client.socket', ({ socket }) => {
+      socket.once('connect', () => writeFileSync(${JSON.stringify(marker)}, ''));
+    });`;
+  const launcher = ['env', `NODE_OPTIONS=--import=data:text/javascript,${encodeURIComponent(source)}`];
+  const result = runCommand([...args, '--config', cluster.operatorFile], launcher);
+  await until(`raftkv ${args.join(' ')} to connect`, async () => existsSync(marker) || undefined);
+  return { result };
 }
 
 it('check names a node that freezes during the request, and compares the others', async () => {
@@ -64,9 +79,6 @@ it('commands wait out several seconds without a leader', async () => {
   await raftkv('cli', 'set', 'before', '1');
   const since = new Date().toISOString();
   await raftkv('cli', 'set', 'mistake', '1');
-  const leader = await cluster.leader();
-  for (const id of cluster.running()) cluster.isolate(id);
-  await until('the leader to step down', async () => (await cluster.status(leader))?.role !== 'leader' || undefined);
   const commands = [
     ['check'],
     ['member', 'list'],
@@ -77,8 +89,14 @@ it('commands wait out several seconds without a leader', async () => {
     ['changes', '--since', since],
     ['snapshot', 'save', join(cluster.folder, 'backup')],
   ];
-  const results = Promise.all(commands.map(async (args) => ({ args, ...(await raftkv(...args)) })));
-  await sleep(5_000);
-  cluster.reunite();
-  expect((await results).filter(({ code }) => code !== 0)).toEqual([]);
+  // Each command gets its own outage. In a shared one, the first to start could time out before the last has started.
+  for (const args of commands) {
+    const leader = await cluster.leader();
+    for (const id of cluster.running()) cluster.isolate(id);
+    await until('the leader to step down', async () => (await cluster.status(leader))?.role !== 'leader' || undefined);
+    const { result } = await untilConnected(args);
+    const earlyResult = await Promise.race([result, sleep(5_000, null)]);
+    cluster.reunite();
+    expect({ args, earlyResult, ...(await result) }).toMatchObject({ args, earlyResult: null, code: 0 });
+  }
 });
