@@ -43,6 +43,14 @@ export const floodMutants: readonly Mutant[] = [
     test: 'test/server/sharing/request-window.test.ts',
   },
   {
+    name: 'small-pipeline-waits-for-large-writes',
+    fault: 'has one queue for large writes and for the pipelines in the request window',
+    file: 'server/clients/pipeline.ts',
+    find: 'largeWrites.admitOrEnqueue(this.#owner, isLarge)',
+    replace: "largeWrites.admitOrEnqueue(this.#owner, isLarge || admission === 'admitted')",
+    test: 'test/server/sharing/overtaking.test.ts',
+  },
+  {
     name: 'turn-never-resumes',
     fault: 'does not serve a connection at its turn',
     file: 'server/clients/window-turns.ts',
