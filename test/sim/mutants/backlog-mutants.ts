@@ -241,6 +241,14 @@ export const backlogMutants: readonly Mutant[] = [
     test: OVERLOAD,
   },
   {
+    name: 'finished-key-stays-contended',
+    fault: "divides a pipeline's budget among all keys that have ever had a conflict",
+    file: 'client/update-round.ts',
+    find: 'this.#contended.delete(size);',
+    replace: '',
+    test: 'test/client/update-round.test.ts',
+  },
+  {
     name: 'timeout-leaves-sequence-gap',
     fault: 'resumes its session over and over if a write times out each time, as 1.0.0-rc.1 did',
     file: 'client/nodes/handshake.ts',
