@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Archiver } from '../../src/archive/archiver.ts';
 import { chainsOf, problemsOf } from '../../src/archive/catalog.ts';
@@ -7,10 +7,10 @@ import { compareWithCluster } from '../../src/archive/continuity.ts';
 import { fileName } from '../../src/archive/names.ts';
 import { isBaseDue, oldestBaseToKeep } from '../../src/archive/retention.ts';
 import { NO_SURVEY, SourceError, type SourceNode } from '../../src/archive/source.ts';
-import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { pause } from '../../src/base/abort.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { digestOf } from '../../src/raft/state/entry.ts';
-import { until } from '../support/cluster.ts';
+import { createManualClock } from '../support/manual-clock.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { CLUSTER_ID, catalogOf, FOLDER, frameOf, type Recording, record, restore, snapshotOf } from './recording.ts';
 
@@ -20,12 +20,41 @@ beforeAll(async () => {
 });
 
 const DAY_MS = 86_400_000;
-const SPEEDUP = 50;
-const fastClock: Clock = {
-  ...systemClock,
-  monotonicMs: () => systemClock.monotonicMs() * SPEEDUP,
-  after: (delayMs, callback) => systemClock.after(delayMs / SPEEDUP, callback),
-};
+const FRAME_INTERVAL_MS = 100;
+/** Simulated time after which a condition is taken to never hold. */
+const WAIT_MS_MAX = 120_000;
+
+/**
+ * Simulated time, which passes only while the archiver waits for a timer. Compression runs in the thread pool and takes
+ * real time. If the clock advanced meanwhile, the archiver would see no progress and abandon a healthy node.
+ */
+function createTime() {
+  const { clock, pending, advanceToNextTimer, advanceUntil } = createManualClock();
+  let framesInProgress = 0;
+  const untilIdle = () => advanceUntil(() => framesInProgress === 0 && pending() > 0, 0);
+  return {
+    clock,
+    /** Yields a frame, and holds the clock until the consumer has handled it. */
+    *deliver<Frame>(frame: Frame) {
+      framesInProgress++;
+      try {
+        yield frame;
+      } finally {
+        framesInProgress--;
+      }
+    },
+    async eventually(isMet: () => boolean): Promise<void> {
+      const endMs = clock.monotonicMs() + WAIT_MS_MAX;
+      for (;;) {
+        await nextIteration();
+        await untilIdle();
+        if (isMet()) return;
+        if (clock.monotonicMs() > endMs) throw new Error(`${isMet} did not hold within ${WAIT_MS_MAX} ms`);
+        advanceToNextTimer();
+      }
+    },
+  };
+}
 
 /** A node that has applied the recording up to `lastIndex`, and has compacted it up to `snapshotIndex`. */
 interface FakeNode {
@@ -38,17 +67,17 @@ interface FakeNode {
   newIndex?: number;
 }
 
-function sourceNode(node: FakeNode, id: number): SourceNode {
+function sourceNode(node: FakeNode, id: number, time = createTime()): SourceNode {
   const { lastIndex, snapshotIndex = 0, isLeader = false, from = recording } = node;
   return {
     ...{ id, isLeader, snapshotIndex, firstLogIndex: snapshotIndex + 1 },
     ...{ commitIndex: lastIndex, appliedIndex: lastIndex, lastLogIndex: lastIndex },
     async *streamLog(fromIndex, signal) {
       if (node.isOld) throw new SourceError('too old', true);
-      for (let next = fromIndex; !signal.aborted; await pause(1)) {
+      for (let next = fromIndex; !signal.aborted; await pause(FRAME_INTERVAL_MS, signal, time.clock)) {
         const frame = frameOf(from, next, node.lastIndex);
         next = Math.max(next, node.lastIndex + 1);
-        yield frame;
+        yield* time.deliver(frame);
       }
     },
     async *downloadSnapshot(which) {
@@ -62,9 +91,11 @@ function sourceNode(node: FakeNode, id: number): SourceNode {
 function start(nodes: FakeNode[], disk = new MemoryDisk()) {
   const cluster = { nodes, clusterId: CLUSTER_ID };
   const times = { leaderMs: 0, localMs: 0 };
+  const time = createTime();
+  const { clock, eventually } = time;
   const survey = async () => ({
     ...{ ...NO_SURVEY, clusterId: cluster.clusterId, leaderTimeMs: times.leaderMs },
-    nodes: cluster.nodes.map((node, i) => sourceNode(node, i + 1)),
+    nodes: cluster.nodes.map((node, i) => sourceNode(node, i + 1, time)),
   });
   const warn = vi.fn();
   const error = vi.fn();
@@ -72,7 +103,7 @@ function start(nodes: FakeNode[], disk = new MemoryDisk()) {
     ...{ disk, directory: '/archive', clusterName: 'test', retention: { keepDays: 100, bytesMax: 2 ** 30 } },
     ...{
       source: { survey },
-      clock: { ...fastClock, wallMs: () => times.localMs },
+      clock: { ...clock, wallMs: () => times.localMs },
       logger: { ...silentLogger, warn, error },
     },
   });
@@ -83,11 +114,10 @@ function start(nodes: FakeNode[], disk = new MemoryDisk()) {
     return running;
   };
   onTestFinished(stop);
-  const eventually = (isMet: () => boolean) => until(`${isMet}`, async () => isMet() || undefined, 10_000);
   const reach = (index: number) => eventually(() => archiver.status().archivedIndex === index);
   const bounds = async () =>
     chainsOf(await catalogOf(disk, 'full')).map(({ bases, end }) => [bases[0].position.index, end.index]);
-  return { archiver, cluster, times, disk, warn, error, stop, eventually, reach, bounds };
+  return { archiver, cluster, clock, times, disk, warn, error, stop, eventually, reach, bounds };
 }
 
 describe('the archiver', () => {
@@ -139,10 +169,10 @@ describe('the archiver', () => {
   });
 
   it('has no lag on an idle cluster, but does once the cluster is unreachable', async () => {
-    const { archiver, cluster, reach, eventually } = start([{ lastIndex: 10, isLeader: true }]);
+    const { archiver, cluster, clock, reach, eventually } = start([{ lastIndex: 10, isLeader: true }]);
     await reach(10);
-    const idleSinceMs = fastClock.monotonicMs();
-    await eventually(() => fastClock.monotonicMs() - idleSinceMs > 10_000 && archiver.status().lagMs < 3_000);
+    const idleSinceMs = clock.monotonicMs();
+    await eventually(() => clock.monotonicMs() - idleSinceMs > 10_000 && archiver.status().lagMs < 3_000);
     cluster.nodes = [];
     await eventually(() => archiver.status().lagMs > 10_000);
   });
@@ -248,15 +278,15 @@ describe('a base that is pending when the nodes compact their logs', () => {
 
 describe('the archive of an idle cluster', () => {
   it.each(['leaderMs', 'localMs'] as const)('is pruned after keepDays, but not by %s alone', async (wrongClock) => {
-    const { archiver, times, disk, reach, eventually, bounds } = start([
+    const { archiver, clock, times, disk, reach, eventually, bounds } = start([
       { lastIndex: 16, newIndex: 16, isLeader: true },
     ]);
     const lastWriteMs = recording.states[16]?.timeMs ?? 0;
     const laterMs = lastWriteMs + 101 * DAY_MS;
     Object.assign(times, { leaderMs: lastWriteMs, localMs: lastWriteMs, [wrongClock]: laterMs });
     await reach(16);
-    const sinceMs = fastClock.monotonicMs();
-    await eventually(() => fastClock.monotonicMs() - archiver.status().lagMs > sinceMs + 3_000);
+    const sinceMs = clock.monotonicMs();
+    await eventually(() => clock.monotonicMs() - archiver.status().lagMs > sinceMs + 3_000);
     expect(await bounds()).toEqual([[0, 16]]);
     times.leaderMs = times.localMs = laterMs;
     await eventually(() => !disk.paths().some((path) => /\.(log|open)$/.test(path)));
