@@ -10,6 +10,7 @@ import { decodeHello, decodeRefusal, encodeHello, type RefusalCode } from '../..
 import { PeerSocket } from '../../src/transport/peer-socket.ts';
 import { plainSockets } from '../../src/transport/sockets.ts';
 import { DEFAULT_LIMITS } from '../../src/transport/types.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { baselineBufferBytes, bufferBytesAtMost } from '../support/garbage.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import {
@@ -21,6 +22,7 @@ import {
   helloFrom,
   listenRaw,
   NO_PORT,
+  PATIENCE_MS,
   type RawPeer,
   startNode,
   type TestNode,
@@ -63,12 +65,12 @@ describe('a listening node', () => {
   }
 
   it('refuses the probe of a peer that it dials without logging, because that is expected', async () => {
-    const node = await startNode({ id: 2, peers: { 1: NO_PORT } });
+    const node = await startNode({ id: 2, peers: { 1: NO_PORT }, clock: createManualClock().clock });
     const probe = dialRaw(node.transport.port);
     probe.write(helloFrom(1, 2));
     await probe.until(() => probe.closed);
     expect(decodeRefusal(probe.received[0]?.payload ?? Buffer.alloc(0)).code).toBe('wrongDirection');
-    await vi.waitFor(() => expect(node.transport.stats().refusals).toBe(1));
+    await vi.waitFor(() => expect(node.transport.stats().refusals).toBe(1), PATIENCE_MS);
     expect(warnings(node)).toEqual([]);
   });
 
@@ -97,12 +99,12 @@ describe('a listening node', () => {
   });
 
   it('does not log a connection reset, which port checks cause', async () => {
-    const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
+    const node = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: createManualClock().clock });
     const probe = dialRaw(node.transport.port);
     probe.write(helloFrom(2, 1));
     await probe.until(() => probe.received.length === 1);
     probe.socket.resetAndDestroy();
-    await vi.waitFor(() => expect(node.transport.stats().rejected).toBe(1));
+    await vi.waitFor(() => expect(node.transport.stats().rejected).toBe(1), PATIENCE_MS);
     expect(node.logs).toEqual([]);
   });
 
@@ -240,8 +242,7 @@ describe('a dialing node', () => {
   });
 
   it('warns about an unreachable peer and its address, but not immediately', async () => {
-    const { port, server } = await listenRaw(() => {});
-    await new Promise<void>((resolve) => server.close(() => resolve()));
+    const port = closedPort();
     const node = await startNode({ id: 2, peers: { 1: port }, limits: { redialMsMin: 1, redialMsMax: 1 } });
     await node.until(() => warnings(node).length === 1);
     expect(warnings(node)[0]?.fields['code']).toBe('PEER_UNREACHABLE');
@@ -295,7 +296,7 @@ describe('keep-alive', () => {
     for (let round = 1; round <= 8; round++) {
       const before = node.transport.stats().peers[0]?.bytesIn ?? 0;
       peer.write(frame.subarray((round - 1) * 1000, round * 1000));
-      await vi.waitFor(() => expect(node.transport.stats().peers[0]?.bytesIn).toBe(before + 1000));
+      await vi.waitFor(() => expect(node.transport.stats().peers[0]?.bytesIn).toBe(before + 1000), PATIENCE_MS);
       tick();
       await peer.until(() => pings() === round);
     }

@@ -12,6 +12,7 @@ import {
   helloFrom,
   listenRaw,
   NO_PORT,
+  PATIENCE_MS,
   pattern,
   type RawPeer,
   startNode,
@@ -28,14 +29,9 @@ const count = (node: TestNode, event: string) => node.allEvents.filter((each) =>
 /** Log every refusal, so that tests can wait for it. */
 const TALKATIVE = { repeatedWarningMs: 0 };
 
-/** Long enough that only an event that never happens times out. */
-const UNTIL_MS_MAX = 60_000;
-
 async function startPair() {
-  // Allow enough time to flush queued frames even on a busy machine.
-  const limits = { ...TALKATIVE, stopMsMax: 60_000 };
-  const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits });
-  const two = await startNode({ id: 2, peers: { 1: one.transport.port }, limits });
+  const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: TALKATIVE });
+  const two = await startNode({ id: 2, peers: { 1: one.transport.port }, limits: TALKATIVE });
   await Promise.all([has(one, 'bulk up 2'), has(two, 'bulk up 1')]);
   return { one, two };
 }
@@ -282,7 +278,7 @@ describe('a peer whose address changes', () => {
     );
     expect(two.transport.problemOf(1).problem).toMatch(/^refused by a peer \(version\): /);
     await two.transport.stop();
-    await vi.waitFor(() => expect(one.transport.problemOf(2).problem).toMatch(/ECONNREFUSED/), UNTIL_MS_MAX);
+    await vi.waitFor(() => expect(one.transport.problemOf(2).problem).toMatch(/ECONNREFUSED/), PATIENCE_MS);
   });
 
   it('is dialed at the new address immediately, even if a dial is in progress', async () => {

@@ -19,6 +19,21 @@ export const HOST = '127.0.0.1';
 /** A placeholder port for peers that this node never dials. */
 export const NO_PORT = 1;
 
+/** Only a hang reaches this. */
+export const PATIENCE_MS = 60_000;
+
+/**
+ * On the real clock, a pause of the process would otherwise time out a handshake, or add a ping to the frames that a
+ * test counts. Tests of these timers use a manual clock.
+ */
+const PATIENT_LIMITS: Partial<TransportLimits> = {
+  connectMsMax: PATIENCE_MS,
+  handshakeMsMax: PATIENCE_MS,
+  keepAliveMs: PATIENCE_MS,
+  snapshotKeepAliveMs: PATIENCE_MS,
+  stopMsMax: PATIENCE_MS,
+};
+
 export function frameOf(type: FrameType, ...parts: Buffer[]): Buffer {
   const payload = Buffer.concat(parts);
   const header = Buffer.alloc(FRAME_HEADER_BYTES);
@@ -107,7 +122,7 @@ export async function startNode(options: NodeOptions): Promise<TestNode> {
     clock: options.clock ?? systemClock,
     random: options.random ?? (() => 0.5),
     logger,
-    limits: options.limits ?? {},
+    limits: { ...(options.clock === undefined && PATIENT_LIMITS), ...options.limits },
     tls: options.tls ?? null,
   });
   const node: TestNode = { transport, events, clusterIds, allEvents, frames, bulkFrames, logs, until: signal.until };

@@ -1,9 +1,20 @@
 import { Socket } from 'node:net';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { systemClock } from '../../src/base/clock.ts';
+import { reservePorts } from '../../src/library/ports.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES } from '../../src/transport/frame.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
-import { cleanUp, dialAs, dialRaw, frameOf, listenRaw, NO_PORT, pattern, type RawPeer, startNode } from './support.ts';
+import {
+  cleanUp,
+  dialAs,
+  dialRaw,
+  frameOf,
+  listenRaw,
+  NO_PORT,
+  type NodeOptions,
+  pattern,
+  type RawPeer,
+  startNode,
+} from './support.ts';
 
 afterEach(cleanUp);
 
@@ -20,11 +31,18 @@ const NO_TRAFFIC = {
   bufferedBytes: 0,
 };
 
-async function startPair(clock = systemClock) {
-  const one = await startNode({ id: 1, peers: { 2: NO_PORT }, clock });
-  const two = await startNode({ id: 2, peers: { 1: one.transport.port }, clock });
+async function startPair(options: Pick<NodeOptions, 'clock' | 'port'> = {}) {
+  const one = await startNode({ id: 1, peers: { 2: NO_PORT }, ...options });
+  const two = await startNode({ id: 2, peers: { 1: one.transport.port }, ...options, port: 0 });
   await Promise.all([one.until(() => one.events.length === 1), two.until(() => two.events.length === 1)]);
   return { one, two };
+}
+
+/** Returns a port that no other process is given while its node is down. */
+async function reservePort(): Promise<number> {
+  const { ports, release } = await reservePorts(1);
+  onTestFinished(release);
+  return ports[0] ?? 0;
 }
 
 /** Lists the open sockets. A closed socket is released at the end of the next event loop iteration. */
@@ -115,8 +133,8 @@ describe('a peer connection', () => {
   });
 
   it('comes back after the listening node has restarted', async () => {
-    const { one, two } = await startPair();
-    const port = one.transport.port;
+    const port = await reservePort();
+    const { one, two } = await startPair({ port });
     await one.transport.stop();
     await two.until(() => two.events.length === 2);
     const again = await startNode({ id: 1, peers: { 2: NO_PORT }, incarnation: 2, port });
@@ -226,7 +244,7 @@ describe('start and stop', () => {
 
   it('flushes queued frames before it stops', async () => {
     // Freeze time so that no timeout closes anything, however slow the machine is.
-    const { one, two } = await startPair(createManualClock().clock);
+    const { one, two } = await startPair({ clock: createManualClock().clock });
     const big = pattern(8 * 1024 * 1024, 1);
     for (let i = 0; i < 4; i++) expect(one.transport.send(2, [big])).toBe(true);
     await one.transport.stop();
@@ -268,11 +286,11 @@ describe('start and stop', () => {
   });
 
   it('leaves no socket, timer or port behind', async () => {
+    const port = await reservePort();
     const before = await openSockets();
     const manual = createManualClock();
     const { clock } = manual;
-    const one = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT }, clock });
-    const port = one.transport.port;
+    const one = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT }, clock, port });
     const two = await startNode({ id: 2, peers: { 1: port, 3: NO_PORT }, clock });
     // This node has an unreachable peer 4, so a redial is pending when it is stopped.
     const three = await startNode({ id: 5, peers: { 4: NO_PORT }, clock });
