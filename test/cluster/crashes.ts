@@ -170,12 +170,15 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
         expect(await atLeader.get('paused')).toBe(`old ${round}`);
         cluster().pause(leader);
         // These requests wait in the paused process's socket, and are the first it reads when it resumes.
-        const staleRead = atLeader.get('paused');
+        atLeader.send('get paused');
         const lateWrite = (await connect(cluster().node(leader).clientPort)).set(`late${round}`, 'late');
         expect(await other.set('paused', `new ${round}`)).toBe('STORED');
+        // The read is completed only after that write. Resuming a suspended test run briefly wakes the leader, which
+        // could correctly answer an earlier read with the old value.
+        const staleRead = atLeader.request('\r\n', 'block');
         expect(await cluster().leader(leader)).not.toBe(leader);
         cluster().resume(leader);
-        expect(await staleRead).toBe(`new ${round}`);
+        expect((await staleRead).split('\r\n').slice(1)).toEqual([`new ${round}`, 'END']);
         expect(await lateWrite).toBe('STORED');
         for (const id of NODES) {
           const client = await cluster().connect(id);

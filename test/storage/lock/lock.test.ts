@@ -111,13 +111,16 @@ describe('the data directory lock', () => {
 
   it.runIf(platformHas('/proc'))('stays with a suspended process, and says how to resume it', async () => {
     const { child } = await contender();
-    child.kill('SIGSTOP');
     const refusal = {
       code: 'DATA_DIR_LOCKED',
       message: expect.stringContaining(`a suspended process: process ${child.pid} `),
       remedy: expect.stringMatching(`\`fg\`.*pgid= -p ${child.pid}`),
     };
-    await vi.waitFor(() => expect(lock()).rejects.toMatchObject(refusal), { timeout: 60_000 });
+    await vi.waitFor(() => {
+      // Resuming a suspended test run also resumes this child.
+      child.kill('SIGSTOP');
+      return expect(lock()).rejects.toMatchObject(refusal);
+    }, 60_000);
   });
 
   it.runIf(platformHas('/proc'))('leaves no descriptor open after its release', async () => {
