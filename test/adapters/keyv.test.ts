@@ -2,6 +2,7 @@ import { Keyv } from 'keyv';
 import { expect, it, vi } from 'vitest';
 import { type KeyvStoreOptions, keyvStore } from '../../src/adapters/keyv.ts';
 import { newLibraryClient } from '../support/client-port.ts';
+import { freezeWallClock } from '../support/frozen-wall-clock.ts';
 
 async function newNamespaces() {
   const client = await newLibraryClient();
@@ -41,6 +42,7 @@ it('stores values and clears only its own namespace', async () => {
 });
 
 it('applies the TTL of each entry, rounded up to whole seconds', async () => {
+  freezeWallClock();
   const { client, users } = await newNamespaces();
   await users.set('soon', 1, 20);
   await users.set('later', 1, 60_000);

@@ -6,6 +6,8 @@ import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { type RateLimitStore, rateLimitStore } from '../../src/adapters/rate-limit.ts';
 import { connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { closedPort } from '../support/closed-port.ts';
+import { freezeWallClock } from '../support/frozen-wall-clock.ts';
 
 async function newStore(windowMs: number) {
   const client = await newLibraryClient();
@@ -15,6 +17,7 @@ async function newStore(windowMs: number) {
 }
 
 it('counts hits and reports the reset time', async () => {
+  freezeWallClock();
   const { client, store } = await newStore(60_000);
   const beforeMs = Date.now();
   expect(await store.get?.('ada')).toBeUndefined();
@@ -54,6 +57,7 @@ it('resets only the counters under its own prefix', async () => {
 });
 
 it('expires every counter, even with a window below one second', async () => {
+  freezeWallClock();
   const { client, store } = await newStore(50);
   await store.increment('a');
   await store.decrement('b');
@@ -111,9 +115,7 @@ async function statusBehind(...limiters: RequestHandler[]): Promise<number> {
 }
 
 it("lets a request pass after the client's timeoutMs with passOnStoreError", async () => {
-  const { port, server } = await serveStore();
-  await server.stop();
-  const client = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 100 });
+  const client = connect({ nodes: [`127.0.0.1:${closedPort()}`], timeoutMs: 100 });
   onTestFinished(() => client.close());
   const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
   expect(await statusBehind(rateLimit({ store: rateLimitStore(client), passOnStoreError: true }))).toBe(200);

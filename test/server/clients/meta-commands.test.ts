@@ -1,7 +1,8 @@
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { freezeWallClock } from '../../support/frozen-wall-clock.ts';
 import { converse } from '../../support/text-client.ts';
 
 /** Runs pairs of request and expected reply. The cases follow memcached's own tests of the meta commands. */
@@ -12,6 +13,8 @@ async function talk(port: number, lines: readonly (readonly [string, string])[])
     expect([request, (await client.reply('MN\r\n')).slice(0, -4)]).toEqual([request, expected]);
   }
 }
+
+beforeEach(freezeWallClock);
 
 describe('meta commands', () => {
   it('lease a missing item to one client, which can then store it with its CAS value', async () => {
