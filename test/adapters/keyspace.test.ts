@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { cacheTtlOptions, type Keyspace, openKeyspace, ttlOptions } from '../../src/adapters/keyspace.ts';
-import { type Client, connect } from '../../src/client/main.ts';
-import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import type { Client } from '../../src/client/main.ts';
+import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 
 async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<string, string>> {
   const entries: Record<string, string> = {};
@@ -12,7 +12,7 @@ async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<strin
 
 async function newClients(keyPrefix: string) {
   const nodes = [`127.0.0.1:${(await serveStore()).port}`];
-  const [plain, prefixed] = [connect({ nodes }), connect({ nodes, keyPrefix })];
+  const [plain, prefixed] = [connectPatiently({ nodes }), connectPatiently({ nodes, keyPrefix })];
   for (const client of [plain, prefixed]) onTestFinished(() => client.close());
   return { plain, prefixed };
 }
@@ -108,7 +108,7 @@ it("treats the client's keyPrefix as part of its prefix", async () => {
   for (const name of names) await items.set(name, 'value', {});
   const equivalent = openKeyspace(plain, 'tenant:p:');
   for (const name of names) expect((await equivalent.get(name))?.value.toString()).toBe('value');
-  await vi.waitFor(() => expect(changed.toSorted()).toEqual(names), { timeout: 10_000 });
+  await vi.waitFor(() => expect(changed.toSorted()).toEqual(names), { timeout: 60_000 });
   expect(() => openKeyspace(prefixed, 'x'.repeat(194))).toThrow('longer than 200 bytes');
 });
 

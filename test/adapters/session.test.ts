@@ -6,9 +6,10 @@ import session, { type SessionData } from 'express-session';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type SessionStoreOptions, sessionStore } from '../../src/adapters/session.ts';
 import { systemClock } from '../../src/base/clock.ts';
-import { connect, RaftkvError } from '../../src/client/main.ts';
-import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { RaftkvError } from '../../src/client/main.ts';
+import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
+import { freezeWallClock } from '../support/frozen-wall-clock.ts';
 
 async function newStore() {
   const client = await newLibraryClient();
@@ -27,6 +28,7 @@ const dataOf = (maxAge: number | null, more = {}): SessionData => {
 };
 
 it('expires sessions with their cookies', async () => {
+  freezeWallClock();
   const { client, store, call, get } = await newStore();
   await call((callback) => store.set('day', dataOf(86_400_000, { user: 'ada' }), callback));
   await call((callback) => store.set('browser', dataOf(null), callback));
@@ -50,6 +52,7 @@ it('expires sessions with their cookies', async () => {
 });
 
 it('updates only the cookie on touch, and never creates a session', async () => {
+  freezeWallClock();
   const { client, store, call, get } = await newStore();
   await call((callback) => store.set('a', dataOf(5_000, { cart: ['tea'] }), callback));
   await call((callback) => store.touch?.('a', dataOf(60_000, { cart: [] }), () => callback(null)));
@@ -86,7 +89,7 @@ async function newClockedStore(options: SessionStoreOptions = {}) {
   const clock = { ...systemClock, wallMs: () => nowMs };
   const replica = new FakeReplica({ clock });
   const { port } = await serveStore({}, replica, { clock });
-  const client = connect({ nodes: [`127.0.0.1:${port}`] });
+  const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
   onTestFinished(() => client.close());
   const advance = (ms: number) => {
     nowMs += ms;

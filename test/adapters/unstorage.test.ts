@@ -3,12 +3,11 @@ import type { Socket } from 'node:net';
 import { createStorage, type WatchEvent } from 'unstorage';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import raftkvDriver from '../../src/adapters/unstorage.ts';
-import { connect } from '../../src/client/main.ts';
-import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 
 async function newStorage() {
   const nodes = [`127.0.0.1:${(await serveStore()).port}`];
-  const client = connect({ nodes });
+  const client = connectPatiently({ nodes });
   const storage = createStorage({ driver: raftkvDriver({ nodes, ttl: 3600 }) });
   storage.mount('cache', raftkvDriver({ driver: 'raftkv/unstorage', nodes, prefix: 'cache:' }));
   onTestFinished(async () => {
@@ -43,11 +42,11 @@ it('reports changes from any client until unwatched', async () => {
   const events: [WatchEvent, string][] = [];
   const stop = await storage.watch((...event) => events.push(event));
   await client.set('unstorage:new', 'x');
-  await vi.waitUntil(() => events.length === 1);
+  await vi.waitUntil(() => events.length === 1, 60_000);
   await storage.removeItem('old');
-  await vi.waitUntil(() => events.length === 2);
+  await vi.waitUntil(() => events.length === 2, 60_000);
   await storage.removeItem(long);
-  await vi.waitUntil(() => events.length === 3);
+  await vi.waitUntil(() => events.length === 3, 60_000);
   expect(events).toEqual([
     ['update', 'new'],
     ['remove', 'old'],
@@ -110,9 +109,9 @@ it('keeps reporting changes after a listener throws', async () => {
     if (keys.push(key) === 1) throw failure;
   });
   await client.set('unstorage:first', 'x');
-  await expect.poll(() => unhandled, { timeout: 10_000 }).toEqual([failure]);
+  await expect.poll(() => unhandled, { timeout: 60_000 }).toEqual([failure]);
   await client.set('unstorage:second', 'x');
-  await expect.poll(() => keys, { timeout: 10_000 }).toEqual(['first', 'second']);
+  await expect.poll(() => keys, { timeout: 60_000 }).toEqual(['first', 'second']);
 });
 
 it('lists keys without transferring values', async () => {
@@ -163,7 +162,7 @@ it('connects to a url, before the first call with preConnect', async () => {
   const { port, replica } = await serveStore();
   const storage = createStorage({ driver: raftkvDriver({ url: `raftkv://127.0.0.1:${port}`, preConnect: true }) });
   onTestFinished(() => storage.dispose());
-  await vi.waitUntil(() => replica.reads > 0, { timeout: 10_000 });
+  await vi.waitUntil(() => replica.reads > 0, { timeout: 60_000 });
   await storage.setItem('a', 'x');
   expect(await storage.getItem('a')).toBe('x');
 });

@@ -5,6 +5,7 @@ import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
 import { PROBE_REQUEST } from '../../src/client/nodes/probe-round.ts';
 import { SHARING_PROBE } from '../../src/client/nodes/shared-connection.ts';
+import { connectPatiently } from '../support/client-port.ts';
 import { createSignal } from '../support/manual-clock.ts';
 
 /** How a node handles the requests that follow the greeting. */
@@ -64,9 +65,8 @@ export async function fakeNode(behave: Behaviour) {
 
 /** Creates a client that starts with the first node. */
 export function clientOf(nodes: readonly { readonly address: string }[], clock: Clock = systemClock) {
-  // On the real clock, probes would depend on the machine's speed and disturb the scripted connections.
-  const network = clock === systemClock ? { probeDelayMs: 3_600_000 } : {};
-  const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0, network);
+  const options = { nodes: nodes.map(({ address }) => address) };
+  const client = clock === systemClock ? connectPatiently(options, () => 0) : createClient(options, clock, () => 0);
   // With a manual clock, `close` could wait forever for a frozen node.
   onTestFinished(() => void client.close());
   return client;

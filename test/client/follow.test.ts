@@ -1,8 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Copy, RaftkvClient } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
 import { createCredentials } from '../../src/server/access/credentials.ts';
-import { serveStore } from '../support/client-port.ts';
+import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
 
@@ -25,7 +24,7 @@ async function newCopy() {
 describe('a mirror of a real store', () => {
   it('has every write that resolved before it was requested, and applies transactions atomically', async () => {
     const { port } = await serveStore();
-    const [writer, reader] = [1, 2].map(() => connect({ nodes: [`127.0.0.1:${port}`] })) as [
+    const [writer, reader] = [1, 2].map(() => connectPatiently({ nodes: [`127.0.0.1:${port}`] })) as [
       RaftkvClient,
       RaftkvClient,
     ];
@@ -115,7 +114,7 @@ describe('a mirror created by follow', () => {
     const credentials = createCredentials([{ user: 'ada', password: 'lovelace' }]);
     const { port } = await serveStore({}, undefined, { credentials });
     const nodes = [`127.0.0.1:${port}`, `127.0.0.1:${port}`];
-    const [right, wrong] = ['lovelace', 'byron'].map((password) => connect({ nodes, user: 'ada', password }));
+    const [right, wrong] = ['lovelace', 'byron'].map((password) => connectPatiently({ nodes, user: 'ada', password }));
     onTestFinished(() => {
       for (const client of [right, wrong]) client?.close();
     });

@@ -1,8 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, SetOptions } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
-import { serveStore } from '../support/client-port.ts';
+import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode } from './fake-node.ts';
@@ -19,7 +18,7 @@ async function newStore(level = highestSupportedLevel()) {
   advance(START_MS);
   const replica = new FakeReplica({ clock, level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const { port } = await serveStore({ itemBytesMax: ITEM_BYTES_MAX }, replica, { clock });
-  const client = connect({ nodes: [`127.0.0.1:${port}`] });
+  const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
   onTestFinished(() => client.close());
   /** In milliseconds from the start of the test. */
   const expiry = (key = 'k') => (replica.get(key)?.expiresAtMs ?? Number.NaN) - START_MS;

@@ -1,13 +1,12 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { connect } from '../../src/client/main.ts';
-import { newClient, serveStore } from '../support/client-port.ts';
+import { connectPatiently, newClient, serveStore } from '../support/client-port.ts';
 import { converse } from '../support/text-client.ts';
 import { answers, clientOf, fakeNode } from './fake-node.ts';
 import { collect } from './support.ts';
 
 async function newStore() {
   const { port } = await serveStore();
-  const store = connect({ nodes: [`127.0.0.1:${port}`] });
+  const store = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
   onTestFinished(() => store.close());
   const other = await newClient(port);
   return {

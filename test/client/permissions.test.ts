@@ -7,11 +7,11 @@ import { keyvStore } from '../../src/adapters/keyv.ts';
 import { rateLimitStore } from '../../src/adapters/rate-limit.ts';
 import { sessionStore } from '../../src/adapters/session.ts';
 import raftkvDriver from '../../src/adapters/unstorage.ts';
-import { connect, type RaftkvClient } from '../../src/client/main.ts';
+import type { RaftkvClient } from '../../src/client/main.ts';
 import { counter, currentLeader, hold, lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { Denials } from '../../src/server/access/denials.ts';
 import { awaitWaiters } from '../coordination/support.ts';
-import { serveStore } from '../support/client-port.ts';
+import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { credentialsOf, loginsOf, passwordOf, permissionsOf, type UserTable } from '../support/users.ts';
 import { answers, clientOf, dies, fakeNode } from './fake-node.ts';
 
@@ -28,7 +28,7 @@ async function serve(users = USERS) {
     denialCount: () => Object.values(denials.counts.enforced).reduce((sum, count) => sum + count),
     reload: (changed: UserTable) => credentials.replace(loginsOf(changed), permissionsOf(changed)),
     connectAs(user: string, keyPrefix = '') {
-      const client = connect({ nodes: [`127.0.0.1:${port}`], user, password: passwordOf(user), keyPrefix });
+      const client = connectPatiently({ nodes: [`127.0.0.1:${port}`], user, password: passwordOf(user), keyPrefix });
       onTestFinished(() => client.close());
       return client;
     },
@@ -240,7 +240,7 @@ it('`lead` and `hold` emit `error` once while a quota keeps them from writing, a
       quotas: new Map([['', { bytesMax, enforce: true }]]),
     });
   const { port } = await serveStore({}, undefined, { credentials });
-  const store = connect({ nodes: [`127.0.0.1:${port}`], user: 'ops', password: passwordOf('ops') });
+  const store = connectPatiently({ nodes: [`127.0.0.1:${port}`], user: 'ops', password: passwordOf('ops') });
   onTestFinished(() => store.close());
   const errors: string[] = [];
   store.on('error', ({ code, message }) => errors.push(`${code} ${/"(\w+)"/.exec(message)?.[1]}`));

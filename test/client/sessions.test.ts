@@ -10,6 +10,7 @@ import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
 import { limitSessions } from '../support/session-limit.ts';
 import { type TextClient, turn } from '../support/text-client.ts';
+import { clientOf } from './fake-node.ts';
 
 /** A node backed by `replica`, on a network with fault injection. */
 async function newNode(replica: FakeReplica, limits: Parameters<typeof serveStore>[0] = {}) {
@@ -83,10 +84,7 @@ async function newNode(replica: FakeReplica, limits: Parameters<typeof serveStor
 
 async function newCluster(clock: Clock = systemClock, replica = new FakeReplica()) {
   const nodes = [await newNode(replica), await newNode(replica)] as const;
-  const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0);
-  // With a manual clock, `close` could wait forever for a frozen node.
-  onTestFinished(() => void client.close());
-  return { replica, nodes, client };
+  return { replica, nodes, client: clientOf(nodes, clock) };
 }
 
 async function ask(client: TextClient, request: string): Promise<string> {

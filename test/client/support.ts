@@ -1,8 +1,7 @@
 import { onTestFinished } from 'vitest';
 import type { Client, UrlOptions } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
 import { internalsOf } from '../../src/client/wrappers.ts';
-import { serveStore } from '../support/client-port.ts';
+import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
@@ -17,7 +16,8 @@ export async function newStore(options: FakeReplicaOptions = {}) {
   replica.proposals = proposals;
   const { port } = await serveStore({}, replica);
   const newClient = (clientOptions: UrlOptions = {}) => {
-    const client = connect(`raftkv://127.0.0.1:${port}`, {
+    const client = connectPatiently({
+      nodes: [`127.0.0.1:${port}`],
       timeoutMs: Infinity,
       nodeTimeoutMs: Infinity,
       ...clientOptions,

@@ -1,8 +1,9 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { RaftkvClient, RaftkvTransaction } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
+import { createClient } from '../../src/client/client.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
@@ -181,15 +182,19 @@ describe('a transaction', () => {
 
   it('gives up after repeated conflicts, and reports that nothing was changed', async () => {
     const { port } = await serveStore();
-    const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 100 });
+    const timeoutMs = 1e6;
+    let skippedMs = 0;
+    const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + skippedMs };
+    const store = createClient({ nodes: [`127.0.0.1:${port}`], timeoutMs, nodeTimeoutMs: Infinity }, clock, () => 0);
     onTestFinished(() => store.close());
     const losing = store.transact(async (transaction) => {
       const text = await transaction.get('a');
       await store.set('a', `${Number(text) + 1}`);
       transaction.set('a', 'never');
       transaction.set('b', 'never');
+      skippedMs += timeoutMs / 3;
     });
-    await expect(losing).rejects.toMatchObject({ code: 'NOT_DONE' });
+    await expect(losing).rejects.toMatchObject({ code: 'NOT_DONE', reason: 'CONTENTION' });
     expect(await store.get('b')).toBeNull();
   });
 });

@@ -2,10 +2,9 @@ import { once } from 'node:events';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
 import type { Leadership } from '../../src/coordination/election.ts';
 import { currentLeader, lead, lock, tryLock } from '../../src/coordination/main.ts';
-import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 import { runForLeadership } from './support.ts';
@@ -33,7 +32,7 @@ describe('a leader', () => {
     'resolves if it is aborted %s and no node responds',
     async (when) => {
       const { port, replica } = await serveStore();
-      const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: Infinity, nodeTimeoutMs: Infinity });
+      const store = connectPatiently({ nodes: [`127.0.0.1:${port}`], timeoutMs: Infinity, nodeTimeoutMs: Infinity });
       onTestFinished(() => void store.close());
       const time = createManualClock();
       const stop = new AbortController();
@@ -93,7 +92,10 @@ describe('a leader', () => {
 
   it('stops campaigning when its client is closed', async () => {
     const { port } = await serveStore();
-    const [store, other] = [connect({ nodes: [`127.0.0.1:${port}`] }), connect({ nodes: [`127.0.0.1:${port}`] })];
+    const [store, other] = [
+      connectPatiently({ nodes: [`127.0.0.1:${port}`] }),
+      connectPatiently({ nodes: [`127.0.0.1:${port}`] }),
+    ];
     onTestFinished(() => other.close());
     const leader = await lock(other, 'job', TTL);
     const waiting = lead(store, 'job', TTL, () => Promise.reject(new Error('another program leads')));

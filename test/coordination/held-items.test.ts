@@ -4,9 +4,8 @@ import { pipeline } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
 import { upkeepOf } from '../client/support.ts';
-import { newClient, serveStore } from '../support/client-port.ts';
+import { connectPatiently, newClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 import { awaitCalls, holdItem, runForLeadership, takeLock } from './support.ts';
@@ -21,7 +20,7 @@ const FLUSH = 'flush_all\r\n';
 /** A client whose locks run on a manual clock, which these tests never advance as far as a renewal. */
 async function newHolder() {
   const { port } = await serveStore();
-  const store = connect({ nodes: [`127.0.0.1:${port}`] });
+  const store = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
   onTestFinished(() => store.close());
   const other = await newClient(port);
   const time = createManualClock();
@@ -99,7 +98,7 @@ describe('the locks of a client', () => {
       pipeline(socket, createConnection(port, '127.0.0.1'), socket, () => {});
     });
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const store = connect({ nodes: [`127.0.0.1:${(proxy.address() as AddressInfo).port}`] });
+    const store = connectPatiently({ nodes: [`127.0.0.1:${(proxy.address() as AddressInfo).port}`] });
     onTestFinished(() => store.close());
     const time = createManualClock();
     const lock = await takeLock(store, 'job', TTL, time.clock);

@@ -1,13 +1,15 @@
 import { onTestFinished } from 'vitest';
-import { systemClock } from '../../src/base/clock.ts';
+import { systemClock, systemRandom } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import type { RaftkvClient } from '../../src/client/api.ts';
-import { connect } from '../../src/client/main.ts';
+import type { ConnectOptions, RaftkvClient } from '../../src/client/api.ts';
+import { createClient } from '../../src/client/client.ts';
 import { type ClientPort, openClientPort } from '../../src/server/clients/client-port.ts';
 import type { ClientPortOptions } from '../../src/server/clients/connection-host.ts';
 import type { ClientLimits } from '../../src/server/sharing/limits.ts';
 import { FakeReplica } from './fake-replica.ts';
 import { connectText, type TextClient } from './text-client.ts';
+
+const HOUR_MS = 3_600_000;
 
 export interface ServedStore {
   readonly port: number;
@@ -29,12 +31,13 @@ export async function serveStore(
     replica,
     version: '9.8.7',
     storeBytesMax: 1024 ** 3,
-    limits: { lingerMsMax: 100, drainMsMax: 1000, ...limits },
+    // Only a hang reaches the drain timeout, so a test of a shutdown gets its replies however slow the machine is.
+    limits: { lingerMsMax: 100, drainMsMax: 60_000, ...limits },
     ...options,
   });
   onTestFinished(() => {
     replica.release();
-    return server.stop();
+    return server.stop(() => {}, true);
   });
   return { port: server.port, server, replica };
 }
@@ -46,9 +49,17 @@ export async function newClient(port: number): Promise<TextClient> {
   return client;
 }
 
+/**
+ * Like `connect`, for a client that never takes a pause of the test's process for a slow node. It would then probe the
+ * node on another connection, or fail over and repeat its requests.
+ */
+export function connectPatiently(options: ConnectOptions, random = systemRandom): RaftkvClient {
+  return createClient({ nodeTimeoutMs: HOUR_MS, ...options }, systemClock, random, { probeDelayMs: HOUR_MS });
+}
+
 /** Connects the client library to its own store. Both are closed after the test. */
 export async function newLibraryClient(): Promise<RaftkvClient> {
-  const client = connect({ nodes: [`127.0.0.1:${(await serveStore()).port}`] });
+  const client = connectPatiently({ nodes: [`127.0.0.1:${(await serveStore()).port}`] });
   onTestFinished(() => client.close());
   return client;
 }

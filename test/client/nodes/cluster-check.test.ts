@@ -1,10 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { systemClock } from '../../../src/base/clock.ts';
 import { createClient } from '../../../src/client/client.ts';
-import { connect } from '../../../src/client/main.ts';
-import { serveStore } from '../../support/client-port.ts';
+import { connectPatiently, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
@@ -26,6 +24,7 @@ async function silentNode(): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
+const WAIT_MS = 15_000;
 const ONE = '11111111aaaa';
 const OTHER = '22222222bbbb';
 
@@ -33,7 +32,8 @@ describe('a client whose nodes belong to different clusters', () => {
   it('changes nothing in any of them, and names both', async () => {
     const [one, other, third] = [await nodeOf(ONE), await nodeOf(OTHER), await nodeOf(ONE)];
     for (const first of [0, 1, 2]) {
-      const client = createClient({ nodes: [one, other, third] }, systemClock, () => first / 3);
+      // Time stands still, because the client waits only briefly for the ids of the other nodes.
+      const client = createClient({ nodes: [one, other, third] }, createManualClock().clock, () => first / 3);
       onTestFinished(() => client.close());
       const message = expect.stringMatching(/127\.0\.0\.1:\d+ to (11111111|22222222), .* to (?!\1)/);
       const refused = expect.objectContaining({ code: 'CONFIG_INVALID', message });
@@ -43,7 +43,7 @@ describe('a client whose nodes belong to different clusters', () => {
       await expect(client.get('lock')).rejects.toEqual(refused);
     }
     for (const node of [one, other, third]) {
-      const client = connect({ nodes: [node] });
+      const client = connectPatiently({ nodes: [node] });
       onTestFinished(() => client.close());
       expect(await client.getMany(['lock', 'n'])).toEqual(new Map());
     }
@@ -54,21 +54,22 @@ describe('a mirror whose nodes belong to different clusters', () => {
   it('is rejected at the start, and if already running, stays with its cluster', async () => {
     const [one, other] = [await newNode(ONE), await newNode(OTHER)];
     const nodes = [one.address, other.address];
-    const client = createClient({ nodes }, systemClock, () => 0);
+    const { clock, settle } = createManualClock();
+    const client = createClient({ nodes }, clock, () => 0);
     onTestFinished(() => client.close());
     const refused = { code: 'CONFIG_INVALID', message: expect.stringContaining('belong to different clusters') };
     await expect(client.follow('a')).rejects.toMatchObject(refused);
     other.replica.clusterId = ONE;
-    const copy = await client.follow('a');
+    const copy = await settle(client.follow('a'), WAIT_MS);
     other.replica.clusterId = OTHER;
     const reported = new Promise((resolve) =>
       client.on('error', (error) => error.code === refused.code && resolve(error.message)),
     );
     one.server.leave(true);
     one.server.leave(false);
-    expect(await reported).toContain(`${other.address}: the node has the cluster id 22222222`);
-    await client.set('a', 'x');
-    await copy.current();
+    expect(await settle(reported, WAIT_MS)).toContain(`${other.address}: the node has the cluster id 22222222`);
+    await settle(client.set('a', 'x'), WAIT_MS);
+    await settle(copy.current(), WAIT_MS);
     expect([...copy.items.keys()]).toEqual(['a']);
     expect(other.replica.status().items).toBe(0);
   });
@@ -77,7 +78,7 @@ describe('a mirror whose nodes belong to different clusters', () => {
 describe('a client whose nodes belong to one cluster', () => {
   it('uses them, even before all have joined, and after a restore', async () => {
     const nodes = [await newNode(ONE), await newNode(''), await newNode(ONE)];
-    const client = connect({ nodes: nodes.map(({ address }) => address) });
+    const client = connectPatiently({ nodes: nodes.map(({ address }) => address) });
     onTestFinished(() => client.close());
     await client.set('a', 'x');
     for (const { replica } of nodes) replica.clusterId = OTHER;

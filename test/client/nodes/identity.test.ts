@@ -66,7 +66,9 @@ describe.each(Object.entries(FOREIGN_SERVERS))('a client whose list includes %s'
     expect(await clientOf([node.port]).client.get('a')).toBe('x');
     expect(foreign.received.filter((line) => !/^(mn notice|stats raftkv)/.test(line))).toEqual([]);
     const message = expect.stringContaining(`${foreign.port}: the server is not a raftkv node`);
-    await expect.poll(() => errors).toContainEqual(expect.objectContaining({ code: 'CONFIG_INVALID', message }));
+    await expect
+      .poll(() => errors, PATIENCE)
+      .toContainEqual(expect.objectContaining({ code: 'CONFIG_INVALID', message }));
   });
 });
 

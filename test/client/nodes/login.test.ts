@@ -1,8 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Client } from '../../../src/client/api.ts';
-import { connect } from '../../../src/client/main.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
-import { newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
+import { connectPatiently, newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { dies, fakeNode } from '../fake-node.ts';
 
@@ -12,7 +11,7 @@ const serveWithAuthFile = (replica = new FakeReplica()) =>
   serveStore({}, replica, { credentials: createCredentials([LOGIN]) });
 
 function clientOf(nodes: readonly ServedStore[], login: { user?: string; password?: string }): Client {
-  const client = connect({ nodes: nodes.map(({ port }) => `127.0.0.1:${port}`), ...login });
+  const client = connectPatiently({ nodes: nodes.map(({ port }) => `127.0.0.1:${port}`), ...login });
   onTestFinished(() => client.close());
   return client;
 }
@@ -67,7 +66,7 @@ describe('a node that requires a login', () => {
 
   it('is reported by `watch` even if a later node fails for another reason', async () => {
     const nodes = [`127.0.0.1:${(await serveWithAuthFile()).port}`, (await fakeNode(dies)).address];
-    const client = connect({ nodes, ...LOGIN, password: 'wrong' });
+    const client = connectPatiently({ nodes, ...LOGIN, password: 'wrong' });
     onTestFinished(() => client.close());
     const watching = client.watch(() => {}, new AbortController().signal);
     await expect(watching).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });

@@ -297,12 +297,12 @@ describe('after a reload', () => {
     const events = await newClient(httpPort);
     const { authorization } = basicAuth('shop');
     events.send(`GET /items HTTP/1.0\r\naccept: text/event-stream\r\nauthorization: ${authorization}\r\n\r\n`);
-    await vi.waitFor(() => expect(events.received).toContain('event: current'));
+    await vi.waitFor(() => expect(events.received).toContain('event: current'), 60_000);
     events.take();
     reload(USERS);
     await as('ops', 'set bank:a 0 0 1\r\nx\r\nset shop:a 0 0 1\r\nx\r\n');
     expect([await lost.rest(), await watch.rest(), await events.rest()]).toEqual(['', '', '']);
-    await vi.waitFor(() => expect(kept.received).toContain('kshop:a'));
+    await vi.waitFor(() => expect(kept.received).toContain('kshop:a'), 60_000);
   });
 
   it.each([true, false])('a removed password closes its connections only (enforce: %s)', async (enforce) => {

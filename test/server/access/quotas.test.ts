@@ -1,11 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { connect } from '../../../src/client/main.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { arithmetic, packet, responsesOf, storage } from '../../support/binary-packets.ts';
-import { newClient, serveStore } from '../../support/client-port.ts';
+import { connectPatiently, newClient, serveStore } from '../../support/client-port.ts';
 import { ask } from '../../support/http-client.ts';
 import { converse, turn } from '../../support/text-client.ts';
 import { loginsOf, permissionsOf, textLogin } from '../../support/users.ts';
@@ -359,7 +358,7 @@ describe('a session at its quota', () => {
 
   it('is resumed by the client library once for many rejected writes, and keeps the others in order', async () => {
     const { port, replica } = await serveOverQuota();
-    const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
+    const store = connectPatiently({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
     onTestFinished(() => store.close());
     replica.proposals = [];
     const pairs = Array.from({ length: 50 }, () => Promise.allSettled([store.set('b:2', '1'), store.incr('b:1')]));
@@ -371,7 +370,7 @@ describe('a session at its quota', () => {
 
   it('reports QUOTA_EXCEEDED in the client library, and applies each write in between once', async () => {
     const { port } = await serveOverQuota();
-    const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
+    const store = connectPatiently({ nodes: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
     onTestFinished(() => store.close());
     const writes = [
       () => store.set('b:2', '1'),

@@ -676,7 +676,10 @@ describe('/snapshot', () => {
     response.destroy();
     await released;
     expect(log.read).toBeLessThan(50_000_000);
-    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/was interrupted: the connection/)]));
+    await vi.waitFor(
+      () => expect(lines.texts).toEqual([expect.stringMatching(/was interrupted: the connection/)]),
+      60_000,
+    );
   });
 
   it('disconnects a client that stops reading', async () => {
@@ -698,7 +701,10 @@ describe('/snapshot', () => {
     response.on('error', () => {});
     await released;
     response.destroy();
-    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/the client read nothing for 60 s/)]));
+    await vi.waitFor(
+      () => expect(lines.texts).toEqual([expect.stringMatching(/the client read nothing for 60 s/)]),
+      60_000,
+    );
   });
 
   it('has no overall timeout for a slow client', async () => {

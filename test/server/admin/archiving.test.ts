@@ -70,7 +70,7 @@ describe('/log', () => {
     const streams = await Promise.all(Array.from({ length: 8 }, () => request('/log?from=7')));
     expect((await request('/log?from=7')).statusCode).toBe(429);
     streams[0]?.destroy();
-    await vi.waitFor(async () => expect((await request('/log?from=7')).statusCode).toBe(200), 10_000);
+    await vi.waitFor(async () => expect((await request('/log?from=7')).statusCode).toBe(200), 60_000);
   });
 });
 

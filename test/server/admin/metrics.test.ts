@@ -1,7 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
-import { connect } from '../../../src/client/main.ts';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
@@ -9,7 +8,7 @@ import { createMetricsReader, type MeasuredComponents, type ReadingSources } fro
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
 import { newAuthority } from '../../support/certificates.ts';
-import { serveStore } from '../../support/client-port.ts';
+import { connectPatiently, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { converse } from '../../support/text-client.ts';
@@ -104,7 +103,7 @@ describe('/metrics', () => {
     const status = () => ({ ...store.status(), role: 'follower' as const });
     const replica = { replica: { status, members: () => store.members() }, metrics: newMetrics() };
     const read = createMetricsReader({ ...NO_PARTS, replica }, sourcesWith());
-    const client = connect({ nodes: [`127.0.0.1:${port}`] });
+    const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
     const before = await formatMetrics(read());
     await client.set('a', 'x');
     const during = await formatMetrics(read());

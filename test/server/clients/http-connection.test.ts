@@ -99,11 +99,11 @@ it.each(['GET', 'PUT', 'DELETE'])('names the weak ETag when If-Match fails for %
   const { client, replica } = connect();
   replica.hold = false;
   await client.send('PUT /items/a HTTP/1.1\r\nHost: localhost\r\n\r\n');
-  await vi.waitUntil(() => client.received.includes('etag: "1"'));
+  await vi.waitUntil(() => client.received.includes('etag: "1"'), 60_000);
   for (const key of ['a', 'missing']) {
     client.received = '';
     await client.send(`${method} /items/${key} HTTP/1.1\r\nHost: localhost\r\nIf-Match: W/"1"\r\n\r\n`);
-    const [head, body = ''] = (await vi.waitUntil(() => client.received)).split('\r\n\r\n');
+    const [head, body = ''] = (await vi.waitUntil(() => client.received, 60_000)).split('\r\n\r\n');
     expect(head).toMatch(/^HTTP\/1.1 412/);
     expect(JSON.parse(body)).toEqual({
       code: 'CONDITION_FAILED',

@@ -5,6 +5,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
 import { openClientPort } from '../../../src/server/clients/client-port.ts';
+import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { packet, responsesOf, storage } from '../../support/binary-packets.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../../support/fake-replica.ts';
@@ -106,6 +107,9 @@ const TAKES_TURNS = { level: FIRST_LEVEL };
 const REFUSED = 'SERVER_ERROR node is stopping\r\n';
 const NOTICE = 'SERVER_ERROR node has stopped\r\n';
 
+/** For tests whose clients close their connections, and must get every reply before that. */
+const PATIENT_LINGER = { lingerMsMax: 60_000 };
+
 describe('stop', () => {
   it('executes received requests, rejects later ones, and accepts no new clients', async () => {
     const replica = heldReplica(TAKES_TURNS);
@@ -162,7 +166,7 @@ describe('stop', () => {
 
   it('fails requests that exceed the drain timeout, and reports their outcome as far as it is known', async () => {
     const replica = heldReplica(TAKES_TURNS);
-    const { port, server } = await serveStore({ drainMsMax: 50 }, replica);
+    const { port, server } = await serveStore({ ...PATIENT_LINGER, drainMsMax: 50 }, replica);
     const [writer, reader] = [await newClient(port), await newClient(port)];
     writer.send(`${set('a', 'x')}get a\r\n`);
     reader.send(`get a\r\n${set('b', 'x')}`);
@@ -176,7 +180,7 @@ describe('stop', () => {
 
   it('rejects requests that were waiting for the replica', async () => {
     const replica = new FakeReplica();
-    const { port, server } = await serveStore({}, replica);
+    const { port, server } = await serveStore(PATIENT_LINGER, replica);
     replica.setAccepting(false);
     const client = await newClient(port);
     client.send(`version\r\n${set('a', 'x')}get a\r\n`);
@@ -209,14 +213,14 @@ describe('stop', () => {
 
 describe('a port whose node is leaving the cluster', () => {
   it('drains open and new connections until it may serve again', async () => {
-    const replica = new FakeReplica();
-    const { port, server } = await serveStore({}, replica);
+    const { clock, settle } = createManualClock();
+    const { port, server } = await serveStore({}, new FakeReplica(), { clock });
     const before = await newClient(port);
     before.send(set('a', 'x'));
     await before.reply('STORED\r\n');
     server.leave(true);
     before.send('get a\r\n');
-    expect(await before.rest()).toBe(REFUSED);
+    expect(await settle(before.rest(), DEFAULT_CLIENT_LIMITS.shutdownGraceMs)).toBe(REFUSED);
     expect(await converse(port, 'mn notice\r\n')).toBe(REFUSED);
     server.leave(false);
     expect(await converse(port, 'get a\r\n')).toBe('VALUE a 0 1\r\nx\r\nEND\r\n');

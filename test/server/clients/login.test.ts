@@ -1,7 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
 import { type Credentials, createCredentials } from '../../../src/server/access/credentials.ts';
 import { newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { createManualClock } from '../../support/manual-clock.ts';
 import { converse } from '../../support/text-client.ts';
 
 const CREDENTIALS = [
@@ -23,11 +25,11 @@ interface Guarded extends ServedStore {
   readonly credentials: Credentials;
 }
 
-async function serveGuarded(limits: Parameters<typeof serveStore>[0] = {}): Promise<Guarded> {
+async function serveGuarded(limits: Parameters<typeof serveStore>[0] = {}, clock = systemClock): Promise<Guarded> {
   const replica = new FakeReplica();
   replica.proposals = [];
   const credentials = createCredentials(CREDENTIALS);
-  return { ...(await serveStore(limits, replica, { credentials })), credentials };
+  return { ...(await serveStore(limits, replica, { credentials, clock })), credentials };
 }
 
 /**
@@ -157,15 +159,16 @@ describe('a client port with passwords', () => {
   });
 
   it('applies the login timeout only until the client has logged in', async () => {
-    const { port } = await serveGuarded({ loginMsMax: 100 });
+    const { clock, settle } = createManualClock();
+    const { port } = await serveGuarded({ loginMsMax: 100 }, clock);
     const inside = await newClient(port);
     inside.send(LOGIN);
     await inside.reply('STORED\r\n');
     const silent = await newClient(port);
     const trickling = await newClient(port);
     trickling.send('set x 0 0 10\r\nada');
-    expect(await silent.rest()).toBe('');
-    expect(await trickling.rest()).toBe('');
+    expect(await settle(silent.rest(), 1000)).toBe('');
+    expect(await settle(trickling.rest(), 1000)).toBe('');
     inside.send('version\r\n');
     expect(await inside.reply('\r\n')).toBe(VERSION);
   });

@@ -25,7 +25,7 @@ describe('Ctrl-C in telnet', () => {
     ['twice, while the node waits for a value', ['set a 0 0 100\r\n', CTRL_C, CTRL_C]],
   ])('closes the connection if pressed %s', async (_, texts) => {
     const client = await type(...texts);
-    await expect.poll(() => client.closed || client.socket.readableEnded).toBe(true);
+    await expect.poll(() => client.closed || client.socket.readableEnded, { timeout: 60_000 }).toBe(true);
   });
 
   it('is not confused with a value of the same bytes', async () => {

@@ -3,6 +3,7 @@ import type { ClientLimits } from '../../../src/server/sharing/limits.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
+import { createManualClock } from '../../support/manual-clock.ts';
 import { converse } from '../../support/text-client.ts';
 import { credentialsOf, textLogin } from '../../support/users.ts';
 
@@ -94,12 +95,13 @@ describe('an add that waits', () => {
   });
 
   it('outlasts the idle timeout', async () => {
-    const { port, replica } = await serveStore({ connectionIdleMsMax: 500 });
+    const { clock, settle } = createManualClock();
+    const { port, replica } = await serveStore({ connectionIdleMsMax: 500 }, new FakeReplica(), { clock });
     const waiter = await newClient(port);
     waiter.send(add('') + add(FOREVER));
     await expect.poll(() => replica.lockWaiters.size, PATIENCE).toBe(1);
-    await (await newClient(port)).rest();
-    await (await newClient(port)).rest();
+    await settle((await newClient(port)).rest(), 2000);
+    await settle((await newClient(port)).rest(), 2000);
     expect([waiter.received, replica.lockWaiters.size]).toEqual(['STORED\r\n', 1]);
   });
 });

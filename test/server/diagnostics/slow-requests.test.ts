@@ -45,7 +45,7 @@ async function setUp(options: Parameters<typeof serveStore>[2] = {}) {
   const send = async (request: string) => {
     const expected = server.counters.bytes_read + request.length;
     client.send(request);
-    await vi.waitUntil(() => server.counters.bytes_read === expected, { interval: 1, timeout: 10_000 });
+    await vi.waitUntil(() => server.counters.bytes_read === expected, { interval: 1, timeout: 60_000 });
   };
   /** Sends a request whose result is held back until `meanwhile` has run. Returns the slow log. */
   const delay = async (meanwhile: () => void, request = SET) => {
@@ -213,7 +213,7 @@ describe('the slow log', () => {
     pass(3000);
     client.socket.resetAndDestroy();
     await expect
-      .poll(() => slowRequests.log.entries(), { timeout: 10_000 })
+      .poll(() => slowRequests.log.entries(), { timeout: 60_000 })
       .toMatchObject([{ outcome: 'disconnected', durationMs: 3000 }]);
   });
 

@@ -1,10 +1,9 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { connect } from '../../../src/client/main.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
 import type { ClientLimits } from '../../../src/server/sharing/limits.ts';
 import { packet, responsesOf } from '../../support/binary-packets.ts';
-import { newClient, serveStore } from '../../support/client-port.ts';
+import { connectPatiently, newClient, serveStore } from '../../support/client-port.ts';
 import { ask } from '../../support/http-client.ts';
 import { converse, type TextClient } from '../../support/text-client.ts';
 import {
@@ -58,7 +57,12 @@ async function serve(users: UserTable, limits: Partial<ClientLimits> = {}, enfor
     reload: (changed: UserTable, isEnforced = true) =>
       credentials.replace(loginsOf(changed), permissionsOf(changed, isEnforced)),
     library(user: string, timeoutMs = 60_000) {
-      const client = connect({ nodes: [`127.0.0.1:${served.port}`], user, password: passwordOf(user), timeoutMs });
+      const client = connectPatiently({
+        nodes: [`127.0.0.1:${served.port}`],
+        user,
+        password: passwordOf(user),
+        timeoutMs,
+      });
       onTestFinished(() => client.close());
       return client;
     },
