@@ -68,6 +68,7 @@ const common = {
   tags: TAGS,
   // Transforming the source dominates the cost of running a single file.
   experimental: { fsModuleCache: true },
+  expect: { poll: { timeout: 60_000 } },
   testTimeout: 120_000,
   hookTimeout: 120_000,
 } as const;

@@ -26,7 +26,7 @@ describe('a prompt', () => {
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
     const { input, answer } = openPrompt();
     input.write('y\x1a');
-    await vi.waitFor(() => expect(kill).toHaveBeenCalledWith(process.pid, 'SIGTSTP'));
+    await expect.poll(() => kill).toHaveBeenCalledWith(process.pid, 'SIGTSTP');
     process.emit('SIGCONT');
     expect(input.isPaused()).toBe(false);
     input.write('es\r');

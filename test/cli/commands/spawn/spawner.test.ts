@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import type { Logger } from '../../../../src/base/logger.ts';
 import type { SpawnedCluster } from '../../../../src/cli/commands/spawn/spawned-cluster.ts';
 import { type LineSource, type Spawner, startSpawner } from '../../../../src/cli/commands/spawn/spawner.ts';
@@ -231,12 +231,12 @@ describe('the cluster is reported as serving', () => {
     expect(view.leader).toBe(2);
     expect(clock.timers).toEqual([]);
     nodes[0]?.do('exit', 3);
-    await vi.waitFor(() => expect(view.stateOf(1)).toBe('down'));
+    await expect.poll(() => view.stateOf(1)).toBe('down');
     clock.timers[0]?.fire();
     expect(view.stateOf(1)).toBe('starting');
     (await started()).do('send', { kind: 'listening' });
     nodes[1]?.do('send', { kind: 'removed' });
-    await vi.waitFor(() => expect([1, 2].map((id) => view.stateOf(id))).toEqual(['waiting', 'removed']));
+    await expect.poll(() => [1, 2].map((id) => view.stateOf(id))).toEqual(['waiting', 'removed']);
   });
 
   it('shortly after a majority is serving, if the others are slow', async () => {
