@@ -93,7 +93,9 @@ export class FlowRunner {
     call.sawOutage = reason === 'NO_QUORUM' || reason === 'UNREACHABLE';
     call.status = abort ? 'aborted' : ['REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(code) ? 'refused' : 'failed';
     if (abort && abort !== signal?.reason) this.#outcome.brokenPromise ??= `another call's signal aborted ${name}`;
-    if (call.status === 'failed') this.#outcome.failure ??= `${name} failed with ${code}: ${message}`;
+    if (call.status !== 'failed') return;
+    call.failure = `${name} failed with ${code}: ${message}`;
+    this.#outcome.failure ??= call.failure;
   }
 
   #contextOf({ key, own }: CallRecord): Context {

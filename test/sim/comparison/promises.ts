@@ -15,6 +15,8 @@ export interface CallRecord {
   /** A link can be so full that no node answers within the timeout. */
   sawOutage?: boolean;
   result?: unknown;
+  /** Describes the error of a failed call. */
+  failure?: string;
 }
 
 /** Calls store multiples of this. No key gets half as many increments, so a number shows which call it stems from. */

@@ -10,16 +10,19 @@ const generated = programOf(1);
 const flow: Flow = { ...(generated.flows[0] as Flow), name: 'a', kinds: ['set'], isShared: false, keepMs: 0 };
 const program = { ...generated, timeoutMs: 10_000, wrapper: null, flows: [flow] };
 
-/** A run with one call. */
-function runOf(slowestMs: number, status: CallRecord['status'] = 'done'): Outcome {
-  const calls = [{ flow, kind: 'set', key: 'k', own: 1, status, isInDoubt: false }];
-  const failure = status === 'failed' ? 'set failed' : null;
+function runOf(slowestMs: number, ...statuses: CallRecord['status'][]): Outcome {
+  const failureOf = (status: string) => (status === 'failed' ? { failure: 'set failed' } : {});
+  const calls = (statuses.length > 0 ? statuses : (['done'] as const)).map(
+    (status, own): CallRecord => ({ flow, kind: 'set', key: 'k', own, status, isInDoubt: false, ...failureOf(status) }),
+  );
+  const failure = calls.find((call) => call.failure)?.failure ?? null;
   const outcome: FlowOutcome = { ...emptyFlowOutcome(), calls, failure, slowestMs, totalMs: slowestMs };
   return { isFinished: true, brokenPromise: null, bytes: 1_000, flows: [outcome] };
 }
 
 it.each([
   ['fails a call that worked', runOf(10, 'failed'), runOf(7_000), 'set failed'],
+  ['fails the call that was not aborted', runOf(10, 'failed', 'done'), runOf(10, 'done', 'aborted'), 'set failed'],
   ['refuses a call that fits', runOf(10, 'refused'), runOf(10), 'call 1 on the key k is refused, although it fits'],
   ["exceeds a careful user's timeout", runOf(2_100), runOf(1_000), 'flow a needs 2100 ms instead of 1000'],
   ['exceeds the shortest timeout', runOf(600), runOf(10), 'flow a needs 600 ms instead of 10'],
@@ -34,6 +37,7 @@ it.each([
   ['fails where the release almost does', runOf(10_000, 'failed'), runOf(9_000)],
   ['fails where the release fails', runOf(10_000, 'failed'), runOf(10, 'failed')],
   ['fails where the release completes no call', runOf(10_000, 'failed'), runOf(10, 'aborted')],
+  ['fails a call that is aborted with the release', runOf(10, 'done', 'failed'), runOf(10, 'done', 'aborted')],
   ['is slower than a release that breaks a promise', runOf(5_000), { ...runOf(10), brokenPromise: 'a lost write' }],
 ])('accepts a candidate that %s', (_, candidate, release) => {
   expect(findRegressions(program, candidate, release).size).toBe(0);

@@ -34,12 +34,18 @@ export function findRegressions(program: Program, candidate: Outcome, reference:
     const refusal = isOrdered(program, flow) && findExtraRefusal(ours, theirs);
     if (refusal) findings.set(flow.name, refusal);
     if (theirs.failure !== null || !theirs.calls.some(({ status }) => status === 'done')) continue;
-    if (ours.failure !== null && theirMs <= SHARE_OF_TIMEOUT_MAX * program.timeoutMs)
-      findings.set(flow.name, ours.failure);
+    const failure = findExtraFailure(ours, theirs);
+    if (failure !== undefined && theirMs <= SHARE_OF_TIMEOUT_MAX * program.timeoutMs) findings.set(flow.name, failure);
     else if (ourMs > carefulTimeoutMs)
       findings.set(flow.name, `flow ${flow.name} needs ${Math.round(ourMs)} ms instead of ${Math.round(theirMs)}`);
   }
   return findings;
+}
+
+/** A call that is aborted with the release has not worked either, so the candidate may reject it before its signal. */
+function findExtraFailure(candidate: FlowOutcome, reference: FlowOutcome): string | undefined {
+  const aborted = new Set(reference.calls.filter(({ status }) => status === 'aborted').map(({ own }) => own));
+  return candidate.calls.find(({ status, own }) => status === 'failed' && !aborted.has(own))?.failure;
 }
 
 /** Only the first difference on a key counts, because the later calls have seen different values. */
