@@ -17,7 +17,7 @@ require_tools() {
       'Pass --install-tools to install them with sudo, or --allow-missing-tools to skip those tests.'
   elif [ "$(id -u)" -ne 0 ]; then
     # The installation runs in the background, where a password prompt would go unnoticed.
-    sudo true
+    sudo true || refuse '--install-tools needs sudo. Run the script as root instead.'
   fi
 }
 

@@ -84,10 +84,11 @@ describe('.ci/run', () => {
   });
 
   it.each([
-    ['a Debian package', {}, /\bjq\b.*--install-tools.*--allow-missing-tools/],
-    ['a recent kubectl', { kubectl: 'echo Client Version' }, /kubectl.*--allow-missing-tools/],
-  ])('fails at once if %s is missing, and installs nothing without root', (_, stubs, advice) => {
-    const { status, stdout, stderr } = runStrictly(stubs, []);
+    ['a Debian package is missing', {}, [], /\bjq\b.*--install-tools.*--allow-missing-tools/],
+    ['kubectl is too old', { kubectl: 'echo Client Version' }, [], /kubectl.*--allow-missing-tools/],
+    ['sudo refuses', { sudo: 'false' }, ['--install-tools'], /needs sudo/],
+  ])('fails at once without root if %s', (_, stubs, argv, advice) => {
+    const { status, stdout, stderr } = runStrictly(stubs, argv);
     expect(stderr).toMatch(advice);
     expect(stdout).toBe('0 passed, 1 failed\n');
     expect(status).toBe(1);
@@ -139,10 +140,16 @@ describe('.ci/run', () => {
     expect(inParts).toEqual(commandsOf(run({}, '--full')));
   });
 
-  it.each([[['--full', 'long-9']], [['soak']], [['--full', 'short sweeps']]])('rejects the arguments %j', (argv) => {
+  it.each([
+    [['--full', 'long-9'], "no part 'long-9'"],
+    [['--full', 'short sweeps'], "no part 'short sweeps'"],
+    [['soak'], 'Only --full'],
+    [['--fast'], 'no option --fast'],
+    [['--install-tools'], 'Choose either'],
+  ])('rejects the arguments %j', (argv, reason) => {
     const { status, stdout, stderr } = run({}, ...argv);
     expect([status, stdout]).toEqual([2, '']);
-    expect(stderr).toMatch(/^usage: .*\nparts: short /);
+    expect(stderr).toMatch(new RegExp(`${reason}.*\\nusage: .*\\nparts: short `));
   });
 
   it.each([

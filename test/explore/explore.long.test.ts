@@ -67,7 +67,7 @@ it('the saved programs of releases still show their bugs in those releases', () 
   const isOfRelease = (path: string) => /"foundIn": "\d+\./.test(readFileSync(path, 'utf8'));
   const programs = listFindings(join(clone, 'test/explore/fixed')).filter(isOfRelease);
   const { stdout } = run('findings', '--as-found', ...programs);
-  expect(stdout).toContain(`${programs.length} findings, of which ${programs.length} are open or fail`);
+  expect(stdout).toContain(`${programs.length} findings, ${programs.length} open or failing`);
   for (const problem of [/a rejected call took effect/, /stays after its release/, /failed with/, /is refused/])
     expect(stdout).toMatch(problem);
 });

@@ -30,7 +30,10 @@ export type Finding = z.infer<typeof findingSchema>;
 /** Returns the paths of the findings in `folder`, which Git drops when it is empty. */
 export function listFindings(folder: string): string[] {
   const names = existsSync(folder) ? readdirSync(folder) : [];
-  return names.sort().map((name) => join(folder, name));
+  return names
+    .filter((name) => name.endsWith('.json'))
+    .sort()
+    .map((name) => join(folder, name));
 }
 
 export function readFinding(path: string): Finding {

@@ -1,7 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
+import { mkdirSync } from 'node:fs';
 import { basename, relative } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { formatCountWithNoun } from '../../src/base/format.ts';
 import { root } from '../sim/mutants/patched.ts';
 import { EXPLORERS } from './explorers.ts';
 import { type Finding, OPEN, saveFinding } from './findings.ts';
@@ -10,6 +12,7 @@ import { type Finding, OPEN, saveFinding } from './findings.ts';
 const FINDINGS_PER_EXPLORER_MAX = 10;
 /** Leaves room for the following seeds within 32 bits, which is all that fast-check uses. */
 const FIRST_SEED_MAX = 2 ** 30;
+const EXIT_USAGE = 2;
 
 type Explorer = Finding['explorer'];
 
@@ -20,14 +23,19 @@ const options = new Command('npm run explore --')
   .option('--from <seed>', 'the first seed (default: random)', positiveInteger)
   .option('--seeds <number>', 'stop each explorer after this many seeds', positiveInteger)
   .option('--out <directory>', 'where to save the findings', relative('', OPEN))
+  // Exit code 1 means that there are findings.
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : EXIT_USAGE))
   .parse()
   .opts<{ minutes: number; only?: Explorer[]; from?: number; seeds?: number; out: string }>();
 
 const git = (...args: string[]) => execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim();
 if (git('status', '--porcelain', '--', 'src', 'test', ':!test/explore/open', ':!test/explore/fixed') !== '') {
   console.error('A finding names the commit that has it. Commit your changes to src/ and test/ first.');
-  process.exit(2);
+  process.exit(EXIT_USAGE);
 }
+
+// Fails now, and not after an hour, when there is a finding to save.
+mkdirSync(options.out, { recursive: true });
 
 const foundIn = git('rev-parse', '--short=8', 'HEAD');
 const firstSeed = options.from ?? randomInt(1, FIRST_SEED_MAX);
@@ -49,12 +57,12 @@ async function explore(explorer: Explorer, deadlineMs: number): Promise<number> 
     foundIn,
     nextSeed: () => (isOver() ? null : firstSeed + seeds++),
     report(seed, finding) {
-      const name = finding.explorer === 'tests' ? basename(finding.file, '.test.ts') : explorer;
+      const name = finding.explorer === 'tests' ? `tests-${basename(finding.file, '.test.ts')}` : explorer;
       findings++;
       console.log(`${saveFinding(options.out, `${name}-${seed}`, finding)}: ${finding.problem}`);
     },
   });
-  console.log(`${explorer}: ${seeds} seeds, ${findings} findings`);
+  console.log(`${explorer}: ${formatCountWithNoun(seeds, 'seed')}, ${formatCountWithNoun(findings, 'finding')}`);
   return findings;
 }
 

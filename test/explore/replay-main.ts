@@ -1,5 +1,6 @@
 import { relative } from 'node:path';
 import { Command } from 'commander';
+import { formatCountWithNoun } from '../../src/base/format.ts';
 import { FIXED, listFindings, OPEN, readFinding } from './findings.ts';
 import { type ReplayOptions, replay } from './replay.ts';
 
@@ -25,7 +26,7 @@ for (const [path, finding] of readAll()) {
   else console.log(`${path} passes`);
   if (problem !== null || open.has(path)) failed++;
 }
-console.log(`${paths.length} findings, of which ${failed} are open or fail`);
+console.log(`${formatCountWithNoun(paths.length, 'finding')}, ${failed} open or failing`);
 process.exitCode = failed === 0 ? 0 : 1;
 
 function readAll() {

@@ -10,7 +10,7 @@ import type { RunResult } from '../sim/run-result.ts';
 import { outsideMicrotask } from '../sim/seeds.ts';
 import { temporaryFolder } from '../sim/temporary-folder.ts';
 import { outputOf, runUnitTests } from '../sim/unit-tests.ts';
-import { requireCommit } from '../support/releases.ts';
+import { hasCommit, requireCommit } from '../support/releases.ts';
 import type { Finding } from './findings.ts';
 
 export interface ReplayOptions {
@@ -24,6 +24,8 @@ const libraryFolder = temporaryFolder();
 
 /** Returns the problem, or null if it no longer occurs. */
 export async function replay(finding: Finding, { asFound, verbose }: ReplayOptions): Promise<string | null> {
+  if ((asFound || finding.explorer !== 'clients') && !hasCommit(finding.foundIn))
+    return `the commit ${finding.foundIn} is missing. After a rebase, set foundIn to the commit's new hash`;
   if (finding.explorer === 'clients') {
     const { foundIn, against, program } = finding;
     const names = asFound ? [foundIn, ...against] : [CURRENT, ...new Set([...against, ...REFERENCES])];

@@ -21,8 +21,11 @@ export async function runUnitTests(args: readonly string[], project: string, see
     .map(({ name, message, assertionResults }) => {
       const test = assertionResults.find(({ status }) => status === 'failed');
       const problem = test === undefined ? message : `${test.fullName}: ${test.failureMessages?.[0]}`;
-      // A stack trace would only add the paths of this machine.
-      return { file: relative(project, name), problem: problem.replaceAll(/\n +at .*/g, '') };
+      // A saved finding must not name the paths of this machine.
+      return {
+        file: relative(project, name),
+        problem: problem.replaceAll(/\n +at .*/g, '').replaceAll(join(project, '/'), ''),
+      };
     });
   return { failedTests: report.numFailedTests, totalTests: report.numTotalTests, failures };
 }

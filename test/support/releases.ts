@@ -22,15 +22,22 @@ export const releaseOf = (version: Version) => RELEASES.find((release) => releas
 /** Returns the release with this version and all later ones. */
 export const releasesFrom = (version: Version): Release[] => RELEASES.slice(RELEASES.indexOf(releaseOf(version)));
 
+const findRelease = (name: string) => RELEASES.find(({ version, commit }) => name === version || name === commit);
+
+/** Whether Git can check out this version or commit. */
+export function hasCommit(name: string): boolean {
+  const commit = findRelease(name)?.commit ?? name;
+  return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: import.meta.dirname }).status === 0;
+}
+
 /**
  * Resolves a version or commit to a commit that Git can check out. Otherwise it fails the test, or exits the script,
  * with a message and no stack trace.
  */
 export function requireCommit(name: string): string {
-  const release = RELEASES.find(({ version, commit }) => name === version || name === commit);
+  const release = findRelease(name);
   const commit = release?.commit ?? name;
-  const { status } = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: import.meta.dirname });
-  if (status === 0) return commit;
+  if (hasCommit(commit)) return commit;
   const message =
     release === undefined
       ? `${name} is neither a release nor a commit in this checkout.`
