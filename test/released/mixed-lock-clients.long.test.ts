@@ -123,13 +123,17 @@ async function runTextClient(name: string, option: (waitedMs: number) => string)
 async function untilAllAdvance(names: readonly string[], phase: string): Promise<void> {
   const before = names.map((name) => [name, turnsOf(name)] as const);
   const hasOldLeader = !upgraded.has(await cluster.leader());
-  for (const [name, turns] of before) {
-    // On its own release's nodes, this client wins against polling only by luck.
-    if (hasOldLeader && name === 'releasedNode') for (const each of TEXT_CLIENTS) resting.add(each);
-    await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
-    resting.clear();
+  try {
+    for (const [name, turns] of before) {
+      // On its own release's nodes, this client wins against polling only by luck.
+      if (hasOldLeader && name === 'releasedNode') for (const each of TEXT_CLIENTS) resting.add(each);
+      await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
+      resting.clear();
+    }
+  } finally {
+    // After a failure, this tells one starving client from a lock that nobody gets.
+    console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
   }
-  console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
 }
 
 async function injectFaults(names: readonly string[]): Promise<void> {
