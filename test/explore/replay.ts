@@ -28,7 +28,7 @@ export async function replay(finding: Finding, { asFound, verbose }: ReplayOptio
     return `the commit ${finding.foundIn} is missing. After a rebase, set foundIn to the commit's new hash`;
   if (finding.explorer === 'clients') {
     const { foundIn, against, program } = finding;
-    const names = asFound ? [foundIn, ...against] : [CURRENT, ...new Set([...against, ...REFERENCES])];
+    const names = asFound ? [foundIn, ...against] : [CURRENT, ...REFERENCES];
     const comparison = loadComparison(await bundleLibraries(names, libraryFolder), verbose ? showRun : undefined);
     return (await outsideMicrotask(() => comparison.replay(program)))?.message ?? null;
   }
