@@ -114,6 +114,7 @@ describe('.ci/run', () => {
   it.each([
     ['sim -- --mixed', []],
     ['sim:clients', []],
+    ['sim:fleets', []],
     ['findings -- fixed', []],
     ['soak', ['--full']],
     ['sim:mutants', ['--full']],

@@ -4,9 +4,12 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { bundleSimulator } from '../sim/bundle.ts';
 import { programOf } from '../sim/comparison/program.ts';
-import { bundleLibraries, CURRENT, REFERENCES } from '../sim/comparison/releases.ts';
+import { bundleLibraries, REFERENCES } from '../sim/comparison/releases.ts';
+import { bundleFleetBuilds } from '../sim/fleets/builds.ts';
+import { fleetOf } from '../sim/fleets/fleet.ts';
 import { writeMixedProject } from '../sim/mixed-project.ts';
 import { root } from '../sim/mutants/patched.ts';
+import { CURRENT } from '../sim/release-bundle.ts';
 import { temporaryFolder } from '../sim/temporary-folder.ts';
 import { runUnitTests } from '../sim/unit-tests.ts';
 import { runSeeds, type Simulator } from '../sim/workers.ts';
@@ -29,6 +32,7 @@ export const EXPLORERS: Readonly<Record<Finding['explorer'], (exploration: Explo
   mixed: (exploration) => exploreSimulator('mixed', exploration),
   applications: (exploration) => exploreSimulator('applications', exploration),
   clients: exploreClients,
+  fleets: exploreFleets,
   tests: exploreTests,
 };
 
@@ -49,11 +53,22 @@ async function exploreClients({ foundIn, nextSeed, report }: Exploration): Promi
   const libraries = await bundleLibraries([CURRENT, ...REFERENCES], folder);
   const path = await bundleSimulator(root, folder);
   await runOnAllCores({ path, kind: 'comparison', libraries }, nextSeed, (seed, message) => {
-    // The message ends with the program as pseudocode.
-    const [problem = message] = message.split('\n//');
+    const problem = withoutPseudocode(message);
     report(seed, { explorer: 'clients', problem, foundIn, against: [...REFERENCES], program: programOf(seed) });
   });
 }
+
+async function exploreFleets({ foundIn, nextSeed, report }: Exploration): Promise<void> {
+  const folder = temporaryFolder();
+  const libraries = await bundleFleetBuilds(CURRENT, folder);
+  const path = await bundleSimulator(root, folder);
+  await runOnAllCores({ path, kind: 'fleets', libraries }, nextSeed, (seed, message) =>
+    report(seed, { explorer: 'fleets', problem: withoutPseudocode(message), foundIn, fleet: fleetOf(seed) }),
+  );
+}
+
+/** A message ends with a description of the program or fleet. */
+const withoutPseudocode = (message: string) => message.split('\n//')[0] ?? message;
 
 async function runOnAllCores(
   simulator: Simulator,

@@ -2,13 +2,14 @@
  * The findings of exploration, one JSON file each. Those in `open/` block a release, and the gate replays those in
  * `fixed/`.
  *
- * A seed alone would change its meaning with the generator. So a finding of the client comparison holds its whole
- * program. The other simulators decide as they run, and so their findings name the commit whose `test/` to use.
+ * A seed alone would change its meaning with the generator. So a finding holds its whole program or fleet. The other
+ * simulators decide as they run, and so their findings name the commit whose `test/` to use.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { programSchema } from '../sim/comparison/program-schema.ts';
+import { fleetSchema } from '../sim/fleets/fleet.ts';
 
 export const OPEN = join(import.meta.dirname, 'open');
 export const FIXED = join(import.meta.dirname, 'fixed');
@@ -21,6 +22,7 @@ const common = {
 
 const findingSchema = z.discriminatedUnion('explorer', [
   z.strictObject({ explorer: z.literal('clients'), ...common, against: z.array(z.string()), program: programSchema }),
+  z.strictObject({ explorer: z.literal('fleets'), ...common, fleet: fleetSchema }),
   z.strictObject({ explorer: z.enum(['cluster', 'mixed', 'applications']), ...common, seed: z.int() }),
   z.strictObject({ explorer: z.literal('tests'), ...common, seed: z.int(), file: z.string() }),
 ]);

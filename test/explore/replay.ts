@@ -1,30 +1,33 @@
 /** Runs a saved finding again. */
-import { execFileSync } from 'node:child_process';
 import { cpSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { loadComparison } from '../sim/comparison/compare.ts';
-import { bundleLibraries, CURRENT, REFERENCES } from '../sim/comparison/releases.ts';
+import { bundleLibraries, REFERENCES } from '../sim/comparison/releases.ts';
 import { showRun } from '../sim/comparison/show-run.ts';
+import { bundleFleetBuilds } from '../sim/fleets/builds.ts';
+import { loadFleets } from '../sim/fleets/run.ts';
 import { root } from '../sim/mutants/patched.ts';
+import { CURRENT, checkOut } from '../sim/release-bundle.ts';
 import type { RunResult } from '../sim/run-result.ts';
 import { outsideMicrotask } from '../sim/seeds.ts';
 import { temporaryFolder } from '../sim/temporary-folder.ts';
 import { outputOf, runUnitTests } from '../sim/unit-tests.ts';
-import { hasCommit, requireCommit } from '../support/releases.ts';
+import { hasCommit } from '../support/releases.ts';
 import type { Finding } from './findings.ts';
 
 export interface ReplayOptions {
   /** Whether to test the source that had the problem, instead of the working tree. */
   readonly asFound: boolean;
-  /** Whether to print the costs of each run of a program. */
+  /** Whether to print the costs of each run of a program, or each turn of a fleet. */
   readonly verbose: boolean;
 }
 
 const libraryFolder = temporaryFolder();
+const fleetBuilds = new Map<string, Promise<string[]>>();
 
 /** Returns the problem, or null if it no longer occurs. */
 export async function replay(finding: Finding, { asFound, verbose }: ReplayOptions): Promise<string | null> {
-  if ((asFound || finding.explorer !== 'clients') && !hasCommit(finding.foundIn))
+  if ((asFound || 'seed' in finding) && !hasCommit(finding.foundIn))
     return `the commit ${finding.foundIn} is missing. After a rebase, set foundIn to the commit's new hash`;
   if (finding.explorer === 'clients') {
     const { foundIn, against, program } = finding;
@@ -32,7 +35,13 @@ export async function replay(finding: Finding, { asFound, verbose }: ReplayOptio
     const comparison = loadComparison(await bundleLibraries(names, libraryFolder), verbose ? showRun : undefined);
     return (await outsideMicrotask(() => comparison.replay(program)))?.message ?? null;
   }
+  if (finding.explorer === 'fleets') {
+    const builds = await fleetBuildsOf(asFound ? finding.foundIn : CURRENT);
+    const { runFleet } = loadFleets(builds, verbose ? console.log : null);
+    return (await outsideMicrotask(() => runFleet(finding.fleet))).violation?.message ?? null;
+  }
   const project = checkOut(finding.foundIn);
+  for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(project, part));
   if (!asFound) {
     rmSync(join(project, 'src'), { recursive: true });
     cpSync(join(root, 'src'), join(project, 'src'), { recursive: true });
@@ -51,12 +60,8 @@ async function replaySeed(explorer: string, seed: number, project: string): Prom
   return failure?.violation?.message ?? null;
 }
 
-/** Returns a temporary copy of a commit, with this repository's dependencies and build. */
-function checkOut(commit: string): string {
-  const project = temporaryFolder();
-  const archive = join(project, 'source.tar');
-  execFileSync('git', ['archive', '--output', archive, requireCommit(commit)], { cwd: root });
-  execFileSync('tar', ['-xf', archive], { cwd: project });
-  for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(project, part));
-  return project;
+function fleetBuildsOf(candidate: string): Promise<string[]> {
+  const builds = fleetBuilds.get(candidate) ?? bundleFleetBuilds(candidate, temporaryFolder());
+  fleetBuilds.set(candidate, builds);
+  return builds;
 }

@@ -1,8 +1,10 @@
 import { setFlagsFromString } from 'node:v8';
 import * as applications from './applications/run.ts';
 import { loadComparison } from './comparison/compare.ts';
+import { loadFleets } from './fleets/run.ts';
 import * as cluster from './run.ts';
 import type { RunResult } from './run-result.ts';
+import type { Simulator } from './workers.ts';
 
 /** A worker process that runs the seeds it receives, one at a time. */
 
@@ -13,8 +15,13 @@ setFlagsFromString('--always-sparkplug');
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=200000');
 
 const [kind, ...libraries] = process.argv.slice(2);
-const { runSeed } =
-  kind === 'comparison' ? loadComparison(libraries) : kind === 'applications' ? applications : cluster;
+const SIMULATORS = {
+  cluster: () => cluster,
+  applications: () => applications,
+  comparison: () => loadComparison(libraries),
+  fleets: () => loadFleets(libraries),
+};
+const { runSeed } = SIMULATORS[kind as Simulator['kind']]();
 const send = (result: RunResult) => process.send?.(result);
 
 process.on('message', (seed: number) => {

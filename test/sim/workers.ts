@@ -12,8 +12,8 @@ const WATCHDOG_INTERVAL_MS = 10_000;
 export interface Simulator {
   /** As returned by `bundleSimulator`. */
   readonly path: string;
-  readonly kind: 'cluster' | 'applications' | 'comparison';
-  /** For a comparison, the bundles of the candidate and then of its references. */
+  readonly kind: 'cluster' | 'applications' | 'comparison' | 'fleets';
+  /** For a comparison, the bundles of the candidate and then of its references. For fleets, see `loadFleets`. */
   readonly libraries?: readonly string[];
 }
 

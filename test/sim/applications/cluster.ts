@@ -81,9 +81,9 @@ export class Cluster {
   readonly version: 'newest' | 'previous' | 'upgraded';
   readonly #protocolMax = newer.supportedVersions.protocolMax;
 
-  constructor(world: World, seed: number) {
+  constructor(world: World, seed: number, overrides: Partial<Plan> = {}) {
     const random = new Random(seed, 40);
-    const plan = clusterPlanOf(seed, random);
+    const plan = { ...clusterPlanOf(seed, random), ...overrides };
     this.roundTripMs = 5 + 4 * (plan.network.delayMs.max + plan.disk.latencyMs.max + plan.sockets.delayMs.max);
     this.version = random.chance(0.8) ? 'newest' : random.pick(['previous', 'upgraded']);
     this.network = new Network(world, random.fork(1), plan.network);

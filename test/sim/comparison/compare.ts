@@ -7,6 +7,7 @@
  *             compare.ts ─▶ program.ts, calls.ts  what a seed generates
  *                           execute.ts, flow.ts, environment.ts, service.ts  one run, on simulated processes
  *                           promises.ts  what must hold in every run
+ *                           recovery.ts  that an overload ends
  *                           rule.ts, schedules.ts  what counts as a regression, and how often it must recur
  *                           costs.ts  the mean costs of many programs
  * ```
@@ -18,6 +19,7 @@ import type { Library } from './calls.ts';
 import { countCosts } from './costs.ts';
 import { execute, isFlawless, type Outcome } from './execute.ts';
 import { formatProgram, type Program, programOf } from './program.ts';
+import { findLastingOverload } from './recovery.ts';
 import { findRegressions } from './rule.ts';
 import { type Contest, confirmFindings, programUnder } from './schedules.ts';
 
@@ -35,6 +37,8 @@ const FIRST_SCHEDULES = [0, 1, 2, 3];
 interface Runner {
   readonly name: string;
   run(schedule: number, eventsMax?: number): Outcome;
+  /** Runs a variant of the program, which has been adapted to the schedule, to its end. */
+  runVariant(variant: Program, schedule: number): Outcome;
 }
 
 interface Runners {
@@ -61,7 +65,9 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
         outcomes.set(id, outcome);
         return outcome;
       };
-      return { name, run };
+      const runVariant = (variant: Program, schedule: number) =>
+        execute(variant, libraries, schedule, GENEROUS_EVENTS_MAX);
+      return { name, run, runVariant };
     });
     if (candidate === undefined) throw new Error('a comparison needs a candidate');
     return { candidate, references };
@@ -101,6 +107,8 @@ function findViolation(program: Program, { candidate, references }: Runners, sch
     FIRST_SCHEDULES.some((each) => older?.run(schedule + each).brokenPromise);
   const { brokenPromise } = candidate.run(schedule);
   if (brokenPromise !== null && !isInherited()) return violationOf('promises', [brokenPromise]);
+  const overload = findLastingOverload(programUnder(schedule, program), (each) => candidate.runVariant(each, schedule));
+  if (overload !== null) return violationOf('recovery', [overload]);
   const lines = references.flatMap((reference) => {
     const findings = confirmFindings(contestOf(program, candidate, reference, schedule));
     return [...findings.values()].map((finding) => `against ${reference.name}, ${finding}`);

@@ -63,7 +63,8 @@ function runProgram(
   const { isWarm, fault, pause, timeoutMs } = program;
   if (isWarm) runAll(({ stores: { store } }) => Promise.allSettled([store.get('a'), store.delete('b')]));
   const stopWriter = startWriter(world, service, program, random.fork(1));
-  if (fault) world.after(fault.atMs, () => injectFault(world, service, fault, processes));
+  for (let i = 0; fault && i < program.faultCount; i++)
+    world.after(fault.atMs + 2 * i * fault.forMs, () => injectFault(world, service, fault, processes));
   if (pause) processes[0]?.post(pause.atMs, () => processes[0]?.spend(pause.forMs));
   const flows = program.flows.map(emptyFlowOutcome);
   const isFinished = runAll((each) =>

@@ -42,12 +42,14 @@ export class FlowRunner {
   readonly #outcome: FlowOutcome;
   /** The arguments are part of the program, so they do not depend on the schedule. */
   readonly #random: Random;
+  readonly #startMs: number;
   #callNumber: number;
 
   constructor({ seed }: Program, flow: Flow, participant: Participant, outcome: FlowOutcome) {
     this.#flow = flow;
     this.#participant = participant;
     this.#outcome = outcome;
+    this.#startMs = participant.process.nowMs;
     this.#random = new Random(seed, 1_000 + participant.index);
     this.#callNumber = participant.index * flow.steps * flow.kinds.length;
   }
@@ -72,7 +74,8 @@ export class FlowRunner {
     const { index, process } = this.#participant;
     const key = keyOf(flow, index, step);
     const own = ++this.#callNumber * VALUE_SPACING;
-    const call: CallRecord = { flow, kind, key, own, status: 'pending', isInDoubt: false };
+    const madeAtMs = process.nowMs - this.#startMs;
+    const call: CallRecord = { flow, kind, key, own, madeAtMs, status: 'pending', isInDoubt: false };
     outcome.calls.push(call);
     const context = this.#contextOf(call);
     const startMs = process.nowMs;

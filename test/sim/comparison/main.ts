@@ -2,13 +2,14 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { bundleSimulator } from '../bundle.ts';
 import { root } from '../mutants/patched.ts';
+import { CURRENT } from '../release-bundle.ts';
 import type { RunResult } from '../run-result.ts';
 import { outsideMicrotask } from '../seeds.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
 import { runSeeds } from '../workers.ts';
 import { loadComparison } from './compare.ts';
 import { MEAN_COST_RATIO_MAX, meanCostRatios } from './costs.ts';
-import { bundleLibraries, CURRENT, REFERENCES } from './releases.ts';
+import { bundleLibraries, REFERENCES } from './releases.ts';
 import { showRun } from './show-run.ts';
 
 /**

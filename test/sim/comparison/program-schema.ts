@@ -44,5 +44,7 @@ export const programSchema = z.strictObject({
   limit: z.strictObject({ kind: z.enum(['item', 'quota']), bytes: z.int() }).nullable(),
   writer: z.strictObject({ everyMs: z.number(), isRegular: z.boolean() }).nullable(),
   fault: z.strictObject({ kind: z.enum(FAULTS), ...interval }).nullable(),
+  faultCount: z.int().default(1),
+  steadyFlows: z.array(z.string()).readonly().default([]),
   pause: z.strictObject(interval).nullable(),
 }) satisfies z.ZodType<Program>;

@@ -64,6 +64,10 @@ export interface Program {
   readonly writer: { readonly everyMs: number; readonly isRegular: boolean } | null;
   /** It hits the first client's node. A slow node stays slow, and adds a tenth of `forMs` to each round trip. */
   readonly fault: (Interval & { readonly kind: (typeof FAULTS)[number] }) | null;
+  /** The fault occurs this many times, with pauses as long as itself. */
+  readonly faultCount: number;
+  /** The names of the flows that the link must carry again after the fault and the other flows (`recovery.ts`). */
+  readonly steadyFlows: readonly string[];
   /** Blocks the event loop of the first client. */
   readonly pause: Interval | null;
 }
@@ -91,7 +95,9 @@ export function programOf(seed: number): Program {
   const random = new Random(seed, 50);
   const program = generateProgram(seed, random);
   const shape = random.next();
-  return shape < 0.3 ? withSpike(program, random) : shape < 0.4 ? withCrowd(program, random) : program;
+  if (shape < 0.3) return withSpike(program, random);
+  if (shape < 0.4) return withCrowd(program, random);
+  return shape < 0.88 ? program : withSteadyLoad(program, random);
 }
 
 /**
@@ -130,6 +136,49 @@ function withSpike(program: Program, random: Random): Program {
     { ...small(flowOf('e', 30)), startMs: (timeouts + 3) * timeoutMs },
   ];
   return { ...program, clients: 1, link, flows, limit: null, writer: null };
+}
+
+const STEADY_KINDS = ['set', 'get', 'incr', 'update', 'getMany', 'transact', 'sessionSet', 'hold'];
+/** One before the disturbance, up to two for it, three to recover, and one to show that. */
+const STEADY_TIMEOUTS = 7;
+/** The writes that a session can have in flight. */
+const SESSION_WINDOW = 256;
+
+/** Disturbs a steady mix of small and large calls, several per round trip, with a burst or with outages. */
+function withSteadyLoad(program: Program, random: Random): Program {
+  const roundTripsPerTimeout = random.chance(0.2) ? count(random, 2, 8) : count(random, 8, 20);
+  const roundTripMs = Math.round(program.timeoutMs / roundTripsPerTimeout);
+  const { timeoutMs } = program;
+  const flowOf = (name: string, kind: string, valueBytes: number, steps: number): Flow => ({
+    ...{ name, kinds: [kind], isShared: false, steps, keys: Math.min(steps, random.pick([1, 50, 50])), valueBytes },
+    ...{ startMs: timeoutMs, burst: steps, gapMs: 0, paddingBytesMax: 1, functionMs: 0.01 },
+    ...{ aborts: null, keepMs: 0, ttlSeconds: 600 },
+  });
+  const steady = ['a', 'b', 'c'].slice(0, random.pick([2, 2, 3])).map((name): Flow => {
+    const isSmall = name === 'a' || (name === 'c' && random.chance(0.5));
+    const stepsPerRoundTrip = isSmall ? scale(random, 1, 10) : random.pick([0.3, 1, 2, 4, 6]);
+    const steps = Math.ceil(STEADY_TIMEOUTS * roundTripsPerTimeout * stepsPerRoundTrip);
+    const valueBytes = isSmall ? 8 : count(random, 1_000, Math.min(100_000, (8 * FLOW_BYTES_MAX) / steps));
+    const flow = flowOf(name, random.chance(0.6) ? 'set' : random.pick(STEADY_KINDS), valueBytes, steps);
+    return { ...flow, startMs: 0, burst: 1, gapMs: Number((roundTripMs / stepsPerRoundTrip).toPrecision(3)) };
+  });
+  const loadPerMs = steady.reduce((sum, { valueBytes, gapMs }) => sum + (valueBytes + 60) / (gapMs ?? 1), 0);
+  const bytesPerMs = random.chance(0.5) ? Infinity : Number((loadPerMs * scale(random, 1.3, 10)).toPrecision(2));
+  const excess = scale(random, 1.1, 2);
+  const largeBytes = Math.ceil((excess * bytesPerMs * timeoutMs) / 100);
+  const burst =
+    largeBytes < FLOW_BYTES_MAX / 20 && random.chance(0.5)
+      ? flowOf('x', random.pick(['set', 'get']), largeBytes, 100)
+      : flowOf('x', 'set', 8, Math.ceil(excess * SESSION_WINDOW * roundTripsPerTimeout));
+  const faultCount = random.pick([1, 1, 2, 3]);
+  const forMs = Math.round((scale(random, 0.5, 2) * timeoutMs) / (2 * faultCount - 1));
+  const kind = random.pick(FAULTS.filter((each) => each !== 'slow node'));
+  const disturbance = random.chance(0.6)
+    ? { flows: [...steady, burst], fault: null }
+    : { flows: steady, fault: { kind, atMs: Math.round(timeoutMs / 2), forMs }, faultCount };
+  const link = { roundTripMs, bytesPerMs, handshakeMs: 0 };
+  const alone = { clients: 1, isWarm: true, limit: null, writer: null, pause: null };
+  return { ...program, ...alone, ...disturbance, link, steadyFlows: steady.map(({ name }) => name) };
 }
 
 /** Up to dozens of clients wait for one lock. */
@@ -172,6 +221,8 @@ function generateProgram(seed: number, random: Random): Program {
     limit: isLimited ? { kind: random.pick(['item', 'quota'] as const), bytes: limitBytes } : null,
     writer: main.isShared && random.chance(0.75) ? { everyMs, isRegular: random.chance(0.5) } : null,
     fault: random.chance(0.35) ? { kind: random.pick(FAULTS), ...interval() } : null,
+    faultCount: 1,
+    steadyFlows: [],
     pause: random.chance(0.15) ? interval() : null,
     fleet: random.pick(['uniform', 'uniform', 'mixed', 'older nodes'] as const),
   };
@@ -218,7 +269,7 @@ export function formatProgram(program: Program): string {
     limit && `// ${limit.kind === 'item' ? 'itemBytesMax' : 'quota of the first key'}: ${limit.bytes} bytes`,
     writer &&
       `// another process changes each shared key ${writer.isRegular ? '' : 'about '}every ${writer.everyMs} ms`,
-    fault && `// at ${fault.atMs} ms: ${fault.kind} (${fault.forMs} ms)`,
+    fault && `// at ${fault.atMs} ms: ${fault.kind} (${fault.forMs} ms), ${program.faultCount} time(s)`,
     pause && `// at ${pause.atMs} ms: the application blocks for ${pause.forMs} ms`,
     `connect({ nodes: ${isBalanced ? '[balancer]' : 'allNodes'}, timeoutMs: ${timeoutMs}${hasTls ? ', tls' : ''} });`,
     program.fleet === 'uniform' ? null : `// fleet: ${program.fleet}`,

@@ -8,6 +8,8 @@ export interface CallRecord {
   readonly key: string;
   /** The number in its value. */
   readonly own: number;
+  /** When the call was made, counted from the start of the program. */
+  readonly madeAtMs: number;
   /** `refused` is by a limit or quota, and `aborted` by the call's own signal. */
   status: 'pending' | 'done' | 'refused' | 'aborted' | 'failed';
   /** False once the client has said whether the call has taken effect. */

@@ -13,7 +13,16 @@ const program = { ...generated, timeoutMs: 10_000, wrapper: null, flows: [flow] 
 function runOf(slowestMs: number, ...statuses: CallRecord['status'][]): Outcome {
   const failureOf = (status: string) => (status === 'failed' ? { failure: 'set failed' } : {});
   const calls = (statuses.length > 0 ? statuses : (['done'] as const)).map(
-    (status, own): CallRecord => ({ flow, kind: 'set', key: 'k', own, status, isInDoubt: false, ...failureOf(status) }),
+    (status, own): CallRecord => ({
+      flow,
+      kind: 'set',
+      key: 'k',
+      own,
+      status,
+      madeAtMs: 0,
+      isInDoubt: false,
+      ...failureOf(status),
+    }),
   );
   const failure = calls.find((call) => call.failure)?.failure ?? null;
   const outcome: FlowOutcome = { ...emptyFlowOutcome(), calls, failure, slowestMs, totalMs: slowestMs };

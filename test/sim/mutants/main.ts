@@ -4,8 +4,10 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { bundleSimulator } from '../bundle.ts';
-import { bundleLibrary, CURRENT } from '../comparison/releases.ts';
+import { bundleLibrary } from '../comparison/releases.ts';
+import { bundleFleetBuilds } from '../fleets/builds.ts';
 import { writeMixedProject } from '../mixed-project.ts';
+import { CURRENT } from '../release-bundle.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
 import { outputOf, runUnitTests } from '../unit-tests.ts';
 import { runSeeds } from '../workers.ts';
@@ -145,9 +147,11 @@ async function foundBy(test: string, folder: string): Promise<Outcome> {
 }
 
 async function firstViolation(folder: string, seeds: readonly number[], mutant?: Mutant): Promise<Outcome> {
-  const kind = mutant?.comparison ? 'comparison' : mutant?.applications ? 'applications' : 'cluster';
+  const kind = (['comparison', 'applications', 'fleets'] as const).find((each) => mutant?.[each]) ?? 'cluster';
   const trees = kind === 'comparison' ? [folder, root] : [];
-  const libraries = await Promise.all(trees.map((tree, i) => bundleLibrary(CURRENT, join(folder, `client${i}`), tree)));
+  const libraries = await (kind === 'fleets'
+    ? bundleFleetBuilds(CURRENT, folder, folder)
+    : Promise.all(trees.map((tree, i) => bundleLibrary(CURRENT, join(folder, `client${i}`), tree))));
   let tried = 0;
   let found: Outcome | null = null;
   await runSeeds(

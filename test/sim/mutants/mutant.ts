@@ -19,6 +19,8 @@ export type Mutant = Change & {
   readonly applications?: true;
   /** Set if generated programs detect the bug, in a comparison with the client that lacks it. */
   readonly comparison?: true;
+  /** Set if generated fleets that share a lock detect the bug. */
+  readonly fleets?: true;
 };
 
 export type Change = Replacement | NewBody;

@@ -1,0 +1,101 @@
+/** Generates a fleet: clients of several kinds and releases that take one lock over and over, and their nodes. */
+import { z } from 'zod';
+import { Random } from '../../support/random.ts';
+
+/** Stands for the build under test, among the versions of releases. */
+export const CANDIDATE = 'candidate';
+/** The last release whose nodes have no lock queues, and whose clients take tickets. */
+export const TICKET_RELEASE = '1.0.0-rc.1';
+export const QUEUE_RELEASE = '1.0.0-rc.2';
+export const NODE_RELEASES = [TICKET_RELEASE, QUEUE_RELEASE, CANDIDATE] as const;
+export const CLIENT_RELEASES = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', ...NODE_RELEASES] as const;
+
+/** `members.ts` has the requests. */
+export const POLLS = ['add', 'ms', 'ms with cas', 'mg', 'ma', 'transaction', 'check', 'tryLock'] as const;
+
+const place = {
+  node: z.int(),
+  /** To its node. */
+  roundTripMs: z.number(),
+  holdMs: z.number(),
+  startMs: z.number(),
+};
+
+const memberSchema = z.discriminatedUnion('kind', [
+  /** Calls `lock`. */
+  z.strictObject({ kind: z.literal('library'), release: z.enum(CLIENT_RELEASES), ...place }),
+  /** Repeats `add … wait=`, with its age. */
+  z.strictObject({ kind: z.literal('waiting add'), waitMs: z.int(), ...place }),
+  /** Sleeps for `intervalMs` after each attempt and each release. */
+  z.strictObject({ kind: z.enum(POLLS), intervalMs: z.number(), hasJitter: z.boolean(), ...place }),
+]);
+
+export const fleetSchema = z.strictObject({
+  seed: z.int(),
+  /** The leader is first, and is node 1 to the members. */
+  nodes: z.array(z.enum(NODE_RELEASES)),
+  /** Between node 3 and the others. */
+  distantNodeMs: z.number(),
+  /** When the nodes restart with the candidate, one after another. */
+  upgradeAtMs: z.number().nullable(),
+  members: z.array(memberSchema),
+});
+
+export type Fleet = z.infer<typeof fleetSchema>;
+export type Member = z.infer<typeof memberSchema>;
+
+/** Uniform over the orders of magnitude, and rounded to two digits. */
+const scale = (random: Random, min: number, max: number) => Number((min * (max / min) ** random.next()).toPrecision(2));
+
+export function fleetOf(seed: number): Fleet {
+  const random = new Random(seed, 60);
+  const older = random.pick([TICKET_RELEASE, TICKET_RELEASE, QUEUE_RELEASE] as const);
+  const upgradedShare = random.pick([1, 1, 1, 1, 0, 0, 0.5]);
+  const nodes = [1, 2, 3].map(() => (random.chance(upgradedShare) ? CANDIDATE : older));
+  // Short holds make many turns, which are slow to simulate.
+  const holdMs = random.chance(0.05) ? scale(random, 1, 30) : scale(random, 30, 3_000);
+  const kinds = ['library', 'library', ...['waiting add', 'poll'].filter(() => random.chance(0.4))];
+  const count = random.pick([2, 2, 3, 3, 4, 6, 10]);
+  const members = Array.from({ length: count }, (): Member => {
+    const where = {
+      node: random.pick([1, 2, 3]),
+      roundTripMs: random.chance(0.6) ? scale(random, 0.1, 3) : scale(random, 10, 400),
+      holdMs: random.chance(0.7) ? holdMs : scale(random, holdMs / 3, 3 * holdMs),
+      startMs: Math.round(random.skewed(0, 2_000)),
+    };
+    const kind = random.pick(kinds);
+    if (kind === 'waiting add') return { kind, waitMs: random.pick([2_000, 60_000]), ...where };
+    if (kind === 'poll')
+      return {
+        kind: random.pick(POLLS),
+        intervalMs: scale(random, 10, 1_000),
+        hasJitter: random.chance(0.5),
+        ...where,
+      };
+    const release = random.pick([CANDIDATE, CANDIDATE, TICKET_RELEASE, random.pick(CLIENT_RELEASES)] as const);
+    return { kind: 'library', release, ...where };
+  });
+  return {
+    seed,
+    nodes,
+    distantNodeMs: random.chance(0.3) ? scale(random, 10, 120) : 0,
+    upgradeAtMs: upgradedShare < 1 && random.chance(0.3) ? Math.round(random.between(0, 5_000)) : null,
+    members,
+  };
+}
+
+export function formatFleet({ nodes, distantNodeMs, upgradeAtMs, members }: Fleet): string {
+  const distance = distantNodeMs > 0 ? `; node 3 is ${distantNodeMs} ms from the others` : '';
+  const upgrade = upgradeAtMs === null ? '' : `; upgraded from ${upgradeAtMs} ms on`;
+  const lines = members.map(
+    (member, index) =>
+      `client ${index + 1}: ${describeKind(member)}, ${member.roundTripMs} ms from node ${member.node}, holds for ${member.holdMs} ms`,
+  );
+  return [`nodes: ${nodes.join(', ')}${distance}${upgrade}`, ...lines].map((line) => `// ${line}`).join('\n');
+}
+
+function describeKind(member: Member): string {
+  if (member.kind === 'library') return `lock of ${member.release}`;
+  if (member.kind === 'waiting add') return `add wait=${member.waitMs}`;
+  return `polls with ${member.kind} ${member.hasJitter ? 'about ' : ''}every ${member.intervalMs} ms`;
+}

@@ -1,0 +1,89 @@
+/** Which members of a fleet the manual promises turns to, and how soon (docs/reference/older-releases.md, Locks). */
+import { CANDIDATE, type Fleet, type Member, QUEUE_RELEASE, TICKET_RELEASE } from './fleet.ts';
+
+/** How long a client may wait beyond the time that the other clients need for their turns. */
+const STARVATION_MS = 10_000;
+/** A client may have to wait for this many turns of every other, because clients of different kinds alternate. */
+const ROUNDS_MAX = 3;
+/** A client needs this many round trips between two attempts of the polling clients, to win most of its turns. */
+const ROUND_TRIPS_PER_POLL_MIN = 8;
+/** This release skips any number of tickets after a fixed time, so to the others it is a client that polls. */
+const OLDEST_RELEASE = '0.3.0';
+const OLDEST_SKIP_MS = 100;
+/** A write on a cluster without distances. */
+const COMMIT_MS = 5;
+
+/** Members that must keep getting turns between them. */
+export interface Party {
+  /** Their positions in the fleet. */
+  readonly indexes: readonly number[];
+  /** False if released code has a say in their turns. They are then owed only what they had before the upgrade. */
+  readonly isUnconditional: boolean;
+}
+
+export function waitMsMaxOf(fleet: Fleet): number {
+  const turnsMs = fleet.members.map((member) => member.holdMs + 2 * roundTripMsOf(fleet, member));
+  return STARVATION_MS + ROUNDS_MAX * turnsMs.reduce((sum, ms) => sum + ms);
+}
+
+/** Each waiting client is a party. Clients that poll are one together, because nothing decides which of them wins. */
+export function partiesOf(fleet: Fleet): Party[] {
+  const { members } = fleet;
+  const nodes = fleet.upgradeAtMs === null ? fleet.nodes : fleet.nodes.map(() => CANDIDATE);
+  const isUpgraded = nodes.every((node) => node === CANDIDATE);
+  const partyOf = (some: readonly Member[], isUnconditional: boolean) => ({
+    indexes: some.map((member) => members.indexOf(member)),
+    isUnconditional,
+  });
+  // The candidate takes no part in such a fleet.
+  if (!members.some(canQueue)) return [];
+  const pollers = members.filter((member) => 'intervalMs' in member);
+  const hasOldest = members.some((member) => releaseOf(member) === OLDEST_RELEASE);
+  // The clients of that release delete the tickets that are still waiting.
+  const respectsTickets = !hasOldest && !members.some((member) => releaseOf(member) === QUEUE_RELEASE);
+  const intervalsMs = [...pollers.map(({ intervalMs }) => intervalMs), ...(hasOldest ? [OLDEST_SKIP_MS] : [])];
+  const pollsPerMs = intervalsMs.reduce((sum, ms) => sum + 1 / ms, 0);
+  // Clients with tickets wait for each other.
+  const mayTakeTickets = (member: Member) => (isUpgraded ? takesTickets(member) : member.kind === 'library');
+  const reactionMsOf = (member: Member) =>
+    Math.max(
+      ...(mayTakeTickets(member) ? members.filter(mayTakeTickets) : [member]).map((m) => roundTripMsOf(fleet, m)),
+    );
+  // An `add` of a missing item must succeed, so nothing can keep a free lock from a client that polls quickly.
+  const waiters = members
+    .filter((member) => canQueue(member) || (takesTickets(member) && respectsTickets))
+    .filter((member) => ROUND_TRIPS_PER_POLL_MIN * reactionMsOf(member) * pollsPerMs < 1)
+    // That release's client misses its turn for good if its node is upgraded while it waits.
+    .filter((member) => releaseOf(member) !== QUEUE_RELEASE || !fleet.nodes.includes(TICKET_RELEASE));
+  if (isUpgraded) {
+    // Only a queue leaves the lock free for clients that poll, and those with tickets would be quicker to take it.
+    const servesPollers = pollers.length > 0 && members.filter(canQueue).length > 1 && !members.some(takesTickets);
+    const parties = waiters.map((member) => partyOf([member], canQueue(member)));
+    return servesPollers ? [...parties, partyOf(pollers, true)] : parties;
+  }
+  // On older nodes, these clients take a free lock whoever has a ticket, or can block the head of the queue.
+  if (members.some((member) => canQueue(member) && releaseOf(member) !== CANDIDATE)) return [];
+  const isTicketCluster = nodes.every((node) => node === TICKET_RELEASE);
+  return waiters
+    .filter((member) => isTicketCluster || releaseOf(member) === CANDIDATE)
+    .map((member) => partyOf([member], false));
+}
+
+/** The same fleet when nothing could queue yet. */
+export function beforeUpgrade(fleet: Fleet): Fleet {
+  const members = fleet.members.map((member): Member => {
+    const { node, roundTripMs, holdMs, startMs } = member;
+    return canQueue(member) ? { kind: 'library', release: TICKET_RELEASE, node, roundTripMs, holdMs, startMs } : member;
+  });
+  return { ...fleet, nodes: fleet.nodes.map(() => TICKET_RELEASE), upgradeAtMs: null, members };
+}
+
+const releaseOf = (member: Member) => (member.kind === 'library' ? member.release : null);
+const canQueue = (member: Member) =>
+  member.kind === 'waiting add' || releaseOf(member) === CANDIDATE || releaseOf(member) === QUEUE_RELEASE;
+const takesTickets = (member: Member) => member.kind === 'library' && !canQueue(member);
+
+/** From the member to the leader, with a commit. The leadership may move to the distant node. */
+function roundTripMsOf({ distantNodeMs }: Fleet, { roundTripMs }: Member): number {
+  return COMMIT_MS + roundTripMs + distantNodeMs;
+}

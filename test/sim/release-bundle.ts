@@ -1,0 +1,36 @@
+import { execFileSync } from 'node:child_process';
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { build } from 'esbuild';
+import { requireCommit } from '../support/releases.ts';
+import { root } from './mutants/patched.ts';
+import { temporaryFolder } from './temporary-folder.ts';
+
+/** The name of the working tree, including uncommitted changes. */
+export const CURRENT = 'current';
+
+/** Extracts `paths` of a release or commit, or all of it, into a temporary folder. */
+export function checkOut(name: string, ...paths: readonly string[]): string {
+  const project = temporaryFolder();
+  const archive = join(project, 'source.tar');
+  execFileSync('git', ['archive', '--output', archive, requireCommit(name), ...paths], { cwd: root });
+  execFileSync('tar', ['-xf', archive], { cwd: project });
+  return project;
+}
+
+/** Bundles today's `entry` with the source of a release, a commit or `CURRENT`. Returns `outfile`. */
+export async function bundleRelease(name: string, entry: string, outfile: string, workingTree = root): Promise<string> {
+  const project = name === CURRENT ? workingTree : checkOut(name, 'src', 'test/sim');
+  if (name !== CURRENT) cpSync(join(root, entry), join(project, entry));
+  await build({
+    entryPoints: [join(project, entry)],
+    nodePaths: [join(root, 'node_modules')],
+    outfile,
+    bundle: true,
+    platform: 'node',
+    target: 'node20',
+    define: { RAFTKV_VERSION: '"0.0.0"' },
+    logLevel: 'error',
+  });
+  return outfile;
+}
