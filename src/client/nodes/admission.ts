@@ -42,18 +42,23 @@ type Backlog = 'none' | 'late' | 'draining';
  * Only the `record` methods change the state. An overload is independent of `Backlog`, and ends by time. Invariants:
  *
  * - No call waits for an idle connection, where no response would come to release it.
- * - Calls are rejected only in an overload, which ends one timeout after the last expiry.
- * - A call with three quarters of its timeout left is never rejected, so rejections cannot sustain an overload.
+ * - Calls are rejected only in an overload, which ends one timeout after the last expiry or rejection on a busy
+ *   connection.
+ * - A call with three quarters of its timeout left is never rejected.
+ * - Beyond the bytes that responses have shown to fit, a call's size does not delay it. Otherwise small calls would keep
+ *   the connection busy while each large one waits, and its rejection would sustain the overload.
+ *
+ * `admission.test.ts` asserts them for random sequences of events.
  */
 export class Admission {
   readonly #timeoutMs: number;
-  readonly #times: ResponseTimes;
+  readonly #meter: ResponseMeter;
   #backlog: Backlog = 'none';
   #overloadedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
-    this.#times = new ResponseTimes(timeoutMs);
+    this.#meter = new ResponseMeter(timeoutMs);
   }
 
   /**
@@ -70,19 +75,20 @@ export class Admission {
     if (this.rejects(leftMs, nowMs)) return 'reject';
     if (bytesInFlight === 0) return 'send';
     const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
-    if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#times.responseBytes) return 'wait';
+    if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#meter.provenBytes) return 'wait';
     const factor = isQueueing ? SAFETY_FACTOR : 1;
-    return factor * this.#times.estimateMs(bytesInFlight + call.byteLength) <= leftMs ? 'send' : 'wait';
+    const ownBytes = Math.min(call.byteLength, this.#meter.provenBytes);
+    return factor * this.#meter.estimateMs(bytesInFlight + ownBytes) <= leftMs ? 'send' : 'wait';
   }
 
   rejects(leftMs: number, nowMs: number): boolean {
-    return this.#isOverloaded(nowMs) && leftMs < this.#times.neededMs();
+    return this.#isOverloaded(nowMs) && leftMs < this.#meter.neededMs();
   }
 
   /** Whether new calls would have to wait long for requests that have all timed out. */
   isClogged({ bytesInFlight, lastDeadlineMs }: Load & Pick<Channel<Call>, 'lastDeadlineMs'>, nowMs: number): boolean {
-    const times = this.#times;
-    return this.#backlog === 'late' && nowMs > lastDeadlineMs && times.estimateMs(bytesInFlight) > times.lateMs;
+    const meter = this.#meter;
+    return this.#backlog === 'late' && nowMs > lastDeadlineMs && meter.estimateMs(bytesInFlight) > meter.lateMs;
   }
 
   /** Call when a new call finds the client's queue empty, before `isOpen`. */
@@ -91,14 +97,19 @@ export class Admission {
   }
 
   recordResponse(call: SentCall, nowMs: number): void {
-    this.#times.record(call, nowMs);
-    if (this.#times.isLate) this.#backlog = 'late';
+    this.#meter.record(call, nowMs);
+    if (this.#meter.isLate) this.#backlog = 'late';
     else if (this.#backlog === 'late') this.#backlog = 'draining';
   }
 
   /** A call that runs out of time although responses kept coming shows an overload, which then lasts for a timeout. */
   recordExpiry(nowMs: number): void {
-    if (!this.#times.showsOutage(nowMs)) this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+    if (!this.#meter.showsOutage(nowMs)) this.#overloadedUntilMs = nowMs + this.#timeoutMs;
+  }
+
+  /** A rejection replaces an expiry, unless the connection is idle, and so cannot be what has delayed the call. */
+  recordRejection({ bytesInFlight }: Load, nowMs: number): void {
+    if (bytesInFlight > 0) this.recordExpiry(nowMs);
   }
 
   #isOverloaded(nowMs: number): boolean {
@@ -107,16 +118,20 @@ export class Admission {
 }
 
 /** Measures responses, and tells queueing from an outage or a slow link. Only `record` changes the state. */
-class ResponseTimes {
+class ResponseMeter {
   readonly lateMs: number;
   readonly #timeoutMs: number;
-  /** The latest response: when it came, how long it took, and the bytes in flight up to and including its request. */
+  /** When the latest response came, and how long it took. */
   #respondedAtMs = Number.NEGATIVE_INFINITY;
   #responseMs = 0;
-  #responseBytes = 0;
+  /** The response that shows the rate: the bytes in flight up to and including its request, and how long it took. */
+  #rateBytes = 0;
+  #rateMs = 0;
   /** The response time without a queue. It never exceeds `#responseMs`. */
   #baseMs = 0;
+  /** When the response time last jumped without a sign of a queue, and to what. */
   #jumpedAtMs = Number.NEGATIVE_INFINITY;
+  #jumpMs = 0;
   /** The response times of two requests that were never in flight together, so that one pause cannot inflate both. */
   #sampleMs = 0;
   #previousSampleMs = 0;
@@ -127,8 +142,8 @@ class ResponseTimes {
     this.lateMs = LATE_SHARE_OF_TIMEOUT * timeoutMs;
   }
 
-  get responseBytes(): number {
-    return this.#responseBytes;
+  get provenBytes(): number {
+    return this.#rateBytes;
   }
 
   get isLate(): boolean {
@@ -137,18 +152,29 @@ class ResponseTimes {
 
   record({ sentAtMs, bytesAhead, byteLength }: SentCall, nowMs: number): void {
     const responseMs = nowMs - sentAtMs;
-    // A jump is an outage or a slower link. If later requests see one too, the node is short of CPU time.
+    // A jump is an outage or a slower link, which can show in two steps, one for each direction. If jumps continue for
+    // longer than the first response took, the link is full or the node is short of CPU time.
     const isJump = responseMs > this.#responseMs + this.lateMs;
-    if (isJump && nowMs > this.#jumpedAtMs + this.#timeoutMs) this.#jumpedAtMs = nowMs;
-    const showsNoQueue = bytesAhead === 0 || (isJump && sentAtMs < this.#jumpedAtMs);
+    if (isJump && !this.isLate && nowMs > this.#jumpedAtMs + this.#timeoutMs) {
+      this.#jumpedAtMs = nowMs;
+      this.#jumpMs = responseMs;
+    }
+    const showsNoQueue = bytesAhead === 0 || (isJump && nowMs < this.#jumpedAtMs + this.#jumpMs);
     this.#baseMs = showsNoQueue ? responseMs : Math.min(this.#baseMs, responseMs);
     this.#respondedAtMs = nowMs;
     this.#responseMs = responseMs;
-    this.#responseBytes = bytesAhead + byteLength;
+    this.#recordRate(bytesAhead + byteLength, responseMs);
     if (sentAtMs < this.#sampledAtMs) return;
     this.#previousSampleMs = this.#sampleMs;
     this.#sampleMs = responseMs;
     this.#sampledAtMs = nowMs;
+  }
+
+  /** A response that has not queued shows only that the client sent little, so it cannot lower what is known. */
+  #recordRate(bytes: number, responseMs: number): void {
+    if (!this.isLate && bytes < this.#rateBytes && bytes * this.#rateMs < this.#rateBytes * responseMs) return;
+    this.#rateBytes = bytes;
+    this.#rateMs = responseMs;
   }
 
   /** Whether responses have stopped, or have only just resumed. */
@@ -158,8 +184,8 @@ class ResponseTimes {
 
   /** Assumes that the time grows with the bytes in flight, as it does once the link or the node is saturated. */
   estimateMs(bytes: number): number {
-    if (this.#responseBytes === 0) return Number.POSITIVE_INFINITY;
-    return Math.max(Math.min(this.#baseMs, this.#confirmedMs), (this.#responseMs * bytes) / this.#responseBytes);
+    if (this.#rateBytes === 0) return Number.POSITIVE_INFINITY;
+    return Math.max(Math.min(this.#baseMs, this.#confirmedMs), (this.#rateMs * bytes) / this.#rateBytes);
   }
 
   /**

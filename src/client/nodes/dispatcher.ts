@@ -119,9 +119,9 @@ export class Dispatcher {
       const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
       if (verdict === 'reject') {
         error ??= this.#rejectionError(channel);
-        this.recordExpiry(call);
+        this.#admissions[channel.name].recordRejection(channel, nowMs);
         this.#pool.postponeProbes();
-        this.#calls.fail(call, describeBacklog(channel), error);
+        this.#calls.fail(call, describeBacklog(channel.node.label), error);
       } else if (verdict === 'send' && this.#fitsWindow(call)) {
         queue.delete(call);
         this.#send(call, channel, nowMs);
@@ -132,7 +132,7 @@ export class Dispatcher {
   }
 
   #rejectionError(channel: Channel<Call>): RaftkvError {
-    const message = `the call could not finish within ${this.#timeoutMs} ms; ${describeBacklog(channel)}`;
+    const message = `the call could not finish within ${this.#timeoutMs} ms; ${describeBacklog(channel.node.label)}`;
     return notDoneError(message, 'BACKLOG');
   }
 
@@ -155,6 +155,6 @@ export class Dispatcher {
   }
 }
 
-export function describeBacklog({ node }: Channel<Call>): string {
-  return `${node.label} is busy with this client's earlier calls`;
+export function describeBacklog(node: string): string {
+  return `${node} is busy with this client's earlier calls`;
 }

@@ -115,8 +115,8 @@ class FailoverSender implements GracefulSender {
   readonly #dispatcher: Dispatcher;
   /** Null until `close`. From then on there are no pending calls, and the channels serve only to end the session. */
   #shutdown: Shutdown | null = null;
-  /** When each channel last had a successful response. */
-  readonly #servedAtMs = { reads: Number.NEGATIVE_INFINITY, writes: Number.NEGATIVE_INFINITY };
+  /** Until when silence on each channel is no sign of an outage. On a full link, responses are slow and far apart. */
+  readonly #servedUntilMs = { reads: Number.NEGATIVE_INFINITY, writes: Number.NEGATIVE_INFINITY };
   #hasFailedSinceServed = false;
 
   constructor(settings: SenderSettings, pool: NodePool) {
@@ -312,7 +312,9 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
-    this.#servedAtMs[channel.name] = channel.connection.receivedAtMs;
+    const { receivedAtMs } = channel.connection;
+    this.#servedUntilMs[channel.name] =
+      receivedAtMs + Math.max(this.#settings.timeoutMs / 2, receivedAtMs - call.sentAtMs);
     this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
@@ -359,17 +361,15 @@ class FailoverSender implements GracefulSender {
     const { clock, timeoutMs } = this.#settings;
     const { current, selector } = this.#channels;
     if (current?.state === 'awaiting-space') return { ...selector.lastFailure, reason: 'DISK_FULL' };
-    const servedAtMs = route ? this.#servedAtMs[route] : Math.max(...Object.values(this.#servedAtMs));
-    const isServed = clock.monotonicMs() - servedAtMs < timeoutMs / 2;
+    const servedUntilMs = route ? this.#servedUntilMs[route] : Math.max(...Object.values(this.#servedUntilMs));
+    const isServed = clock.monotonicMs() < servedUntilMs;
     // A very short timeout ends before a health check can tell a busy or frozen node from a lost majority.
-    const isStuck = timeoutMs >= 2 * PROBE_DELAY_MS && !isServed && this.findOutage() !== null;
-    if (current === null || this.#hasFailedSinceServed || isStuck)
-      return this.#pool.explainOutage(selector.lastFailure);
-    const isBacklog = isServed || !this.#window.hasCapacity;
-    if (route === undefined)
-      return { message: 'earlier calls for the same key are still pending', reason: isBacklog ? 'BACKLOG' : undefined };
-    if (!isBacklog) return { message: `${current.node.label} has not answered yet` };
-    return { message: describeBacklog(current), reason: 'BACKLOG' };
+    const isStuck = this.#hasFailedSinceServed || (timeoutMs >= 2 * PROBE_DELAY_MS && this.findOutage() !== null);
+    if (!isServed && (current === null || isStuck)) return this.#pool.explainOutage(selector.lastFailure);
+    const reason = isServed || !this.#window.hasCapacity ? 'BACKLOG' : undefined;
+    if (route === undefined) return { message: 'earlier calls for the same key are still pending', reason };
+    const node = current?.node.label ?? 'the node';
+    return { message: reason ? describeBacklog(node) : `${node} has not answered yet`, reason };
   }
 
   #handleCallTimeout(call: Call): void {
@@ -397,11 +397,11 @@ class FailoverSender implements GracefulSender {
     this.#dispatchAll();
   }
 
-  /** Waits for all responses first, so that nothing is resent: a resent read could see later writes. */
+  /** Waits for the calls in flight first, so that nothing is resent: a resent read could see later writes. */
   #leaveSlowNode(): void {
     const { current, reasonToLeave } = this.#channels;
     if (reasonToLeave === null || current === null) return;
-    if (this.#channels.active.some(({ connection }) => connection.pendingCount > 0)) return;
+    if (this.#channels.active.some((channel) => this.#calls.hasInFlightOn(channel))) return;
     this.#failOver(current, reasonToLeave);
     this.#dispatchAll();
   }

@@ -45,6 +45,11 @@ export class PendingCalls {
     return [...this].filter((call) => call.channel === channel);
   }
 
+  hasInFlightOn(channel: Channel<Call>): boolean {
+    for (const call of this) if (call.channel === channel) return true;
+    return false;
+  }
+
   add(call: Call, keys: readonly string[]): void {
     const { timeoutMs = this.#settings.timeoutMs, isUrgent = false } = call.options;
     const cancelTimeout = this.#settings.clock.after(timeoutMs, () => this.#reportTimeout(call));

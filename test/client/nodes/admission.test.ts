@@ -1,3 +1,4 @@
+import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Admission } from '../../../src/client/nodes/admission.ts';
 import { createConnectedNetwork } from './fake-network.ts';
@@ -40,6 +41,15 @@ class Timeline {
     return this;
   }
 
+  reject(bytesInFlight: number): this {
+    this.#admission.recordRejection({ bytesInFlight }, this.#nowMs);
+    return this;
+  }
+
+  get nowMs(): number {
+    return this.#nowMs;
+  }
+
   emptyQueue(bytesInFlight: number): this {
     this.#admission.recordEmptyQueue({ bytesInFlight });
     return this;
@@ -49,8 +59,8 @@ class Timeline {
     return this.#admission.isOpen({ bytesInFlight }, this.#nowMs);
   }
 
-  judge(leftMs: number, bytesInFlight: number, skipsQueue = false): string {
-    const call = { deadlineMs: this.#nowMs + leftMs, byteLength: CALL_BYTES, skipsQueue };
+  judge(leftMs: number, bytesInFlight: number, skipsQueue = false, byteLength = CALL_BYTES): string {
+    const call = { deadlineMs: this.#nowMs + leftMs, byteLength, skipsQueue };
     return this.#admission.judge(call, { bytesInFlight }, this.#nowMs);
   }
 
@@ -76,6 +86,7 @@ describe('a new call', () => {
     ['if a call expired while no responses came', steady().wait(701).expire()],
     ['if a call expired just after a pause', steady().respond(300).wait(99).expire()],
     ['one timeout after the last expiry', overloaded().wait(TIMEOUT_MS)],
+    ['if a rejection has found the connection idle', overloaded().wait(500).reject(0).wait(300)],
   ])('is sent at once %s', (_, timeline) => expect(timeline.isOpen()).toBe(true));
 
   it.each([
@@ -90,6 +101,8 @@ describe('a new call', () => {
     ['if a call expired although responses came', steady().wait(700).expire()],
     ['if a call expired well after a pause', steady().respond(300).wait(100).expire()],
     ['until one timeout after the last expiry', overloaded().wait(500).expire().wait(799)],
+    ['until one timeout after a rejection on a busy connection', overloaded().wait(500).reject(1).wait(799)],
+    ['if each request of a burst takes long', steady().respond(200, 100).respond(400, 200, 200).respond(600, 300, 200)],
   ])('joins the queue %s', (_, timeline) => expect(timeline.isOpen()).toBe(false));
 });
 
@@ -123,6 +136,11 @@ describe('a queued call', () => {
     expect([late().judge(TIMEOUT_MS, 2_000), late().judge(TIMEOUT_MS, 2_001)]).toEqual(['send', 'wait']);
   });
 
+  it('may use the capacity that earlier responses have shown, although the latest had little ahead of it', () => {
+    const lightAfterHeavy = steady().respond(20, 90_000).respond(20).wait(100).expire();
+    expect(lightAfterHeavy.judge(100, 90_000)).toBe('send');
+  });
+
   it('waits for the first response', () => expect(new Timeline().judge(TIMEOUT_MS, 1)).toBe('wait'));
   it('is sent on an idle connection, whatever the estimate', () => expect(late().judge(1, 0)).toBe('send'));
   it('is always sent if it may skip the queue', () => expect(overloaded().judge(1, 9_000, true)).toBe('send'));
@@ -146,3 +164,25 @@ it.each(Object.entries({ steady, late, draining, overloaded }))(
     expect(query(queried, 900)).toEqual(query(create(), 900));
   },
 );
+
+it('keeps its invariants after any events', () => {
+  const ms = fc.integer({ min: 1, max: 2 * TIMEOUT_MS });
+  const bytes = fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 100_000 }));
+  const event = fc.tuple(fc.constantFrom('respond', 'wait', 'expire', 'reject', 'emptyQueue'), ms, bytes);
+  const property = fc.property(fc.array(event), ms, bytes, (events, leftMs, bytesInFlight) => {
+    const timeline = new Timeline();
+    let [overloadedAtMs, provenBytesMax] = [-Infinity, 0];
+    for (const [kind, eventMs, eventBytes] of events) {
+      if (kind === 'respond') timeline.respond(eventMs, eventBytes);
+      else timeline[kind](kind === 'wait' ? eventMs : eventBytes);
+      if (kind === 'respond') provenBytesMax = Math.max(provenBytesMax, eventBytes + CALL_BYTES);
+      if (kind === 'expire' || (kind === 'reject' && eventBytes > 0)) overloadedAtMs = timeline.nowMs;
+      const judge = (size: number) => timeline.judge(leftMs, bytesInFlight, false, size);
+      if (bytesInFlight === 0) expect(judge(CALL_BYTES)).not.toBe('wait');
+      if (timeline.nowMs >= overloadedAtMs + TIMEOUT_MS || leftMs >= 0.75 * TIMEOUT_MS)
+        expect(judge(CALL_BYTES)).not.toBe('reject');
+      expect(judge(1_000 * provenBytesMax)).toBe(judge(provenBytesMax));
+    }
+  });
+  fc.assert(property);
+});

@@ -201,7 +201,7 @@ export const backlogMutants: readonly Mutant[] = [
     fault: 'holds calls back on a link that has only become slower',
     file: 'client/nodes/admission.ts',
     within: 'record',
-    find: '|| (isJump && sentAtMs < this.#jumpedAtMs)',
+    find: '|| (isJump && nowMs < this.#jumpedAtMs + this.#jumpMs)',
     replace: '',
     test: OVERLOAD,
   },

@@ -78,8 +78,8 @@ export const clientMutants: readonly Mutant[] = [
     fault: 'leaves a slow node without waiting for its responses, so that a resent read sees later writes',
     file: 'client/nodes/failover.ts',
     within: '#leaveSlowNode',
-    find: 'connection.pendingCount > 0',
-    replace: 'connection.pendingCount < 0',
+    find: 'this.#calls.hasInFlightOn(channel)',
+    replace: 'channel === null',
     applications: true,
   },
 ];

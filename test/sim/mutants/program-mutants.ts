@@ -23,9 +23,9 @@ export const programMutants: readonly Mutant[] = [
     name: 'rejected-call-is-sent',
     fault: 'sends a call that it has rejected, if the connection is idle',
     file: 'client/nodes/dispatcher.ts',
-    find: 'this.#calls.fail(call, describeBacklog(channel), error);',
+    find: 'this.#calls.fail(call, describeBacklog(channel.node.label), error);',
     replace:
-      'this.#calls.fail(call, describeBacklog(channel), error); if (channel.bytesInFlight === 0) this.#send(call, channel, nowMs);',
+      'this.#calls.fail(call, describeBacklog(channel.node.label), error); if (channel.bytesInFlight === 0) this.#send(call, channel, nowMs);',
     comparison: true,
   },
   {
@@ -41,8 +41,17 @@ export const programMutants: readonly Mutant[] = [
     name: 'backlog-keeps-lock-taken',
     fault: 'gives up a release that its own backlog has rejected, as 1.0.0-rc.1 did',
     file: 'coordination/item-writes.ts',
-    find: '!mayRetry',
+    find: "reasonOf(error) !== 'BACKLOG'",
     replace: 'true',
+    comparison: true,
+  },
+  {
+    name: 'large-calls-wait-forever',
+    fault: 'judges a large call by the latest small response, as 1.0.0-rc.2 did',
+    file: 'client/nodes/admission.ts',
+    find: 'Math.min(call.byteLength, this.#meter.provenBytes)',
+    replace: 'call.byteLength',
+    also: { file: 'client/nodes/admission.ts', within: '#recordRate', find: '!this.isLate &&', replace: 'false &&' },
     comparison: true,
   },
   {
