@@ -90,12 +90,13 @@ class SubscriptionState {
     this.#streams = streams;
     this.#options = options;
     this.#stream = {
-      mayFallBack: !options.isOptional,
+      mayFallBack: !options.isOptional && options.turn === undefined,
       turn: options.turn,
       createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}`,
       onSubscribed: () => {
         // A turn may take any time to come.
-        if (options.turn?.isQueued) this.#initialLoad?.timer.stop();
+        if (options.turn) this.#initialLoad?.timer.stop();
+        options.turn?.onQueuedChange(true);
         this.mirror.discardStaged();
         this.#waitersOfNextSync = new Set([...this.#waitersOfCurrentSync, ...this.#waitersOfNextSync]);
         this.#startSync();
@@ -180,6 +181,7 @@ class SubscriptionState {
 
   #handleDisconnected(error: RaftkvError): void {
     this.mirror.discardStaged();
+    this.#options.turn?.onQueuedChange(false);
     const isTransient = error.code === 'PEER_UNREACHABLE';
     // A node that is down must not hide that the others refuse the login.
     if (!isTransient || this.status !== 'denied') this.lastError = error;

@@ -21,8 +21,8 @@ const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
-/** Marks the options of a `follow` that waits for a turn, and its signal, in case a wrapper passes on only that. */
-const TURN = Symbol.for('raftkv.Turn');
+/** Likewise marks the options of a `follow` that waits for a turn. The number changes with `TurnRequest`. */
+const TURN = Symbol.for('raftkv.Turn.2');
 
 /** Takes the place of such a `cas` once it has reached the client. */
 type Renewal = (touch: () => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
@@ -90,11 +90,11 @@ export function asNewItem(writeOptions: object | undefined): NewItem | undefined
 
 export function followTurn(client: Client, key: string, turn: TurnRequest, signal: AbortSignal): Promise<Copy> {
   const mark = { [TURN]: turn };
-  return client.follow(key, { exact: true, signal: Object.assign(signal, mark), ...mark });
+  return client.follow(key, { exact: true, signal, ...mark });
 }
 
 export function asTurn(options: FollowOptions): TurnRequest | undefined {
-  return Reflect.get(options, TURN) ?? Reflect.get(options.signal ?? {}, TURN);
+  return Reflect.get(options, TURN);
 }
 
 function isOriginal(client: Client): client is RaftkvClient {

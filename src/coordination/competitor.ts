@@ -1,22 +1,22 @@
 /**
  * Competes with other clients for one lock (docs/internals/design/locks.md): waits for a turn in the leader's queue,
- * and then adds the lock's item. Mutual exclusion rests only on that `add`. On an older node, clients race instead.
+ * and then adds the lock's item. Mutual exclusion rests only on that `add`. A client that cannot queue takes a ticket.
  */
 
-import { randomInt } from 'node:crypto';
-import { pause, unlessAborted } from '../base/abort.ts';
+import { unlessAborted } from '../base/abort.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { TURN_MS_MAX } from '../base/lock-id.ts';
-import { TICKET_TIMEOUT_MS, TICKETS_TTL, ticketsKeyOf } from '../base/lock-tickets.ts';
 import type { Context } from './context.ts';
-import { discardTickets } from './item-writes.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
-import { isLockHeld, TurnWait, type WaitEnd } from './turn-wait.ts';
+import { TicketWait } from './ticket-wait.ts';
+import { isLockHeld, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
 
 /** The others wait at least this long for a client to use its turn. It covers a garbage collection. */
 const TURN_MS_MIN = 100;
-/** A client is starving once it has lost the free lock this often, and has waited this long. */
-const STARVING = { losses: 2, waitedMs: 500 };
+/** After this many lost turns, a client also takes a ticket, because an older leader does not hold back their owners. */
+const LOSSES_BEFORE_TICKET = 2;
+
+type WaitEnd = TurnWaitEnd | 'ticket';
 
 export interface Bid {
   /** The call on whose behalf the client competes. Replaced when the next call takes over. */
@@ -30,7 +30,8 @@ interface Place {
   readonly sinceMs: number;
   losses: number;
   wait?: TurnWait;
-  /** The end of `wait`, until a call has acted on it. */
+  ticket?: TicketWait;
+  /** The end of either wait, until a call has acted on it. */
   waitEnd?: Promise<WaitEnd> | undefined;
 }
 
@@ -62,6 +63,7 @@ export class Competitor {
 
   leave(): void {
     this.#place?.wait?.stop();
+    this.#place?.ticket?.leave();
     this.#place = null;
   }
 
@@ -81,46 +83,33 @@ export class Competitor {
   }
 
   async #takeInTurn(bid: Bid, place: Place): Promise<LockLease> {
-    const { client, clock } = this.#context;
     for (; ; place.losses++) {
       bid.signal.throwIfAborted();
       if (bid.request.trace) bid.request.trace.contendedKey = this.#key;
-      const isStarving = place.losses >= STARVING.losses && clock.monotonicMs() - place.sinceMs >= STARVING.waitedMs;
-      // Clients of every version leave a free lock alone for a moment if it has an unused ticket.
-      if (isStarving && !place.waitEnd) client.incr(ticketsKeyOf(this.#key), 1, TICKETS_TTL).catch(() => {});
       place.waitEnd ??= this.#wait(place);
       const end = await unlessAborted(place.waitEnd, bid.signal);
-      if (end === 'race' && place.losses > 0) await this.#delayRace(place, bid.signal);
-      const lease = await this.#take(bid, end === 'race' && !isStarving);
+      const lease = await this.#take(bid, end === 'free');
       place.waitEnd = undefined;
       if (lease === null) continue;
-      this.#recordWin(end, isStarving);
+      if (end === 'handover') this.#context.handovers.add(this.#key, this.#attemptMs);
       return lease;
     }
   }
 
   #wait(place: Place): Promise<WaitEnd> {
     const { wait: previous, losses, sinceMs } = place;
-    if (previous && !previous.isSpent) return previous.next();
     // Doubling gives a client that has missed its turn the time that it needs, whatever delays it.
     const turnMs = Math.min(2 ** losses * Math.max(TURN_MS_MIN, 2 * this.#attemptMs), TURN_MS_MAX);
-    place.wait = new TurnWait(this.#context, this.#key, sinceMs, turnMs);
-    previous?.stop();
-    return place.wait.next();
-  }
-
-  /** Without a random delay, the nearest client would win every race. It shrinks, so that older waiters tend to win. */
-  async #delayRace({ sinceMs }: Place, signal: AbortSignal): Promise<void> {
-    const { clock } = this.#context;
-    const age = Math.max(1, (clock.monotonicMs() - sinceMs) / STARVING.waitedMs);
-    const delayMs = Math.floor(randomInt(TICKET_TIMEOUT_MS) / age ** 2);
-    if (delayMs > 0) await pause(delayMs, signal, clock);
-  }
-
-  #recordWin(end: WaitEnd, wasStarving: boolean): void {
-    if (end === 'handover') this.#context.handovers.add(this.#key, this.#attemptMs);
-    // A turn at a lock that was already free comes after the owners of any tickets have had their chance.
-    if (wasStarving || end === 'turn') void discardTickets(this.#context.client, this.#key);
+    const wait = previous?.isSpent === false ? previous : new TurnWait(this.#context, this.#key, sinceMs, turnMs);
+    place.wait = wait;
+    // The node tells from this order that the client has lost its turn.
+    if (wait !== previous) previous?.stop();
+    const needsTicket = place.ticket || losses >= LOSSES_BEFORE_TICKET ? Promise.resolve() : wait.whenRefused;
+    const ticket = needsTicket.then(() => {
+      place.ticket ??= new TicketWait(this.#context, this.#key, turnMs);
+      return place.ticket.next();
+    });
+    return Promise.race([wait.next(), ticket]);
   }
 
   async #take(bid: Bid, yields: boolean): Promise<LockLease | null> {

@@ -99,7 +99,8 @@ class HoldLease {
 
   async #write(command: 'set' | 'add', signal?: AbortSignal): Promise<void> {
     const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds, signal };
-    this.#lastWrittenCas = (await createItem(this.#context, this.#key, item)) || null;
+    const creation = await createItem(this.#context, this.#key, item);
+    this.#lastWrittenCas = typeof creation === 'string' ? null : creation.unique;
   }
 
   #renewOnce(): Promise<void> {

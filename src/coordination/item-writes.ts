@@ -1,8 +1,7 @@
 /** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
 import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
-import { TICKETS_TTL, ticketsKeyOf } from '../base/lock-tickets.ts';
-import type { Client, Item } from '../client/api.ts';
+import type { Client } from '../client/api.ts';
 import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import {
   ignoreTransactionsUnsupported,
@@ -13,6 +12,7 @@ import {
 } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
+import { readTickets } from './tickets.ts';
 
 /** An item that this client has stored. It is recognized by its cas unique, or failing that, by its value. */
 interface OwnItem {
@@ -21,26 +21,27 @@ interface OwnItem {
   readonly ttlSeconds: number;
 }
 
+export type Creation =
+  | { readonly unique: string }
+  /** The key has another value, or the write has yielded to waiters. */
+  | 'taken'
+  /** The item was stored, but is already gone. */
+  | 'expired';
+
 /** A `delete` with this matches no item, but keeps the read after it from overtaking a write that has timed out. */
 const NO_UNIQUE = `${Number.MAX_SAFE_INTEGER}`;
 
 type Deleter = Pick<Client, 'getItem' | 'delete'>;
 
 const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
-const isTimeout = (error: unknown): boolean =>
-  isOutcomeUnknown(error) || (error instanceof RaftkvError && error.code === 'NOT_DONE');
 
-/**
- * Stores an item and returns its cas unique. Returns null if the item is already gone. Returns false if it has another
- * value, or if a condition failed.
- * @param beforePlainWrite called if the write is no transaction, after any read that has to come first
- */
+/** @param beforePlainWrite called if the write is no transaction, after any read that has to come first */
 export async function createItem(
   context: Context,
   key: string,
   item: NewItem,
   beforePlainWrite = () => {},
-): Promise<string | false | null> {
+): Promise<Creation> {
   const { client } = context;
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
@@ -48,10 +49,10 @@ export async function createItem(
   let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
-    if (unique !== undefined) return unique ?? false;
-    if (item.yields && (await readTickets(client, key)) !== null) return false;
+    if (unique !== undefined) return unique === null ? 'taken' : { unique };
+    if (item.yields && (await readTickets(client, key)) !== null) return 'taken';
     beforePlainWrite();
-    if ((await write()) === false) return false;
+    if ((await write()) === false) return 'taken';
   } catch (error) {
     if (!isOutcomeUnknown(error)) throw error;
     if (command === 'set') {
@@ -67,7 +68,8 @@ export async function createItem(
     void discard();
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
-  return stored && (stored.value.equals(value) ? stored.unique : false);
+  if (stored === null) return 'expired';
+  return stored.value.equals(value) ? { unique: stored.unique } : 'taken';
 }
 
 /**
@@ -83,41 +85,16 @@ export async function deleteItem(
 ): Promise<boolean> {
   const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
   let mayHaveDeleted = false;
-  let wasBacklog = false;
-  for (let isRetry = false; ; isRetry = true) {
+  for (let deleter: Deleter = client; ; deleter = internalsOf(client)?.urgent ?? client) {
+    const nextAttemptMs = clock.monotonicMs() + RETRY_DELAY_MS;
     try {
-      return (await deleteOnce((isRetry && internalsOf(client)?.urgent) || client, key, item)) || mayHaveDeleted;
+      return (await deleteOnce(deleter, key, item)) || mayHaveDeleted;
     } catch (error) {
+      if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);
-      // A backlog can also make the client reconnect, after which it cannot name the reason for a timeout.
-      const isUnexplained = isTimeout(error) && !reasonOf(error) && internalsOf(client)?.findOutage() === null;
-      const isBacklog = reasonOf(error) === 'BACKLOG' || isUnexplained;
-      // On a full link, one long gap between responses looks like an outage.
-      const mayRetry = isBacklog || (wasBacklog && isTimeout(error));
-      if (!mayRetry || clock.monotonicMs() >= expiryMs) throw error;
-      wasBacklog = isBacklog;
-      if (isRetry) await pause(RETRY_DELAY_MS, closeSignal, clock);
+      await pause(Math.max(0, nextAttemptMs - clock.monotonicMs()), closeSignal, clock);
     }
   }
-}
-
-/** Unused tickets would make every later call yield. A waiter who is still there takes a new one. */
-export async function discardTickets(client: Client, key: string): Promise<void> {
-  const tickets = await readTickets(client, key).catch(() => null);
-  if (tickets && canBeTickets(tickets)) await client.delete(ticketsKeyOf(key), tickets.unique).catch(() => {});
-}
-
-/** Anything else is the application's. Version 0.2.0 writes an empty value. */
-function canBeTickets({ value, ttlSeconds }: Item): boolean {
-  return ttlSeconds !== null && ttlSeconds <= TICKETS_TTL.ttlSeconds && /^\d*$/.test(value.toString());
-}
-
-/** A lock with a very long key has no tickets. */
-function readTickets(client: Client, key: string): Promise<Item | null> {
-  return client.getItem(ticketsKeyOf(key)).catch((error: unknown) => {
-    if (error instanceof RaftkvError && error.code === 'NOT_DONE') throw error;
-    return null;
-  });
 }
 
 async function deleteOnce(client: Deleter, key: string, item: OwnItem): Promise<boolean> {

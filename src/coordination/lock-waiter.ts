@@ -9,10 +9,10 @@
 import { unlessAborted, withAnySignal } from '../base/abort.ts';
 import { checkKey } from '../client/arguments.ts';
 import { clientPrefixOf, internalsOf } from '../client/wrappers.ts';
+import { CallMutex } from './call-mutex.ts';
 import { type Bid, Competitor } from './competitor.ts';
 import type { Context } from './context.ts';
 import { awaitRelease, type FencedLock, type LockLease, type LockRequest } from './lock.ts';
-import { TurnQueue } from './turn-queue.ts';
 
 export interface WaitContext extends Context {
   /** Has an entry for each key that the client is waiting for, or holds after waiting. */
@@ -42,17 +42,17 @@ class WaitingCalls {
   readonly #context: Context;
   readonly #key: string;
   readonly #competitor: Competitor;
-  readonly #turns: TurnQueue;
+  readonly #mutex: CallMutex;
   /** Rejects the queued calls when the competing call fails. Otherwise they would time out one after another. */
   #failureController = new AbortController();
-  /** Belongs to the call that has the turn, which must claim it, cancel it, or pass it on with the turn. */
+  /** Belongs to the call that has the mutex, which must claim it, cancel it, or pass it on with the mutex. */
   #acquisition: Acquisition | null = null;
 
   constructor(context: Context, key: string, onIdle: () => void) {
     this.#context = context;
     this.#key = key;
     this.#competitor = new Competitor(context, key);
-    this.#turns = new TurnQueue(() => {
+    this.#mutex = new CallMutex(() => {
       this.#competitor.leave();
       onIdle();
     });
@@ -61,7 +61,7 @@ class WaitingCalls {
   async acquire(request: LockRequest): Promise<FencedLock> {
     const signals = [request.signal, this.#context.closeSignal, this.#failureController.signal];
     try {
-      return await withAnySignal(signals, (signal) => this.#acquireInTurn(request, signal));
+      return await withAnySignal(signals, (signal) => this.#acquireInOrder(request, signal));
     } catch (error) {
       // Calls queue behind each other during an outage too, which must not look like a held lock.
       if (request.trace) request.trace.contendedKey = this.#competitor.hasSeenHolder ? this.#key : undefined;
@@ -69,22 +69,22 @@ class WaitingCalls {
     }
   }
 
-  async #acquireInTurn(request: LockRequest, signal: AbortSignal): Promise<FencedLock> {
-    await this.#turns.enter(signal);
+  async #acquireInOrder(request: LockRequest, signal: AbortSignal): Promise<FencedLock> {
+    await this.#mutex.enter(signal);
     try {
       const inherited = this.#acquisition && (await this.#takeOver(this.#acquisition, request, signal));
       signal.throwIfAborted();
       const lease = inherited ?? (await unlessAborted(this.#startAcquisition(request), signal));
       this.#acquisition = null;
-      return this.#keepTurnWhileHeld(lease);
+      return this.#keepMutexWhileHeld(lease);
     } catch (error) {
       if (!signal.aborted) {
         this.#failureController.abort(error);
         this.#failureController = new AbortController();
       }
-      if (!this.#turns.hasWaiters) await this.#cancelAcquisition();
+      if (!this.#mutex.hasWaiters) await this.#cancelAcquisition();
       // A caller that retries at once keeps its place. At the back of a long queue, it would only time out again.
-      this.#turns.leave((becomeIdle) => this.#context.clock.endOfIteration(becomeIdle));
+      this.#mutex.leave((becomeIdle) => this.#context.clock.endOfIteration(becomeIdle));
       throw error;
     }
   }
@@ -118,11 +118,11 @@ class WaitingCalls {
     await awaitRelease(released, controller.signal, this.#context.clock);
   }
 
-  #keepTurnWhileHeld(lease: LockLease): FencedLock {
-    let hasTurn = true;
+  #keepMutexWhileHeld(lease: LockLease): FencedLock {
+    let hasMutex = true;
     const leave = () => {
-      if (hasTurn) this.#turns.leave();
-      hasTurn = false;
+      if (hasMutex) this.#mutex.leave();
+      hasMutex = false;
     };
     lease.onLost = leave;
     if (!lease.isHeld()) leave();

@@ -15,8 +15,9 @@ import { checkUnused } from '../client/unused-arguments.ts';
 import { readUniqueOf, renewItem, upkeepReaderOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
-import { createItem, deleteItem, discardTickets } from './item-writes.ts';
+import { createItem, deleteItem } from './item-writes.ts';
 import { releaseMethods } from './release.ts';
+import { discardTickets } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. `Lock & Fenced` also has `transact`. */
 export interface Lock {
@@ -80,8 +81,13 @@ const RELEASE_GRACE_MS = 500;
 const YIELD_MS = { min: 8, max: 256 };
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
-/** The monotonic time before which a lock cannot expire, by its signal. `raftkv lock` stops its command ahead of it. */
-export const earliestExpiries = new WeakMap<AbortSignal, number>();
+/** A method of each lock that is not part of the public interface. */
+const EARLIEST_EXPIRY = Symbol('earliestExpiryMs');
+
+/** The monotonic time before which a lock cannot expire. `raftkv lock` stops its command ahead of it. */
+export function earliestExpiryMsOf(lock: Lock): number {
+  return Reflect.get(lock, EARLIEST_EXPIRY)();
+}
 
 /** `taken` if someone else holds the lock. `expired` if the attempt took too long, for example during an outage. */
 type Attempt = LockLease | 'taken' | 'expired';
@@ -152,10 +158,11 @@ async function createLease(
   let sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
-  const unique = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields }, () => {
+  const creation = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields }, () => {
     sentMs = context.clock.monotonicMs();
   });
-  if (!unique) return unique === false ? 'taken' : 'expired';
+  if (typeof creation === 'string') return creation;
+  const { unique } = creation;
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
   if (lease.isHeld()) return lease;
@@ -180,7 +187,8 @@ export class LockLease {
   readonly #item: LockItem;
   #stopWatching = () => {};
   #state: 'held' | 'released' | 'lost' = 'held';
-  #deadlineMs = 0;
+  /** When the write that last set the item's TTL was sent. */
+  #renewedAtMs = 0;
   #cancelDeadline = () => {};
   #cancelRenewal = () => {};
   #renewalError: unknown;
@@ -214,7 +222,7 @@ export class LockLease {
   /** Returns the object that the application gets. */
   toLock(release: () => Promise<void>): FencedLock {
     const currentSignal = () => this.signal;
-    return {
+    const lock: FencedLock = {
       token: this.token,
       transact: this.transact,
       get signal() {
@@ -222,6 +230,7 @@ export class LockLease {
       },
       ...releaseMethods(this.#context.client, this.#key, release),
     };
+    return Object.defineProperty(lock, EARLIEST_EXPIRY, { value: () => this.#timeAtShareOfTtl(1) });
   }
 
   /** The commit checks the lock's item, as it checks any item that the transaction has read. */
@@ -279,15 +288,19 @@ export class LockLease {
     const { ttlSeconds } = this.#item;
     const at = (ms: number, callback: () => void) => clock.after(Math.max(0, ms - clock.monotonicMs()), callback);
     this.#cancelDeadline();
-    earliestExpiries.set(this.#lostController.signal, sentMs + ttlSeconds * 1000);
-    this.#deadlineMs = sentMs + ttlSeconds * 1000 * SAFE_TTL_FRACTION;
-    this.#cancelDeadline = at(this.#deadlineMs, () => this.#expire());
+    this.#renewedAtMs = sentMs;
+    this.#cancelDeadline = at(this.#timeAtShareOfTtl(SAFE_TTL_FRACTION), () => this.#expire());
     this.#cancelRenewal = at(sentMs + renewalIntervalMs(ttlSeconds), () => this.#renew());
+  }
+
+  #timeAtShareOfTtl(share: number): number {
+    return this.#renewedAtMs + share * this.#item.ttlSeconds * 1000;
   }
 
   /** The deadline's timer cannot fire during the application's synchronous work. */
   #checkDeadline(): void {
-    if (this.#state === 'held' && this.#context.clock.monotonicMs() >= this.#deadlineMs) this.#expire();
+    if (this.#state !== 'held') return;
+    if (this.#context.clock.monotonicMs() >= this.#timeAtShareOfTtl(SAFE_TTL_FRACTION)) this.#expire();
   }
 
   #expire(): void {

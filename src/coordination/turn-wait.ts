@@ -1,42 +1,51 @@
-/** One wait for a lock: until its turn in the leader's queue or, if the client cannot queue, until the lock is free. */
+/** One wait for a turn in the leader's queue. */
 import { randomInt } from 'node:crypto';
-import { pause } from '../base/abort.ts';
+import { createDeferred, pause } from '../base/abort.ts';
 import { previewValue } from '../base/errors.ts';
 import type { Client } from '../client/api.ts';
-import type { TurnRequest } from '../client/nodes/shared-connection.ts';
 import { followTurn } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
 
 /** A waiter reads the lock this often, because a subscription does not report an outage. */
-const OUTAGE_CHECK_MS = 5_000;
+export const OUTAGE_CHECK_MS = 5_000;
 
-/** A `handover` is a turn that began while the previous holder was releasing the lock. */
-export type WaitEnd = 'handover' | 'turn' | 'race';
+export type TurnWaitEnd =
+  /** The turn has begun while the previous holder was releasing the lock. */
+  | 'handover'
+  /** The turn has begun, and the lock was already free. */
+  | 'turn'
+  /** A read has found the lock free while the client was still connecting. */
+  | 'free';
 
 export class TurnWait {
   readonly #controller = new AbortController();
   readonly #context: Context;
   readonly #key: string;
-  readonly #turn: TurnRequest;
-  /** Never settles if the subscription fails. */
-  readonly #notified: Promise<WaitEnd>;
-  #subscription: 'loading' | 'loaded' | 'used' | 'failed' = 'loading';
+  readonly #turn = createDeferred<TurnWaitEnd>();
+  readonly #refusal = createDeferred();
+  #state: 'connecting' | 'queued' | 'refused' | 'spent' = 'connecting';
+  #checking: Promise<'free'> | null = null;
 
   constructor(context: Context, key: string, sinceMs: number, turnMs: number) {
     this.#context = context;
     this.#key = key;
-    this.#turn = { turnMs, waitedMs: () => context.clock.monotonicMs() - sinceMs, isQueued: false };
-    this.#notified = new Promise((resolve) => this.#follow().then(resolve, () => (this.#subscription = 'failed')));
+    void this.#join(turnMs, () => context.clock.monotonicMs() - sinceMs);
+  }
+
+  /** Resolves if the client cannot queue: its node is too old or at a limit, or a wrapper has dropped the request. */
+  get whenRefused(): Promise<void> {
+    return this.#refusal.promise;
   }
 
   /** False if only a read has ended the wait. A new subscription might have to start connecting all over again. */
   get isSpent(): boolean {
-    return this.#subscription === 'used' || this.#subscription === 'failed';
+    return this.#state === 'spent';
   }
 
-  next(): Promise<WaitEnd> {
-    return Promise.race([this.#notified.finally(() => (this.#subscription = 'used')), this.#check()]);
+  next(): Promise<TurnWaitEnd> {
+    this.#checking ??= this.#check().finally(() => (this.#checking = null));
+    return Promise.race([this.#turn.promise.finally(() => (this.#state = 'spent')), this.#checking]);
   }
 
   /** Leaves the queue, or gives up the turn. */
@@ -45,26 +54,37 @@ export class TurnWait {
     this.#controller.abort('stopped');
   }
 
-  async #follow(): Promise<WaitEnd> {
-    const mirror = await followTurn(this.#context.client, this.#key, this.#turn, this.#controller.signal);
-    // Not `has`, because a wrapper may have rewritten the key.
-    if (this.#turn.isQueued) return mirror.items.size > 0 ? 'handover' : 'turn';
-    this.#subscription = 'loaded';
-    for await (const _ of mirror) if (mirror.items.size === 0) return 'race';
-    throw new Error('the subscription has ended');
+  /** Keeps trying after a refusal, because the node may be upgraded. */
+  async #join(turnMs: number, waitedMs: () => number): Promise<void> {
+    const { client, clock, closeSignal } = this.#context;
+    const { signal } = this.#controller;
+    const onQueuedChange = (isQueued: boolean) => {
+      if (this.#state !== 'spent') this.#state = isQueued ? 'queued' : 'connecting';
+    };
+    while (!signal.aborted && !closeSignal.aborted) {
+      const mirror = await followTurn(client, this.#key, { turnMs, waitedMs, onQueuedChange }, signal).catch(
+        () => null,
+      );
+      // Not `has`, because a wrapper may have rewritten the key.
+      if (mirror && this.#state === 'queued') return this.#turn.resolve(mirror.items.size > 0 ? 'handover' : 'turn');
+      if (signal.aborted) return;
+      this.#state = 'refused';
+      this.#refusal.resolve();
+      if (mirror) return;
+      await pause(OUTAGE_CHECK_MS, signal, clock);
+    }
   }
 
-  /** Also takes the place of the subscription while there is none, such as at a node's connection limit. */
-  async #check(): Promise<WaitEnd> {
+  /** Also takes the place of the subscription while that is connecting, such as at a node's connection limit. */
+  async #check(): Promise<'free'> {
     const { client, clock } = this.#context;
     const { signal } = this.#controller;
-    const isSubscribed = () => this.#subscription !== 'loading' || this.#turn.isQueued;
+    const isConnecting = () => this.#state === 'connecting';
     for (;;) {
       // Waiters that read in step would leave the lock idle in between.
       await pause(RETRY_DELAY_MS / 2 + randomInt(RETRY_DELAY_MS), signal, clock);
-      if (this.#subscription === 'failed') return 'race';
-      if (isSubscribed()) await pause(OUTAGE_CHECK_MS, signal, clock);
-      if (signal.aborted || (!(await isLockHeld(client, this.#key)) && !this.#turn.isQueued)) return 'race';
+      if (!isConnecting()) await pause(OUTAGE_CHECK_MS, signal, clock);
+      if (signal.aborted || (!(await isLockHeld(client, this.#key)) && isConnecting())) return 'free';
     }
   }
 }

@@ -4,6 +4,8 @@ export interface Waiter {
   readonly sinceMs: number;
   /** How long the other waiters give it to use its turn. */
   readonly turnMs: number;
+  /** Whether the client was called before, and found the lock taken. */
+  readonly hasLostTurn: boolean;
   /** Called once, and never from within `join`. It must defer any work. */
   onTurn(): void;
 }
@@ -17,6 +19,6 @@ export interface LockWaiters {
   queueLength(key: string): number;
   /** Returns a function that leaves the queue, or gives up the turn. */
   join(waiter: Waiter): () => void;
-  /** Call for each `add` that ignores the key's queue. The leader learns from these of clients that cannot queue. */
+  /** Call for each request that would take the key as a lock. The leader learns from these of clients that cannot queue. */
   reportAttempt(key: string): void;
 }

@@ -189,12 +189,11 @@ describe('the queue of a lock', () => {
     ['3', TTL],
     ['3', {}],
   ])("keeps an application's item %j with %j under the key of the tickets", async (value, options) => {
-    const { store, replica, advance } = await newStore();
+    const { store } = await newStore();
     await store.set('job.waiting', value, options);
-    const waiting = lock(store, 'job', TTL);
-    await vi.waitUntil(() => replica.lockWaiters.size > 0, { timeout: 60_000 });
-    await advance(1_200);
-    await (await waiting).release();
+    // The clock stands still, so the item has not caused an open turn either.
+    await lock(store, 'job', TTL, () => {});
+    await lock({ ...store, follow: () => Promise.reject(new Error('no subscriptions')) }, 'job', TTL, () => {});
     // The first read comes after the client's own, and the second after any deletion.
     expect([await store.get('job.waiting'), await store.get('job.waiting')]).toEqual([value, value]);
   });

@@ -95,6 +95,11 @@ export class FakeReplica implements Replica {
       },
       mayStartTurns: () => true,
       send: (_, message) => this.lockWaiters.receive(message),
+      write: (commands, onSettled = () => {}) => {
+        let pendingCount = commands.length;
+        const settle = () => --pendingCount === 0 && queueMicrotask(onSettled);
+        for (const command of commands) this.propose(command, { onWriteResult: settle, onWriteFailed: settle });
+      },
     });
     this.scheduler = new BackgroundScheduler(longWorkClock, longWorkMs, () => false);
     this.machine.apply(createRegistrationBatch(0, PROPOSER, 1), 0, SESSION, null);

@@ -23,7 +23,7 @@ export interface PartitionableNetwork {
   close(): void;
 }
 
-export type DelayedLinks = 'all' | 'peers';
+export type DelayedLinks = 'all' | 'peers' | 'clients';
 
 interface RelayedNode {
   readonly id: number;
@@ -56,8 +56,11 @@ export async function openPartitionableNetwork(
   const isPartitioned = ({ from, to }: Wire) => from !== CLIENT && (isolated.has(from) || isolated.has(to));
   const delays = new Map<number, { readonly roundTripMs: number; readonly links: DelayedLinks }>();
   const oneWayMs = ({ from, to }: Wire) => {
-    if (from === CLIENT && delays.get(to)?.links === 'peers') return 0;
-    return Math.max(delays.get(from)?.roundTripMs ?? 0, delays.get(to)?.roundTripMs ?? 0) / 2;
+    const undelayed = from === CLIENT ? 'peers' : 'clients';
+    const roundTripsMs = [delays.get(from), delays.get(to)].map((each) =>
+      each === undefined || each.links === undelayed ? 0 : each.roundTripMs,
+    );
+    return Math.max(...roundTripsMs) / 2;
   };
 
   /** Only done for a fault: on a starved machine, the lookup makes peers time out and dial again. */

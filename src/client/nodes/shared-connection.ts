@@ -6,17 +6,24 @@ import { RaftkvError } from '../../base/errors.ts';
 import { INVALID_FLAG, TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import { connectionError, describeReply, ERROR_REPLY, isDenial, permissionDeniedError } from './outcomes.ts';
+import {
+  connectionError,
+  describeReply,
+  ERROR_REPLY,
+  isDenial,
+  notDoneError,
+  permissionDeniedError,
+} from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { NodeSelector } from './selector.ts';
 import { HEARTBEAT_TIMEOUT_MS, type StreamEvents } from './subscription-stream.ts';
 
-/** Makes a subscription to one key join that key's lock queue, and load only at its turn. */
+/** Makes a subscription to one key join that key's lock queue, and load only at its turn. It fails without a queue. */
 export interface TurnRequest {
   readonly turnMs: number;
   waitedMs(): number;
-  /** Set by the connection. While false, such as on an older node, the subscription is an ordinary one. */
-  isQueued: boolean;
+  /** Called when the request has been sent to a node, and when that connection is lost. */
+  onQueuedChange(isQueued: boolean): void;
 }
 
 export interface SharedStream extends StreamEvents {
@@ -88,13 +95,16 @@ export class SharedConnection {
 
   /** Only in the state `sharing`. */
   add(stream: SharedStream): void {
+    const { turn } = stream;
+    if (turn && !this.#hasLockQueues) {
+      stream.onEnded(notDoneError(`${this.node.label} is too old to have lock queues`));
+      return;
+    }
     const member = { id: ++this.#lastId, stream, positionCountAtEnd: Number.POSITIVE_INFINITY };
     this.#members.set(stream, member);
     this.#membersById.set(member.id, member);
-    const turn = this.#hasLockQueues ? stream.turn : undefined;
     const flag = turn ? ` W${Math.ceil(turn.turnMs)},${Math.floor(turn.waitedMs())}` : '';
-    if (turn) turn.isQueued = true;
-    else this.#waitingStreams.add(stream);
+    if (turn === undefined) this.#waitingStreams.add(stream);
     this.#send(`${stream.createRequest()} I${member.id}${flag}`, member.id);
     stream.onSubscribed();
   }
@@ -105,7 +115,6 @@ export class SharedConnection {
     this.#members.delete(stream);
     this.#membersById.delete(member.id);
     this.#waitingStreams.delete(stream);
-    if (stream.turn) stream.turn.isQueued = false;
     // Also sent after a denial. A partitioned node can deny requests, which must not pass for heartbeats, but it cannot
     // answer this one.
     this.#send(`unfollow ${member.id}`, 0);
@@ -130,10 +139,8 @@ export class SharedConnection {
   /** Passes on the last heartbeat's position only now, so that a heartbeat costs nothing per subscription. */
   close(): void {
     this.#connection.destroy();
-    for (const { stream, positionCountAtEnd } of this.#members.values()) {
-      if (stream.turn) stream.turn.isQueued = false;
+    for (const { stream, positionCountAtEnd } of this.#members.values())
       if (positionCountAtEnd < this.#positionCount) stream.onPosition(this.#position);
-    }
   }
 
   #send(line: string, requesterId: number): void {
@@ -180,9 +187,7 @@ export class SharedConnection {
       this.#owner.onRefused(stream, describeReply(line));
     } else if (line === INVALID_FLAG) {
       this.#hasLockQueues = false;
-      if (stream?.turn === undefined) return;
-      this.remove(stream);
-      this.add(stream);
+      if (stream?.turn) this.add(stream);
     } else if (ERROR_REPLY.test(line)) this.#connection.fail(describeReply(line));
   }
 

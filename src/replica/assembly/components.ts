@@ -40,12 +40,12 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
   const expiry = new Expiry(context, loop, clusterClock);
   const readGate = new ReadGate(context, loop, expiry);
   const reads = new ReadPath(context, loop, readGate);
-  const locks = new LockRouter(context, loop);
+  const writes = new WritePath(context, loop);
+  const locks = new LockRouter(context, loop, writes);
   const wantsEveryCommit = () => view.hasSubscribers || reads.pendingReadCount > 0 || locks.needsEveryCommit;
   const sender = new Sender(context, loop, wantsEveryCommit, clusterClock);
   const transfers = new LeaderTransfers(context, loop);
   const proposals = new ProposalQueue(context, loop, clusterClock, transfers.placement);
-  const writes = new WritePath(context, loop);
   const proposer = new Proposer(context, loop, writes.batches, proposals);
   const stateCheck = new StateCheck(context, loop, (reason) => takeOutOfService(context, loop, reason));
   const applier = new Applier(context, loop, proposer, stateCheck);

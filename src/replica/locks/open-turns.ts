@@ -1,9 +1,9 @@
 /**
- * Decides when a queue leaves its lock free for *outsiders*, the clients that cannot queue: those that poll with `add`,
- * and earlier Node.js clients. A handover leaves almost no gap, so they would starve otherwise.
+ * Decides when a queue leaves its lock free for *outsiders*, the clients that cannot queue: those that poll, and those
+ * that take tickets. A handover leaves almost no gap, so they would starve otherwise.
  */
-import { parseTickets, TICKET_TIMEOUT_MS } from '../../base/lock-tickets.ts';
-import type { Cas, Item } from '../../kv/operations/operations.ts';
+import { skipDelayMs } from '../../base/lock-tickets.ts';
+import type { LockTickets } from './tickets.ts';
 
 /** Covers a notification and a write from another region, or the jitter of a client that polls. */
 const OPEN_TURN_MS = 250;
@@ -15,8 +15,6 @@ export class OpenTurns {
   /** When an outsider is expected to try again. A single attempt, such as a `tryLock`, causes no open turn. */
   #nextAttemptMs = Number.POSITIVE_INFINITY;
   #pausedUntilMs = Number.NEGATIVE_INFINITY;
-  /** The version of the tickets at the last open turn that nobody took. Their owners have given up. */
-  #abandonedTickets: Cas | undefined;
 
   recordAttempt(nowMs: number): void {
     this.#nextAttemptMs = nowMs + (nowMs - this.#lastAttemptMs);
@@ -24,21 +22,19 @@ export class OpenTurns {
   }
 
   /** Returns how long an open turn should last if it starts now; 0 if none is due. */
-  dueMs(nowMs: number, tickets: Item | undefined): number {
+  dueMs(nowMs: number, tickets: LockTickets): number {
     if (nowMs < this.#pausedUntilMs) return 0;
-    if (tickets === undefined || tickets.cas === this.#abandonedTickets)
-      return nowMs >= this.#nextAttemptMs - OPEN_TURN_MS / 2 ? OPEN_TURN_MS : 0;
-    const { issued, served } = parseTickets(tickets.value);
+    const { waitingCount } = tickets;
+    if (waitingCount === null) return nowMs >= this.#nextAttemptMs - OPEN_TURN_MS / 2 ? OPEN_TURN_MS : 0;
     // The last ticket's owner may have to skip all the others.
-    return OPEN_TURN_MS + TICKET_TIMEOUT_MS * Math.log2(Math.max(1, issued - served));
+    return Math.max(OPEN_TURN_MS, tickets.timeoutMs) + skipDelayMs(waitingCount - 1, tickets.timeoutMs);
   }
 
   recordEnd(startMs: number, nowMs: number): void {
     this.#pausedUntilMs = nowMs + PAUSE_FACTOR * (nowMs - startMs);
   }
 
-  recordMiss(tickets: Item | undefined): void {
+  recordMiss(): void {
     this.#nextAttemptMs = Number.POSITIVE_INFINITY;
-    this.#abandonedTickets = tickets?.cas;
   }
 }

@@ -4,10 +4,9 @@
  */
 import type { Clock } from '../../base/clock.ts';
 import { TURN_MS_MAX } from '../../base/lock-id.ts';
-import { ticketsKeyOf } from '../../base/lock-tickets.ts';
-import type { StateMachine } from '../../kv/state-machine.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { OpenTurns } from './open-turns.ts';
+import { LockTickets, type TicketsHost } from './tickets.ts';
 
 export interface QueuedWaiter {
   readonly node: NodeId;
@@ -16,8 +15,7 @@ export interface QueuedWaiter {
   readonly turnMs: number;
 }
 
-export interface QueueHost {
-  readonly state: Pick<StateMachine, 'get' | 'appliedIndex'>;
+export interface QueueHost extends TicketsHost {
   readonly clock: Pick<Clock, 'monotonicMs' | 'after'>;
   /** False while nodes have yet to report waiters who may be older than those known. */
   mayStartTurns(): boolean;
@@ -31,6 +29,8 @@ interface Turn {
   /** Until this entry is applied, the stored item is that of the previous holder. */
   readonly releaseIndex: number;
   readonly startMs: number;
+  /** Whether the ticket barrier was raised for this turn. */
+  readonly hasBarrier: boolean;
   readonly cancelTimer: () => void;
 }
 
@@ -40,8 +40,14 @@ export class LockQueue {
   /** Whoever has waited longest is first. */
   readonly #waiters: QueuedWaiter[] = [];
   readonly #openTurns = new OpenTurns();
+  readonly #tickets: LockTickets;
   #turn: Turn | null = null;
-  #wasLastTurnOpen = false;
+  /** The queue gets the turn after an outsider's, whether that was an open turn or one that a waiter has lost. */
+  #isOwedTurn = false;
+  /** The length of that turn, if it needs the barrier because a waiter has lost one; otherwise 0. */
+  #barrierMs = 0;
+  /** How many turns in a row have followed a lost one. */
+  #retryCount = 0;
   /** The last entry that deletes the key. */
   #releaseIndex = 0;
   /** How many waiters have missed their turns since the lock was last taken. */
@@ -52,6 +58,7 @@ export class LockQueue {
   constructor(key: string, host: QueueHost) {
     this.key = key;
     this.#host = host;
+    this.#tickets = new LockTickets(key, host);
   }
 
   get length(): number {
@@ -65,6 +72,12 @@ export class LockQueue {
   remove(waiter: QueuedWaiter): void {
     const index = this.#turn?.waiters?.delete(waiter) ? -1 : this.#waiters.indexOf(waiter);
     if (index >= 0) this.#waiters.splice(index, 1);
+  }
+
+  /** Call when a waiter rejoins because someone else has taken the lock in its turn. */
+  recordLostTurn({ turnMs }: QueuedWaiter): void {
+    this.#isOwedTurn = true;
+    this.#barrierMs = Math.min(Math.max(this.#barrierMs, turnMs), TURN_MS_MAX);
   }
 
   recordAttempt(): void {
@@ -82,13 +95,23 @@ export class LockQueue {
     const turn = this.#turn;
     const isUsed = turn !== null && this.#isHeldAfter(turn.releaseIndex);
     if (isUsed || this.length === 0) this.#missedCount = 0;
-    if (isUsed || turn?.waiters?.size === 0) this.endTurn();
+    if (isUsed || turn?.waiters?.size === 0) this.#endTurn();
+    if (isUsed) this.#tickets.deleteIfAbandoned();
+    // The barrier would spoil an open turn.
+    if (this.#barrierMs > 0 && this.#turn?.waiters !== null)
+      this.#tickets.raiseBarrier(this.#barrierMs, () => this.advance());
     const isDue = this.#turn === null && this.#waiters.length > 0 && !this.#isHeldAfter(this.#releaseIndex);
-    if (isDue && this.#host.mayStartTurns()) this.#startTurn();
+    if (isDue && this.#tickets.barrier !== 'rising' && this.#host.mayStartTurns()) this.#startTurn();
     this.#host.onChanged(this);
   }
 
-  endTurn(): void {
+  close(): void {
+    this.#endTurn();
+    this.#tickets.lowerBarrier();
+  }
+
+  #endTurn(): void {
+    if (this.#turn?.hasBarrier) this.#tickets.lowerBarrier();
     if (this.#turn?.waiters === null) this.#openTurns.recordEnd(this.#turn.startMs, this.#host.clock.monotonicMs());
     this.#turn?.cancelTimer();
     this.#turn = null;
@@ -100,26 +123,37 @@ export class LockQueue {
   }
 
   #startTurn(): void {
-    const { clock, state } = this.#host;
+    const { clock } = this.#host;
     const startMs = clock.monotonicMs();
-    // Two open turns in a row would let outsiders that hold the lock for long starve the queue.
-    const openMs = this.#wasLastTurnOpen ? 0 : this.#openTurns.dueMs(startMs, state.get(ticketsKeyOf(this.key)));
-    this.#wasLastTurnOpen = openMs > 0;
-    // Calling as many as have missed their turns gets past 100 frozen waiters in eight turns.
-    const called = this.#waiters.splice(0, openMs > 0 ? 0 : Math.max(1, this.#missedCount));
+    const openMs = this.#isOwedTurn ? 0 : this.#openTurns.dueMs(startMs, this.#tickets);
+    this.#isOwedTurn = openMs > 0;
+    const called = openMs > 0 ? [] : this.#takeNextWaiters();
     const turnMs = called.reduce((longestMs, waiter) => Math.max(longestMs, waiter.turnMs), openMs);
     const cancelTimer = clock.after(Math.min(turnMs, TURN_MS_MAX), () => this.#handleMissedTurn());
     const waiters = openMs > 0 ? null : new Set(called);
-    this.#turn = { waiters, releaseIndex: this.#releaseIndex, startMs, cancelTimer };
+    const hasBarrier = this.#tickets.barrier === 'up';
+    this.#turn = { waiters, releaseIndex: this.#releaseIndex, startMs, hasBarrier, cancelTimer };
     this.#expectedAttempts = called.length;
     for (const waiter of called) this.#host.notify(waiter);
+  }
+
+  #takeNextWaiters(): QueuedWaiter[] {
+    // The first retry goes to the same waiter. But one that always loses must not keep the others from their turns.
+    const first = this.#barrierMs > 0 ? this.#retryCount % this.#waiters.length : 0;
+    this.#retryCount = this.#barrierMs > 0 ? this.#retryCount + 1 : 0;
+    this.#barrierMs = 0;
+    // Calling as many as have missed their turns gets past 100 frozen waiters in eight turns.
+    return this.#waiters.splice(first, Math.max(1, this.#missedCount));
   }
 
   #handleMissedTurn(): void {
     const waiters = this.#turn?.waiters;
     if (waiters) this.#missedCount += waiters.size;
-    else this.#openTurns.recordMiss(this.#host.state.get(ticketsKeyOf(this.key)));
-    this.endTurn();
+    else {
+      this.#openTurns.recordMiss();
+      this.#tickets.markAbandoned();
+    }
+    this.#endTurn();
     this.advance();
   }
 }

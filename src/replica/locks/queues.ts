@@ -17,8 +17,8 @@ const SWEEP_INTERVAL_MS = 5_000;
 /** An empty queue remembers its outsiders until the next sweep. This many take about a megabyte. */
 const EMPTY_QUEUES_MAX = 2_000;
 
-interface QueuesHost extends Pick<QueueHost, 'clock' | 'mayStartTurns'> {
-  readonly state: Pick<StateMachine, 'get' | 'store' | 'appliedIndex'>;
+interface QueuesHost extends Pick<QueueHost, 'clock' | 'mayStartTurns' | 'write'> {
+  readonly state: Pick<StateMachine, 'get' | 'store' | 'appliedIndex' | 'timeMs'>;
   send(to: NodeId | 'all', message: LockMessage): void;
 }
 
@@ -119,13 +119,14 @@ export class LockQueues {
     return true;
   };
 
-  #join(node: NodeId, { key, id, waitedMs, turnMs }: LockMessage): void {
+  #join(node: NodeId, { key, id, waitedMs, turnMs, hasLostTurn }: LockMessage): void {
     const places = this.#places.get(node) ?? new Map<number, Place>();
     if (places.has(id)) return;
     const queue = this.#queues.get(key) ?? this.#create(key);
     const place = { queue, node, id, turnMs, sinceMs: this.#host.clock.monotonicMs() - waitedMs };
     this.#places.set(node, places.set(id, place));
     queue.add(place);
+    if (hasLostTurn) queue.recordLostTurn(place);
     queue.advance();
   }
 
@@ -147,7 +148,7 @@ export class LockQueues {
   }
 
   #delete(queue: LockQueue): void {
-    queue.endTurn();
+    queue.close();
     this.#queues.delete(queue.key);
   }
 

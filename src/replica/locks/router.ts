@@ -1,10 +1,13 @@
 import { readBatchHeader } from '../../kv/operations/batch.ts';
+import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
+import type { Loop } from '../node-loop.ts';
 import { type LockMessage, lockMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
+import type { Replica } from '../replica.ts';
 import { LockQueues } from './queues.ts';
 import { LocalWaiters } from './waiters.ts';
 
@@ -19,7 +22,7 @@ const RACE_DELAY_MS_MAX = 10;
  * Connects each node's waiters to the leader's queues. If the leader is too old to have any, each node queues its own
  * clients.
  *
- *   client ─▶ waiters.ts ─ join, leave, attempt ─▶ leader: queues.ts ─▶ queue.ts ─▶ open-turns.ts
+ *   client ─▶ waiters.ts ─ join, leave, attempt ─▶ leader: queues.ts ─▶ queue.ts ─▶ open-turns.ts, tickets.ts
  *                 ▲                                            │
  *                 └──────────────── turn, length ──────────────┘
  */
@@ -33,7 +36,9 @@ export class LockRouter extends Component<ContextWithMutable<'stateMachine'>> {
     clock: { monotonicMs: () => this.context.clock.monotonicMs(), after: (ms, action) => this.#after(ms, action) },
     mayStartTurns: () => this.#unsyncedNodes.size === 0,
     send: (to, message) => this.#sendToWaiters(to, message),
+    write: (commands, onSettled) => this.#write(commands, onSettled),
   });
+  readonly #writes: Pick<Replica, 'propose'>;
   /** Client requests do not run as loop actions, so their messages wait for the end of the iteration. */
   readonly #outbox: LockMessage[] = [];
   readonly #capablePeers = new Set<NodeId>();
@@ -44,6 +49,11 @@ export class LockRouter extends Component<ContextWithMutable<'stateMachine'>> {
   #cancelSyncTimeout = () => {};
   /** The node that has this node's waiters in its queues. */
   #queueNode: NodeId = NO_NODE;
+
+  constructor(context: ContextWithMutable<'stateMachine'>, loop: Loop, writes: Pick<Replica, 'propose'>) {
+    super(context, loop);
+    this.#writes = writes;
+  }
 
   /** Whether this follower learns of a release only from the log. */
   get needsEveryCommit(): boolean {
@@ -143,6 +153,14 @@ export class LockRouter extends Component<ContextWithMutable<'stateMachine'>> {
   #send(to: NodeId, message: LockMessage): void {
     if (to === this.core.id) this.receive(to, message);
     else if (this.#capablePeers.has(to) && !sendMessage(this.context, to, message)) this.#outdatedPeers.add(to);
+  }
+
+  #write(commands: readonly WriteCommand[], onSettled = () => {}): void {
+    let pendingCount = commands.length;
+    // A result arrives in the middle of its entry.
+    const settle = () => --pendingCount === 0 && this.#after(0, onSettled);
+    const completion = { onWriteResult: settle, onWriteFailed: settle };
+    for (const command of commands) this.#writes.propose(command, completion);
   }
 
   #after(ms: number, action: () => void): () => void {

@@ -59,7 +59,8 @@ export class LocalWaiters implements LockWaiters {
     this.#send(lockMessage('synced'));
   }
 
-  #sendJoin(id: number, { key, sinceMs, turnMs }: Waiter): void {
-    this.#send(lockMessage('join', { key, id, turnMs, waitedMs: Math.floor(this.#clock.monotonicMs() - sinceMs) }));
+  #sendJoin(id: number, { key, sinceMs, turnMs, hasLostTurn }: Waiter): void {
+    const waitedMs = Math.floor(this.#clock.monotonicMs() - sinceMs);
+    this.#send(lockMessage('join', { key, id, turnMs, waitedMs, hasLostTurn }));
   }
 }

@@ -106,13 +106,15 @@ export interface LockMessage {
   readonly id: number;
   readonly waitedMs: number;
   readonly turnMs: number;
+  /** See `Waiter`. */
+  readonly hasLostTurn: boolean;
   /** The number of waiters in the key's queue. */
   readonly length: number;
 }
 
 export function lockMessage(step: LockMessage['step'], fields: Partial<LockMessage> = {}): LockMessage {
-  const { key = '', id = 0, waitedMs = 0, turnMs = 0, length = 0 } = fields;
-  return { kind: 'lock', step, key, id, waitedMs, turnMs, length };
+  const { key = '', id = 0, waitedMs = 0, turnMs = 0, hasLostTurn = false, length = 0 } = fields;
+  return { kind: 'lock', step, key, id, waitedMs, turnMs, hasLostTurn, length };
 }
 
 /** The messages that the Raft core handles. */

@@ -307,8 +307,15 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   lock: {
     code: 23,
-    encode: ({ step, id, waitedMs, turnMs, length, key }) => [
-      encodeHeader(0, 0, [LOCK_STEPS.indexOf(step), id, waitedMs, turnMs, length, key.length]),
+    encode: ({ step, id, waitedMs, turnMs, hasLostTurn, length, key }) => [
+      encodeHeader(hasLostTurn ? FLAG_BOOLEAN : 0, 0, [
+        LOCK_STEPS.indexOf(step),
+        id,
+        waitedMs,
+        turnMs,
+        length,
+        key.length,
+      ]),
       Buffer.from(key, 'latin1'),
     ],
     decode: (frame) => {
@@ -318,7 +325,8 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       if (step === undefined || field(5) > KEY_BYTES_MAX || keyEnd > frame.bytes.length)
         throw invalidMessageError(frame.from, 'has an invalid step or key for a lock queue');
       const key = frame.bytes.toString('latin1', numericFieldOffset(6), keyEnd);
-      return { kind: 'lock', step, key, id: field(1), waitedMs: field(2), turnMs: field(3), length: field(4) };
+      const numbers = { id: field(1), waitedMs: field(2), turnMs: field(3), length: field(4) };
+      return { kind: 'lock', step, key, hasLostTurn: frame.booleanFlag, ...numbers };
     },
   },
 };

@@ -79,7 +79,7 @@ export interface PortServices {
   readonly flushGuard: FlushGuard;
   readonly denials: Denials;
 
-  // Fairness: memory, CPU time and the log each have one arbiter.
+  // Fairness: these share out memory, CPU time and the log.
   readonly memory: PortMemory;
   readonly scheduler: Replica['scheduler'];
   /** Reads have their own window, because they need not wait for a disk. */

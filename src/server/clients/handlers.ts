@@ -7,6 +7,7 @@ import { copyArguments, propose, proposeTransaction } from '../requests/proposal
 import { type ConnectionReplyStatus, clusterTagOf, type ReplyContext } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { ClientState } from './client-state.ts';
+import { reportAttempt, reportAttemptsOfTransaction } from './lock-attempts.ts';
 import { yieldsToWaiters } from './waiting-add.ts';
 
 /**
@@ -46,7 +47,7 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
   write: WRITE,
   metaGet: { ...READ, finish: finishMetaGet },
   // Once in the log, an `mg` with N may create the item, and one with R may win its recache token.
-  refresh: { ...READ, finish: finishMetaGet, fail: failAsWriteIfProposed },
+  refresh: { ...READ, start: startRefresh, finish: finishMetaGet, fail: failAsWriteIfProposed },
   reply: {
     ...NO_OP,
     start(slot, _client, request) {
@@ -139,6 +140,11 @@ function startRead(slot: Slot, { pendingReads, replica }: ClientState, request: 
   return null;
 }
 
+function startRefresh(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply {
+  reportAttempt(request, input, client.replica.lockWaiters);
+  return startRead(slot, client, request, input);
+}
+
 function startReadWithArgument(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply {
   slot.argument = request.argument;
   return startRead(slot, client, request, input);
@@ -168,6 +174,7 @@ function startWrite(slot: Slot, client: ClientState, request: Request, input: Bu
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
   const mustFail = yieldsToWaiters(request, input, replica) || quotaCheck.mustFail;
+  if (!mustFail) reportAttempt(request, input, replica.lockWaiters);
   propose(slot, request, input, mustFail ? failingProposer(proposer) : proposer);
   // The retry of a numbered write gets the remembered result, which has no item, and its reply must be the same.
   if (request.number > 0) slot.found = null;
@@ -184,13 +191,14 @@ function finishWrite(slot: Slot): EarlyReply {
 
 function startTransaction(
   slot: Slot,
-  { session }: ClientState,
+  { session, replica }: ClientState,
   request: Request,
   transaction: TransactionRequest,
 ): EarlyReply {
   slot.trace.noteTransaction(transaction.encoded);
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
+  reportAttemptsOfTransaction(transaction.encoded, replica.lockWaiters);
   proposeTransaction(slot, transaction, proposer);
   return null;
 }

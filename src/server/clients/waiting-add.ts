@@ -11,6 +11,7 @@
  *    │        ▼
  *    └──── confirming ─▶ refused
  */
+import { parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
@@ -29,16 +30,21 @@ export type Refusal = 'notStored' | 'tooManyWaiters' | Failure;
 
 type Services = Pick<PortServices, 'clock' | 'replica' | 'userShares'>;
 
-/** Returns whether a write must fail, because it has `wait=0` and others wait. Any other `add` goes ahead. */
+/** Returns whether a write must fail, because it is an `add` with `wait=0` and others wait. */
 export function yieldsToWaiters(request: Request, input: Buffer, replica: Replica): boolean {
-  const { lockWaiters } = replica;
-  if (request.command !== Command.add || !lockWaiters.hasQueues) return false;
+  const { command, argument } = request;
+  if (!replica.lockWaiters.hasQueues || command !== Command.add) return false;
+  if (argument?.kind !== 'wait' || argument.limitMs > 0) return false;
   const key = request.key(input);
   // The `cas` that replaces the write would match an item whose CAS value a client has set to 0.
-  if (request.argument?.kind === 'wait' && request.argument.limitMs === 0)
-    return lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;
-  lockWaiters.reportAttempt(key);
-  return false;
+  return replica.lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;
+}
+
+/** An application's own counter, such as `jobs.waiting`, is too small to have a served ticket. */
+function hasWaiters(key: string, replica: Replica): boolean {
+  if (replica.lockWaiters.queueLength(key) > 0) return true;
+  const { served, issued } = parseTickets(replica.get(ticketsKeyOf(key))?.value ?? '');
+  return served > 0 && issued > served;
 }
 
 export class WaitingAdd {
@@ -55,6 +61,7 @@ export class WaitingAdd {
   /** Null until the request has queued. */
   #releaseShare: (() => void) | null = null;
   #isAbandoned = false;
+  #wasCalled = false;
   #leaveQueue = () => {};
   #cancelTimer = () => {};
 
@@ -72,7 +79,7 @@ export class WaitingAdd {
     this.#user = user;
     this.#services = services;
     this.#onChanged = onChanged;
-    if (services.replica.lockWaiters.queueLength(key) > 0) this.#enqueue();
+    if (hasWaiters(key, services.replica)) this.#enqueue();
   }
 
   onProposed(slot: Slot): void {
@@ -117,10 +124,12 @@ export class WaitingAdd {
       return;
     }
     const onTurn = () => {
+      this.#wasCalled = true;
       if (this.state === 'queued') this.#enter('due');
     };
     // Joins before it gives up a lost turn, so that no younger waiter is called in between.
-    const leaveQueue = replica.lockWaiters.join({ key: this.#key, sinceMs: this.#sinceMs, turnMs: TURN_MS, onTurn });
+    const waiter = { key: this.#key, sinceMs: this.#sinceMs, turnMs: TURN_MS, hasLostTurn: this.#wasCalled, onTurn };
+    const leaveQueue = replica.lockWaiters.join(waiter);
     this.#leave();
     this.#leaveQueue = leaveQueue;
     this.state = 'queued';

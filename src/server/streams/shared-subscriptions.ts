@@ -56,6 +56,8 @@ export class SharedSubscriptions implements Stream, SharedConnection {
   readonly #denials = new Map<Subscriber, string>();
   /** The subscribers that get one update, at their turn for a lock, each with the function that leaves its queue. */
   readonly #lockWaiters = new Map<Subscriber, () => void>();
+  /** The locks whose turn has come. A client that has lost its turn joins again before it ends that subscription. */
+  readonly #calledKeys = new Set<string>();
   /** The subscriber that has left the queue, until its update is sent. */
   #current: Subscriber | null = null;
   #copiedBytes = 0;
@@ -103,11 +105,17 @@ export class SharedSubscriptions implements Stream, SharedConnection {
   #awaitTurn(subscriber: Subscriber, key: string, { limitMs, waitedMs }: WaitRequest): void {
     const { clock, replica } = this.#services;
     const onTurn = () => {
+      this.#calledKeys.add(key);
       this.#enqueue(subscriber);
       this.wake();
     };
     const sinceMs = clock.monotonicMs() - waitedMs;
-    this.#lockWaiters.set(subscriber, replica.lockWaiters.join({ key, sinceMs, turnMs: limitMs, onTurn }));
+    const hasLostTurn = this.#calledKeys.has(key);
+    const leaveQueue = replica.lockWaiters.join({ key, sinceMs, turnMs: limitMs, hasLostTurn, onTurn });
+    this.#lockWaiters.set(subscriber, () => {
+      this.#calledKeys.delete(key);
+      leaveQueue();
+    });
   }
 
   /** Returns false if there is no such subscription. */

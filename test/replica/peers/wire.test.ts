@@ -71,6 +71,7 @@ const MESSAGES: Arbitraries = {
     step: fc.constantFrom(...LOCK_STEPS),
     key: bytes.map((key) => key.toString('latin1')),
     ...{ id: number, waitedMs: number, turnMs: number, length: number },
+    hasLostTurn: fc.boolean(),
   }),
   sampleRequest: fc.record({ kind: fc.constant('sampleRequest') }),
   sampleReply: fc.record({ kind: fc.constant('sampleReply'), bytes }),

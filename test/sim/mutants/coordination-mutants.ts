@@ -68,11 +68,11 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: "reads a new item's cas unique without waiting for a wrapper's write, as 0.4.0 did",
     file: 'coordination/item-writes.ts',
     within: 'createItem',
-    find: 'if ((await write()) === false) return false;',
+    find: "if ((await write()) === false) return 'taken';",
     replace: `const writing = write();
       const [result, read] = await Promise.all([writing, readUniqueOf(client, key, value).catch(() => undefined)]);
-      if (result === false) return false;
-      if (read !== undefined) return read;`,
+      if (result === false) return 'taken';
+      if (read !== undefined) return read === null ? 'expired' : { unique: read };`,
     applications: true,
   },
   {
@@ -157,7 +157,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'local-waiters-last-in-first-out',
     fault: "serves a client's newest waiter first",
-    file: 'coordination/turn-queue.ts',
+    file: 'coordination/call-mutex.ts',
     within: 'leave',
     find: 'const [next] = this.#waiters;',
     replace: 'const next = [...this.#waiters].at(-1);',
@@ -227,7 +227,7 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'aborted-acquisition-not-passed-on',
     fault: 'starts over for each call, so that an overloaded lock serves nobody, as 0.6.0 did',
     file: 'coordination/lock-waiter.ts',
-    find: 'if (!this.#turns.hasWaiters) await',
+    find: 'if (!this.#mutex.hasWaiters) await',
     replace: 'await',
     applications: true,
   },
@@ -235,7 +235,7 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'unwanted-acquisition-continues',
     fault: 'goes on taking a lock after its last caller has left',
     file: 'coordination/lock-waiter.ts',
-    find: 'if (!this.#turns.hasWaiters) await this.#cancelAcquisition();',
+    find: 'if (!this.#mutex.hasWaiters) await this.#cancelAcquisition();',
     replace: '',
     applications: true,
   },

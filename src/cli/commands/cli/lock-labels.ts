@@ -1,7 +1,7 @@
 /** Explains the items of application locks, whose raw values mean nothing to an operator. */
 import { previewValue } from '../../../base/errors.ts';
 import { hasLockId, lockValueOf } from '../../../base/lock-id.ts';
-import { parseTickets, ticketsKeyOf } from '../../../base/lock-tickets.ts';
+import { parseTickets, ticketsKeyOf, ticketTimeoutKeyOf } from '../../../base/lock-tickets.ts';
 import type { Client, Item } from '../../../client/api.ts';
 import { internalsOf } from '../../../client/wrappers.ts';
 import { pluralize } from '../../terminal/output.ts';
@@ -24,7 +24,7 @@ export function describeLockItem(key: string, item: Item): string | null {
   if (item.ttlSeconds === null) return null;
   const value = item.value.toString();
   if (hasLockId(value)) {
-    if (key.endsWith(`${ticketsKeyOf('')}.slow`)) return "part of a lock queue: a slow waiter's request for more time";
+    if (key.endsWith(ticketTimeoutKeyOf(''))) return "part of a lock queue: a slow waiter's request for more time";
     const holder = lockValueOf(value) === '' ? 'an unnamed holder' : previewValue(lockValueOf(value));
     return `a lock held by ${holder}; it does not expire while the holder keeps renewing it`;
   }

@@ -1,7 +1,7 @@
 import { onAbort, pause } from '../../../base/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { previewValue, RaftkvError } from '../../../base/errors.ts';
-import { earliestExpiries, type Lock } from '../../../coordination/lock.ts';
+import { earliestExpiryMsOf, type Lock } from '../../../coordination/lock.ts';
 import type { ChildCommand } from '../../processes/child-command.ts';
 import { machineTimeMs, URGENT_GRACE_MS } from '../../processes/process-tree.ts';
 
@@ -71,7 +71,6 @@ export class LeaseGuard {
   }
 
   #msUntil(fraction: number): number {
-    const expiresAtMs = earliestExpiries.get(this.#held.signal) ?? 0;
-    return expiresAtMs - (1 - fraction) * this.#ttlMs - systemClock.monotonicMs();
+    return earliestExpiryMsOf(this.#held) - (1 - fraction) * this.#ttlMs - systemClock.monotonicMs();
   }
 }

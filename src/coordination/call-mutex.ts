@@ -1,14 +1,14 @@
 /** A first-in, first-out mutex for the calls of one client that would otherwise compete in the cluster. */
 import { onAbort } from '../base/abort.ts';
 
-export class TurnQueue {
-  /** The functions that start each waiter's turn, in order. */
+export class CallMutex {
+  /** The functions that let each waiting call in, in order. */
   readonly #waiters = new Set<() => void>();
   readonly #onIdle: () => void;
   #isTaken = false;
-  #turnCount = 0;
+  #entryCount = 0;
 
-  /** @param onIdle called when a turn ends and nobody is waiting */
+  /** @param onIdle called when a call leaves and no other is waiting */
   constructor(onIdle: () => void) {
     this.#onIdle = onIdle;
   }
@@ -17,11 +17,11 @@ export class TurnQueue {
     return this.#waiters.size > 0;
   }
 
-  /** Waits for the turn, which the caller must `leave` once. If `signal` is aborted first, rejects with its reason. */
+  /** Waits for the mutex, which the caller must `leave` once. If `signal` is aborted first, rejects with its reason. */
   enter(signal: AbortSignal): Promise<void> {
     if (!this.#isTaken) {
       this.#isTaken = true;
-      this.#turnCount++;
+      this.#entryCount++;
       return Promise.resolve();
     }
     return new Promise((resolve, reject) => {
@@ -37,14 +37,14 @@ export class TurnQueue {
     });
   }
 
-  /** @param schedule may postpone `onIdle`, which is then dropped if a new call takes the turn first */
+  /** @param schedule may postpone `onIdle`, which is then dropped if a new call enters first */
   leave(schedule = (becomeIdle: () => void) => becomeIdle()): void {
     const [next] = this.#waiters;
     if (next === undefined) {
       this.#isTaken = false;
-      const turnCount = this.#turnCount;
+      const entryCount = this.#entryCount;
       schedule(() => {
-        if (turnCount === this.#turnCount) this.#onIdle();
+        if (entryCount === this.#entryCount) this.#onIdle();
       });
     } else {
       this.#waiters.delete(next);
