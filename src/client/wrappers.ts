@@ -21,7 +21,10 @@ const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
-/** Likewise marks the options of a `follow` that waits for a turn. The number changes with `TurnRequest`. */
+/**
+ * Marks the options of a `follow` that waits for a turn; the number changes with `TurnRequest`. The signal has the mark
+ * too, because a wrapper may pass on only that, and its locks would then take tickets, which are slower.
+ */
 const TURN = Symbol.for('raftkv.Turn.2');
 
 /** Takes the place of such a `cas` once it has reached the client. */
@@ -90,11 +93,11 @@ export function asNewItem(writeOptions: object | undefined): NewItem | undefined
 
 export function followTurn(client: Client, key: string, turn: TurnRequest, signal: AbortSignal): Promise<Copy> {
   const mark = { [TURN]: turn };
-  return client.follow(key, { exact: true, signal, ...mark });
+  return client.follow(key, { exact: true, signal: Object.assign(signal, mark), ...mark });
 }
 
 export function asTurn(options: FollowOptions): TurnRequest | undefined {
-  return Reflect.get(options, TURN);
+  return Reflect.get(options, TURN) ?? Reflect.get(options.signal ?? {}, TURN);
 }
 
 function isOriginal(client: Client): client is RaftkvClient {

@@ -196,3 +196,16 @@ it('a lock is released although a full link briefly looks like an outage', async
   // A candidate would otherwise wait for the lock of its own earlier attempt to expire.
   expect(flows.at(-1)?.slowestMs).toBeLessThan(60_000);
 });
+
+it('large writes among small ones succeed again after a burst', async () => {
+  const { flows } = await runWithFailures(
+    [
+      arrivals('a', 'incr', 700, 10, { keys: 1 }),
+      arrivals('b', 'set', 700, 10, { keys: 50, valueBytes: 30_000 }),
+      arrivals('c', 'set', 6_400, 0, { keys: 500, burst: 6_400, startMs: 1_000 }),
+    ],
+    { timeoutMs: 1_000, link: linkOf(60) },
+  );
+  const failed = flows.flatMap(({ calls }) => calls).filter(({ status }) => status !== 'done');
+  expect(Math.max(...failed.map(({ madeAtMs }) => madeAtMs))).toBeLessThan(1_000 + 1.5 * 1_000);
+});
