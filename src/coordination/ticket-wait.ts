@@ -79,6 +79,7 @@ export class TicketWait {
   async #wait(): Promise<'due' | 'held'> {
     const { clock } = this.#context;
     let stall: Stall = NO_STALL;
+    let wasBehind = false;
     for (let view = await this.#read(), timeoutMs = TICKET_TIMEOUT_MS; ; ) {
       const { served } = this.#hasTicket(view.tickets) ? ticketsOf(view.tickets) : await this.#join(view);
       timeoutMs = view.timeoutMs ?? timeoutMs;
@@ -86,6 +87,9 @@ export class TicketWait {
       if (view.isHeld) stall = NO_STALL;
       else if (stall.served !== served) stall = { served, sinceMs: clock.monotonicMs() };
       const ahead = (this.#ticket ?? 0) - served - 1;
+      // A client that was ahead may have replaced the request, and withdrawn its own since.
+      if (ahead === 0 && wasBehind) this.#requestTime(timeoutMs);
+      wasBehind = ahead > 0;
       const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
       if (leftMs <= 0 && (ahead <= 0 || view.timeoutMs !== null)) return 'due';
       view = (await this.#awaitChange(leftMs)) ?? (await this.#read());
@@ -102,14 +106,18 @@ export class TicketWait {
     // Doubling gives a client that was skipped the time that it needs, whatever delays it.
     if (this.#ticket !== null) this.#neededMs = Math.min(2 * this.#neededMs, TURN_MS_MAX);
     const taking = this.#hasLeft ? null : takeTicket(client, this.#key, item);
-    if (taking !== null && this.#neededMs > TICKET_TIMEOUT_MS) {
-      const request = requestTicketTimeout(client, this.#key, Math.max(this.#neededMs, timeoutMs ?? 0));
-      request.catch(() => {});
-      this.#cleanups.push(() => request.then((withdraw) => withdraw()));
-    }
+    if (taking !== null) this.#requestTime(timeoutMs ?? 0);
     const tickets = await taking;
     this.#ticket = tickets?.issued ?? null;
     return tickets ?? ticketsOf(item);
+  }
+
+  /** Asks the clients behind to wait long enough for this one. */
+  #requestTime(timeoutMs: number): void {
+    if (this.#hasLeft || this.#neededMs <= TICKET_TIMEOUT_MS) return;
+    const request = requestTicketTimeout(this.#context.client, this.#key, Math.max(this.#neededMs, timeoutMs));
+    request.catch(() => {});
+    this.#cleanups.push(() => request.then((withdraw) => withdraw()));
   }
 
   /** Serving a ticket that is not due would skip the clients ahead. */
