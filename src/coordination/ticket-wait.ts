@@ -2,7 +2,7 @@
  * Waits for a lock with a ticket, as clients up to 1.0.0-rc.1 do (docs/internals/design/locks.md, Tickets). It follows
  * the lock and its tickets, and reads them while it has no subscriptions.
  */
-import { TURN_MS_MAX } from '../base/lock-id.ts';
+import { hasLockId, TURN_MS_MAX } from '../base/lock-id.ts';
 import {
   parseTicketTimeoutMs,
   skipDelayMs,
@@ -44,6 +44,8 @@ export class TicketWait {
   /** The time that this client needs to take the free lock. */
   #neededMs: number;
   #waiting: Promise<'due' | 'held'> | null = null;
+  /** False if the application has an item of its own where the request would go. */
+  #canRequestTime = true;
   #isDue = false;
   #hasLeft = false;
   #hasChanged = false;
@@ -114,7 +116,7 @@ export class TicketWait {
 
   /** Asks the clients behind to wait long enough for this one. */
   #requestTime(timeoutMs: number): void {
-    if (this.#hasLeft || this.#neededMs <= TICKET_TIMEOUT_MS) return;
+    if (this.#hasLeft || !this.#canRequestTime || this.#neededMs <= TICKET_TIMEOUT_MS) return;
     const request = requestTicketTimeout(this.#context.client, this.#key, Math.max(this.#neededMs, timeoutMs));
     request.catch(() => {});
     this.#cleanups.push(() => request.then((withdraw) => withdraw()));
@@ -137,6 +139,7 @@ export class TicketWait {
       client.get(ticketTimeoutKeyOf(this.#key)).catch(() => null),
     ]);
     if (this.#hasTicket(tickets)) renewTickets(client, this.#key, tickets).catch(() => {});
+    this.#canRequestTime = timeout === null || hasLockId(timeout);
     return { isHeld, tickets, timeoutMs: parseTicketTimeoutMs(timeout ?? '') };
   }
 

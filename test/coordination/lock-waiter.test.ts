@@ -3,6 +3,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
 import { lead, lock, tryLock } from '../../src/coordination/main.ts';
+import { TicketWait } from '../../src/coordination/ticket-wait.ts';
 import { newStore } from '../client/support.ts';
 import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -196,6 +197,16 @@ describe('the queue of a lock', () => {
     await lock({ ...store, follow: () => Promise.reject(new Error('no subscriptions')) }, 'job', TTL, () => {});
     // The first read comes after the client's own, and the second after any deletion.
     expect([await store.get('job.waiting'), await store.get('job.waiting')]).toEqual([value, value]);
+  });
+
+  it("does not overwrite the application's item to ask for more time", async () => {
+    const store = await newLibraryClient();
+    await store.set('job.waiting.slow', 'data');
+    const wait = new TicketWait({ client: store, clock: systemClock }, 'job', 2000);
+    await wait.next();
+    wait.leave();
+    await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
+    expect(await store.get('job.waiting.slow')).toBe('data');
   });
 
   it('works for the longest key', async () => {
