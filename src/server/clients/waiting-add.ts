@@ -11,7 +11,7 @@
  *    │        ▼
  *    └──── confirming ─▶ refused
  */
-import { parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
+import { canBeTickets, parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
@@ -40,11 +40,12 @@ export function yieldsToWaiters(request: Request, input: Buffer, replica: Replic
   return replica.lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;
 }
 
-/** An application's own counter, such as `jobs.waiting`, is too small to have a served ticket. */
 function hasWaiters(key: string, replica: Replica): boolean {
   if (replica.lockWaiters.queueLength(key) > 0) return true;
-  const { served, issued } = parseTickets(replica.get(ticketsKeyOf(key))?.value ?? '');
-  return served > 0 && issued > served;
+  const item = replica.get(ticketsKeyOf(key));
+  if (!item || !canBeTickets(item.value, Math.floor((item.expiresAtMs - replica.clusterTimeMs()) / 1000))) return false;
+  const { served, issued } = parseTickets(item.value);
+  return issued > served;
 }
 
 export class WaitingAdd {
