@@ -89,8 +89,7 @@ export class TicketWait {
       if (view.isHeld) stall = NO_STALL;
       else if (stall.served !== served) stall = { served, sinceMs: clock.monotonicMs() };
       const ahead = (this.#ticket ?? 0) - served - 1;
-      // A client that was ahead may have replaced the request, and withdrawn its own since.
-      if (ahead === 0 && wasBehind) this.#requestTime(timeoutMs);
+      if (ahead === 0 && wasBehind) this.#restoreRequest().catch(() => {});
       wasBehind = ahead > 0;
       const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
       if (leftMs <= 0 && (ahead <= 0 || view.timeoutMs !== null)) return 'due';
@@ -120,6 +119,12 @@ export class TicketWait {
     const request = requestTicketTimeout(this.#context.client, this.#key, Math.max(this.#neededMs, timeoutMs));
     request.catch(() => {});
     this.#cleanups.push(() => request.then((withdraw) => withdraw()));
+  }
+
+  /** A client that was ahead may have replaced the request and withdrawn its own. One of a client behind must stay. */
+  async #restoreRequest(): Promise<void> {
+    if (this.#neededMs <= TICKET_TIMEOUT_MS) return;
+    if ((await this.#context.client.get(ticketTimeoutKeyOf(this.#key))) === null) this.#requestTime(0);
   }
 
   /** Serving a ticket that is not due would skip the clients ahead. */

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
+import type { Context } from '../../src/coordination/context.ts';
 import { lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { TicketWait } from '../../src/coordination/ticket-wait.ts';
 import { newStore } from '../client/support.ts';
@@ -202,7 +203,7 @@ describe('the queue of a lock', () => {
   it("does not overwrite the application's item to ask for more time", async () => {
     const store = await newLibraryClient();
     await store.set('job.waiting.slow', 'data');
-    const wait = new TicketWait({ client: store, clock: systemClock }, 'job', 2000);
+    const wait = new TicketWait({ client: store, clock: systemClock } as unknown as Context, 'job', 2000);
     await wait.next();
     wait.leave();
     await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();

@@ -49,15 +49,17 @@ export function partiesOf(fleet: Fleet): Party[] {
     Math.max(
       ...(mayTakeTickets(member) ? members.filter(mayTakeTickets) : [member]).map((m) => roundTripMsOf(fleet, m)),
     );
+  // That release's client misses its turn for good if its node is upgraded while it waits.
+  const mayHang = (member: Member) => releaseOf(member) === QUEUE_RELEASE && fleet.nodes.includes(TICKET_RELEASE);
   // An `add` of a missing item must succeed, so nothing can keep a free lock from a client that polls quickly.
   const waiters = members
     .filter((member) => canQueue(member) || (takesTickets(member) && respectsTickets))
     .filter((member) => ROUND_TRIPS_PER_POLL_MIN * reactionMsOf(member) * pollsPerMs < 1)
-    // That release's client misses its turn for good if its node is upgraded while it waits.
-    .filter((member) => releaseOf(member) !== QUEUE_RELEASE || !fleet.nodes.includes(TICKET_RELEASE));
+    .filter((member) => !mayHang(member));
   if (isUpgraded) {
     // Only a queue leaves the lock free for clients that poll, and those with tickets would be quicker to take it.
-    const servesPollers = pollers.length > 0 && members.filter(canQueue).length > 1 && !members.some(takesTickets);
+    const queuers = members.filter((member) => canQueue(member) && !mayHang(member));
+    const servesPollers = pollers.length > 0 && queuers.length > 1 && !members.some(takesTickets);
     const parties = waiters.map((member) => partyOf([member], canQueue(member)));
     return servesPollers ? [...parties, partyOf(pollers, true)] : parties;
   }
