@@ -42,6 +42,8 @@ missing_tools() {
   /usr/bin/python3 -c 'import django, pymemcache' 2>/dev/null || missing+=(python3-django python3-pymemcache)
   /usr/bin/python3 -c 'import tooz' 2>/dev/null || missing+=(python3-tooz)
   /usr/bin/python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests)
+  /usr/bin/python3 -c 'import gevent' 2>/dev/null || missing+=(python3-gevent)
+  command -v setcap >/dev/null || missing+=(libcap2-bin)
   command -v gunicorn >/dev/null || missing+=(gunicorn)
   command -v nginx >/dev/null || missing+=(nginx-light)
   command -v haproxy >/dev/null || missing+=(haproxy)

@@ -416,7 +416,7 @@ class Lock:
         self._owner = _current_process()
 
     def _is_inherited(self):
-        """A child has no renewal thread. It must not set `_ended`, whose mutex that thread may have held."""
+        """A child must not set `_ended`, whose mutex the renewal thread may have held."""
         return self._owner != _current_process()
 
     def is_held(self):
@@ -458,6 +458,9 @@ class Lock:
     def _keep_renewing(self):
         interval = self._ttl / RENEWALS_PER_TTL
         while not self._ended.wait(max(RETRY_DELAY_SECONDS_MAX, self._renewed_at + interval - time.monotonic())):
+            # Unlike a thread, a greenlet of gevent survives a fork.
+            if self._is_inherited():
+                return
             with suppress(RaftkvError):
                 self._renew()
 

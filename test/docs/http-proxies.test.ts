@@ -13,8 +13,8 @@ import { EventReader } from '../support/event-source.ts';
 import { ask } from '../support/http-client.ts';
 import { NODE_FAULTS, runThroughFault } from '../support/proxy-faults.ts';
 
-/** Runs the proxy configurations of docs/reference/http-api.md in front of a real cluster. */
-const page = readFileSync(resolve(import.meta.dirname, '../../docs/reference/http-api.md'), 'utf8');
+/** Runs the shipped proxy configurations in front of a real cluster. */
+const FOLDER = resolve(import.meta.dirname, '../../deploy/proxies');
 
 const NGINX_TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
   .map((name) => `${name}_temp_path ${name};`)
@@ -23,11 +23,17 @@ const NGINX_TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 const PROXIES = [
   {
     name: 'nginx',
+    shipped: 'nginx.conf',
     flags: (folder: string) => ['-p', folder, '-e', 'stderr', '-c'],
     complete: (example: string) =>
       `daemon off; master_process off; pid nginx.pid; error_log stderr crit; events {}\nhttp { access_log off;\n${NGINX_TEMP_PATHS}\n${example}}`,
   },
-  { name: 'haproxy', flags: () => ['-db', '-f'], complete: (example: string) => `global\n    maxconn 50\n${example}` },
+  {
+    name: 'haproxy',
+    shipped: 'haproxy.cfg',
+    flags: () => ['-db', '-f'],
+    complete: (example: string) => `global\n    maxconn 50\n${example}`,
+  },
 ];
 
 let cluster: Cluster;
@@ -40,14 +46,14 @@ afterAll(() => cluster?.stop());
 
 /** Starts the proxy until the end of the test, and returns its port. */
 async function startProxy(
-  { name, flags, complete }: (typeof PROXIES)[number],
+  { name, shipped, flags, complete }: (typeof PROXIES)[number],
   httpPorts: readonly number[] = [],
 ): Promise<number> {
   const block = await reservePorts(1);
   const [port = 0] = block.ports;
   const portOf = (id: number, isHttp: boolean): number | undefined =>
     isHttp ? (httpPorts[id - 1] ?? cluster.node(id).httpPort) : cluster.node(id).adminPort;
-  const example = (page.split(`\`\`\`${name}\n`)[1]?.split('```')[0] ?? '').replace(
+  const example = readFileSync(join(FOLDER, shipped), 'utf8').replace(
     /\b(?:8080|1([35])21([123]))\b/g,
     (_, kind?: string, id?: string) => `${id === undefined ? port : portOf(Number(id), kind === '5')}`,
   );
@@ -103,6 +109,11 @@ async function followOnEachNode(port: number, prefix: string): Promise<Map<strin
   return copies;
 }
 
+async function hasWaiter(): Promise<true | undefined> {
+  const metrics = await Promise.all(cluster.nodes.map(({ id }) => ask(cluster.node(id).adminPort, 'GET /metrics')));
+  return metrics.some(({ body }) => /^raftkv_lock_waiters\S* [1-9]/m.test(body)) || undefined;
+}
+
 for (const proxy of PROXIES) {
   const { name } = proxy;
   const isInstalled = existsSync(`/usr/sbin/${name}`);
@@ -127,6 +138,29 @@ for (const proxy of PROXIES) {
     for (const foreign of [{ host: 'other.example:8080' }, { ...headers, origin: 'http://kv.example:9090' }]) {
       expect((await ask(port, 'GET /items/large', { headers: foreign })).status).toBe(403);
     }
+  });
+
+  it.skipIf(!isInstalled)(`${name} gives a lock to no waiter that has left`, async () => {
+    const port = await startProxy(proxy);
+    const key = `lock:${name}`;
+    const take = (body: string, signal: AbortSignal | null = null) =>
+      fetch(`http://127.0.0.1:${port}/items/${key}?ttl=600&waitMs=10000`, {
+        method: 'PUT',
+        headers: { 'if-none-match': '*' },
+        body,
+        signal,
+      });
+    await take('holder');
+    const leaving = new AbortController();
+    const departed = take('departed', leaving.signal).catch(() => {});
+    await until('the waiter to queue', hasWaiter);
+    leaving.abort();
+    await departed;
+    // The proxy has seen the closed connection by the time it has served another.
+    await ask(port, 'GET /items');
+    const live = take('live');
+    await ask(port, `DELETE /items/${key}`);
+    expect([(await live).status, (await ask(port, `GET /items/${key}`)).body]).toEqual([204, 'live']);
   });
 
   it.skipIf(!isInstalled)(`${name} resends a read after a broken connection, but no write`, async () => {

@@ -10,6 +10,8 @@ import { PASSWORD, USER } from '../support/secure-cluster.ts';
 const canFork =
   spawnSync('python3', ['-c', 'import os, ssl, sys; assert os.fork and sys.version_info >= (3, 9)']).status === 0;
 const hasGunicorn = spawnSync('gunicorn', ['--version']).status === 0;
+const hasGevent = spawnSync('/usr/bin/python3', ['-c', 'import gevent']).status === 0;
+if (!hasGevent) console.warn('skipped: no gevent on this machine');
 if (!canFork) console.warn('skipped: no Python 3.9 or later that can fork on this machine');
 if (!hasGunicorn) console.warn('skipped: no gunicorn on this machine');
 
@@ -143,6 +145,20 @@ with store.lock('lock:parent', ttl=600) as held:
     print(held.is_held(), store.get('fenced').value)
 print(store.get('lock:parent'), store.get('lock:child'))`);
     expect(lines).toEqual(['False', 'LOCK_LOST', 'True', 'True 1', 'None None']);
+  });
+
+  it.skipIf(!hasGevent)("lets its killed parent's lock expire under gevent", async () => {
+    const code = `
+from gevent import monkey; monkey.patch_all()
+from prelude import *
+def child():
+    deadline = time.monotonic() + 60
+    while store.get('lock:gevent') and time.monotonic() < deadline: time.sleep(0.1)
+    print(store.get('lock:gevent'))
+with store.lock('lock:gevent', ttl=3):
+    multiprocessing.get_context('fork').Process(target=child).start()
+    os._exit(0)`;
+    expect((await start('/usr/bin/python3', ['-c', code])).stdout).toBe('None\n');
   });
 
   it("continues or drops a subscription without disturbing its parent's stream", async () => {

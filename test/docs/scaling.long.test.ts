@@ -10,8 +10,8 @@ import { type Cluster, showLogOfFailure, startCluster, until } from '../support/
 import { connect } from '../support/memcached-client.ts';
 import { NODE_FAULTS, runThroughFault } from '../support/proxy-faults.ts';
 
-/** Runs the configuration in docs/guides/sizing.md, "Shard with twemproxy", against two real clusters. */
-const FILE = resolve(import.meta.dirname, '../../docs/guides/sizing.md');
+/** Runs the shipped twemproxy configuration against two real clusters. */
+const FILE = resolve(import.meta.dirname, '../../deploy/proxies/nutcracker.yml');
 const installed = spawnSync('nutcracker', ['--version']).error === undefined;
 if (!installed) console.warn("skipped: no nutcracker on this machine (Debian's nutcracker)");
 const KEYS = Array.from({ length: 200 }, (_, i) => `user:${i}`);
@@ -144,8 +144,7 @@ async function stopProxy(): Promise<void> {
 }
 
 function configuration(ports: Readonly<Record<string, number>>): string {
-  const yaml = /```yaml\n([\s\S]*?)```/.exec(readFileSync(FILE, 'utf8'))?.[1] ?? '';
-  return yaml
+  return readFileSync(FILE, 'utf8')
     .replace(/127\.0\.0\.1:(221\d\d)/g, (_, listed: string) => `127.0.0.1:${ports[listed]}`)
     .replace(/192\.0\.2\.([12])([123]):11211/g, (_, cluster: string, id: string) => {
       const { host, clientPort } = (cluster === '1' ? a : b).node(Number(id));

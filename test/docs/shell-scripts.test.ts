@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { ApplicationMachine } from '../support/application-machine.ts';
-import { type Cluster, startCluster } from '../support/cluster.ts';
+import { type Cluster, startCluster, until } from '../support/cluster.ts';
 
 /** Runs the scripts of docs/guides/shell-scripts.md, with TLS and an application's credentials. */
 
@@ -27,6 +27,43 @@ it('runs a cron job until it has succeeded on one machine', async () => {
   const results = await Promise.all([1, 2, 3].map(() => machine.run('./cron.sh')));
   expect(results.map((result) => result.join('')).sort()).toEqual(['0', '0', '1']);
   expect(machine.read('runs')).toBe('run\nrun\n');
+});
+
+it('runs each night once if the job ends after midnight', async () => {
+  machine.write('date', '#!/bin/sh\ncat today');
+  machine.write('report.sh', '#!/bin/sh\ncat today >>runs\necho started\nread line');
+  for (const [today, tomorrow] of [
+    ['night1', 'night2'],
+    ['night2', 'night3'],
+  ]) {
+    machine.write('today', `${today}\n`);
+    const holder = machine.start('./cron.sh');
+    await holder.waitFor(/started/);
+    const waiter = machine.start('./cron.sh');
+    waiter.endInput();
+    await until(
+      'the waiter',
+      async () => (await machine.run('raftkv cli get lock:report other'))[1].includes('waiting') || undefined,
+    );
+    machine.write('today', `${tomorrow}\n`);
+    holder.type('\n');
+    expect([await holder.exited(), await waiter.exited()]).toEqual([0, 0]);
+  }
+  expect(machine.read('runs')).toBe('night1\nnight2\n');
+});
+
+it('runs each night once when the clocks change', async () => {
+  machine.write('date', '#!/bin/sh\nexec /bin/date -d "$NOW" "$@"');
+  machine.write('report.sh', '#!/bin/sh\necho run >>runs');
+  // At 00:30 in London. In UTC, the two nights have the same date.
+  for (const now of ['2031-03-30 00:30Z', '2031-03-30 23:30Z'])
+    await machine.run(`TZ=GMT0BST,M3.5.0/1,M10.5.0 NOW='${now}' ./cron.sh`);
+  expect(machine.read('runs')).toBe('run\nrun\n');
+});
+
+it('says why it cannot read the marker, and runs nothing', async () => {
+  const result = await machine.run('RAFTKV_PASSWORD=wrong ./daily.sh report echo ran');
+  expect(result).toEqual([65, expect.stringMatching(/^cannot read done:report: [\s\S]*ACCESS_REFUSED\)\n$/)]);
 });
 
 it('starts a standby only after the service has stopped', async () => {
