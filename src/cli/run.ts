@@ -1,14 +1,19 @@
+import { isUtf8 } from 'node:buffer';
+import { existsSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { CommanderError, Help, type Option, type Command as PlainCommand } from 'commander';
-import { RaftkvError } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import { describeVersion } from '../base/package.ts';
+import { thisPlatform } from '../base/platform.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
-import { Command } from './terminal/command.ts';
+import { Command, printWarning } from './terminal/command.ts';
 import type { Invocation } from './terminal/invocation.ts';
-import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
+import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError, UsageError } from './terminal/output.ts';
 
 /** Sets up the root command, runs a command line, and maps errors to exit codes. */
+
+const OWN_ARGUMENTS = '/proc/self/cmdline';
 
 /** Creates the root `raftkv` command without any subcommands. */
 export function newProgram(): Command {
@@ -42,6 +47,7 @@ export async function runCommandLine(
     invocation = createInvocation(command, args);
     command.setOptionValue('invocation', invocation);
     onParsed?.(invocation);
+    checkEncoding(command.name(), args);
   });
   try {
     const [name = ''] = args;
@@ -68,8 +74,18 @@ function createInvocation(command: PlainCommand, args: readonly string[]): Invoc
     hasConfigOption: configSource === 'cli',
     isJson: json,
     hasDetailedExitCodes: detailedExitCodes,
-    literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : 0,
+    literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : undefined,
   };
+}
+
+/** Node.js replaces bytes that are not UTF-8 with U+FFFD, which would make different keys equal. */
+function checkEncoding(commandName: string, args: readonly string[]): void {
+  const replaced = args.find((arg) => arg.includes('\ufffd'));
+  if (replaced === undefined || thisPlatform.processInfoSource !== 'proc' || !existsSync(OWN_ARGUMENTS)) return;
+  if (isUtf8(readFileSync(OWN_ARGUMENTS))) return;
+  const problem = `the argument ${previewValue(replaced)} is not UTF-8`;
+  if (commandName === 'cli') throw new UsageError(`${problem}; convert it with iconv, or pass a value with --file`);
+  printWarning(`${problem}, so its invalid bytes are replaced`);
 }
 
 /** Names the variables that supplied the paths in an error, because the user may not know that they are set. */

@@ -234,6 +234,7 @@ const CLI_ONLY_ENV_VARIABLES = [
   'RAFTKV_FOLLOW_KEY',
   'RAFTKV_FOLLOW_COUNT',
   'RAFTKV_RUN_IDS',
+  'RAFTKV_OUTER_CONFIG',
 ];
 
 interface EnvironmentVariable {
@@ -262,6 +263,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
     if (!name.startsWith(ENV_VARIABLE_PREFIX) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
     const variable = byName.get(name);
     if (variable === undefined) {
+      if (isServiceLink(name, value)) continue;
       warnings.push(`environment: ${name} is unknown and has no effect${suggestVariableName(name)}`);
       continue;
     }
@@ -271,6 +273,11 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
     settings.push({ name, path: variable.path, value: isPath ? value : variable.parse(text) });
   }
   return { settings, warnings };
+}
+
+/** Kubernetes sets these variables in every pod of a namespace, for each Service whose name starts with `raftkv`. */
+function isServiceLink(name: string, value: string): boolean {
+  return /_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_TCP/.test(name) || (name.endsWith('_PORT') && value.startsWith('tcp://'));
 }
 
 /** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */

@@ -27,12 +27,14 @@ export interface ReportedNodeState {
   /** The leader's node id, or 0 if the node knows of no leader. */
   readonly leader: number;
   readonly term: number;
+  /** The cluster's voters when the node began to serve. */
+  readonly voters: readonly number[];
   readonly fatal: FatalMessage | null;
 }
 
 export const INITIAL_NODE_STATE: ReportedNodeState = {
   ...{ isListening: false, isServing: false, isRemoved: false },
-  ...{ leader: 0, term: 0, fatal: null },
+  ...{ leader: 0, term: 0, voters: [], fatal: null },
 };
 
 /** Returns the state updated by an IPC message. Anything that is not a node message is ignored. */
@@ -42,7 +44,7 @@ export function applyNodeMessage(state: ReportedNodeState, message: unknown): Re
     case 'listening':
       return { ...state, isListening: true };
     case 'serving':
-      return { ...state, isServing: true };
+      return { ...state, isServing: true, voters: message.voters ?? [] };
     case 'removed':
       return { ...state, isRemoved: true };
     case 'leaderChanged':

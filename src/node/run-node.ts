@@ -114,7 +114,8 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
   components.replica = opened;
-  assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
+  const onServing = () => context.onEvent({ kind: 'serving', voters: replica.status().voters });
+  assembly.readiness = watchReadiness(replica, systemClock, onServing);
   feed.connect(replica.monitor, attachTracers(replica, systemClock));
   const clients = await openClientPorts(assembly, opened);
   const secretsWatcher = secrets.watch((identity) => {

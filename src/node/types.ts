@@ -13,7 +13,7 @@ export type NodeEvent =
   /** The leader known to this node has changed. `leader` is 0 if none is known. */
   | { readonly kind: 'leaderChanged'; readonly leader: number; readonly term: number }
   /** The node can serve requests: it has applied the log up to a commit index confirmed since it started. */
-  | { readonly kind: 'serving' }
+  | { readonly kind: 'serving'; readonly voters?: readonly number[] }
   /** The node has been removed from the cluster and should stop. */
   | { readonly kind: 'removed' }
   /**

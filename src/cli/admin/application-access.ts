@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
 import { RaftkvError } from '../../base/errors.ts';
@@ -66,7 +67,7 @@ function parseCommandUrl(url: string): ReturnType<typeof parseUrl> {
 }
 
 async function completeLogin(user: string | undefined, urlPassword: string | undefined): Promise<Login | null> {
-  const password = urlPassword ?? (process.env['RAFTKV_PASSWORD'] || undefined);
+  const password = urlPassword ?? (process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined);
   if (user !== undefined && password !== undefined) return { user, password };
   const file = readPathVariable('RAFTKV_AUTH_FILE');
   const login = file === undefined ? null : await readLogin(file);
@@ -86,19 +87,30 @@ function tlsFromVariables(isRequired: boolean): ApplicationAccess['readTls'] {
   return () => readApplicationTls({ ca, cert: cert ?? key, key: key ?? cert });
 }
 
-/** Parses the module instead of importing it, or whoever can write the directory could run code in root's cron job. */
 function readBundleOptions(directory: string): { readonly nodes: string[]; readonly user: string } {
-  const text = readBundleFile(directory, 'options.mjs');
-  const field = (name: string): unknown => {
-    try {
-      return JSON.parse(new RegExp(`^ +${name}: (.*),$`, 'm').exec(text)?.[1] ?? '');
-    } catch {
-      return undefined;
-    }
-  };
-  const [nodes, user] = [field('nodes'), field('user')];
+  const isOlder = !existsSync(join(directory, 'options.json')) && existsSync(join(directory, 'options.mjs'));
+  const name = isOlder ? 'options.mjs' : 'options.json';
+  const text = readBundleFile(directory, name);
+  const { nodes, user } = parseObject(isOlder ? moduleToJson(text) : text);
   if (Array.isArray(nodes) && nodes.length > 0 && typeof user === 'string') return { nodes: nodes.map(String), user };
-  throw bundleError(`${join(directory, 'options.mjs')} does not list the nodes and the user in the generated form`);
+  throw bundleError(`${join(directory, name)} does not list the nodes and the user in the generated form`);
+}
+
+/**
+ * Directories written up to 1.0.0-rc.2 have only the module. If it were imported, whoever can write the directory could
+ * run code in root's cron job.
+ */
+function moduleToJson(text: string): string {
+  const fields = [...text.matchAll(/^ +(nodes|user): (.*),$/gm)].map(([, name, value]) => `"${name}": ${value}`);
+  return `{${fields.join()}}`;
+}
+
+function parseObject(json: string): Record<string, unknown> {
+  try {
+    return { ...JSON.parse(json) };
+  } catch {
+    return {};
+  }
 }
 
 function readBundleFile(directory: string, name: string): string {

@@ -41,20 +41,24 @@ export interface ClientTarget {
   readonly environment: NodeJS.ProcessEnv;
 }
 
+/** Passes on a file that was found in the working directory. Unlike RAFTKV_CONFIG, it yields to every other choice. */
+const OUTER_CONFIG_VARIABLE = 'RAFTKV_OUTER_CONFIG';
+
 /** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID */
 export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
   const { invocation } = options;
   const source = selectApplicationSource(options);
   invocation.usesUrl = source !== null && source.credentials === undefined;
   if (source !== null) return loadApplicationTarget(source);
-  const config = loadConfigOrSuggestUrl(options.config);
+  const isInherited = invocation.config === undefined && !existsSync(options.config);
+  const config = loadConfigOrSuggestUrl((isInherited && readPathVariable(OUTER_CONFIG_VARIABLE)) || options.config);
   const isImplicit = invocation.config === undefined && readSourceVariables() === null;
   return {
     config,
     cluster: config.cluster,
     nodes: await loadNodeAccess(config),
     clientOptions: { ...(await loadClientOptions(config)), discovery: false },
-    environment: isImplicit ? {} : { ...absolutePathVariables(), RAFTKV_CONFIG: config.file },
+    environment: { ...absolutePathVariables(), [isImplicit ? OUTER_CONFIG_VARIABLE : 'RAFTKV_CONFIG']: config.file },
   };
 }
 

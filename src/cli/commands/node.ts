@@ -12,6 +12,7 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import { type NodeOptions, requireNode } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
 import { installSignalHandlers } from '../terminal/signals.ts';
+import { neverBlockOn } from '../terminal/standard-streams.ts';
 
 /**
  * `raftkv node`: runs one node in the foreground.
@@ -137,6 +138,7 @@ function notifySystemd(logger: Logger): void {
 }
 
 async function createNodeLogger(config: Config, id: number): Promise<PinoLogger> {
+  neverBlockOn('stdout', 'stderr');
   const { isTTY } = process.stdout;
   const output = isTTY ? createOutput(await createPretty(supportsColor(process.stdout))) : undefined;
   return createLogger(config.logLevel, { node: id }, output);

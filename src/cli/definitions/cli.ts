@@ -1,13 +1,14 @@
 import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { parseId, withTargetOptions } from '../terminal/options.ts';
+import { SIGNAL_FLAGS, withSignalOptions } from '../terminal/signal-options.ts';
 
 export function addCliCommand(program: Command): void {
-  withTargetOptions(program.command('cli'))
+  const cli = withTargetOptions(program.command('cli'))
     .summary('read and write items')
     .description(
       'Runs one command against the store through any available node. Without a command, it starts a shell or reads commands from ' +
-        'standard input.',
+        'standard input, where begin, commit and abort make transactions.',
     )
     .argument(
       '[command...]',
@@ -22,7 +23,13 @@ export function addCliCommand(program: Command): void {
     .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
     .option('--exact', 'for follow: only the item with exactly this key, instead of a prefix', false)
-    .option('--detailed-exit-codes', 'exit with 1 only if the answer is no, and with other codes for failures', false)
+    .option('--detailed-exit-codes', 'exit with 1 only if the answer is no, and with other codes for failures', false);
+  withSignalOptions(cli, 'for follow with a command: ')
+    .warnIfUnused(
+      SIGNAL_FLAGS,
+      'without follow <prefix> -- <command>',
+      () => cli.args[0] !== 'follow' || cli.args.length < 3,
+    )
     .examples(`
   $ raftkv cli                                     start an interactive shell
   $ raftkv cli set a hello --ttl 60
@@ -34,7 +41,8 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli follow --exact motd -- ./reload.sh  run a command now and after each change
   $ raftkv cli help set
 
-Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.
+Exits with 0 if the command succeeded, 1 if it failed, found nothing or changed nothing, and 2 after a usage error.
+Piped commands continue after a failure, except within a transaction.
 With --detailed-exit-codes, a failure exits with 65 (rejected), 69 (not done; retry) or 76 (outcome unknown).
 See docs/guides/shell-scripts.md.`)
     .action(lazyAction(async () => (await import('../commands/cli/cli.ts')).cliCommand));

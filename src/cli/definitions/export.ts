@@ -27,7 +27,7 @@ export function addExportCommand(program: Command): void {
     )
     .addOption(archiveOption())
     .addOption(offlineOption())
-    .warnIfUnused(['--offline'], 'with --backup', ({ backup }) => backup !== undefined)
+    .warnIfUnused(['--offline', '--config'], 'with --backup', ({ backup }) => backup !== undefined)
     .rejectRepeats('--prefix')
     .examples(`
   $ raftkv export items.jsonl

@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { integerParser, STOP_GRACE_SECONDS, withTargetOptions } from '../terminal/options.ts';
+import { withSignalOptions } from '../terminal/signal-options.ts';
 
 /** Lets a command run on through a failover from a frozen leader. */
 const TTL_SECONDS_DEFAULT = 15;
@@ -8,7 +9,7 @@ const TTL_SECONDS_DEFAULT = 15;
 const SECONDS_MAX = 1_209_600;
 
 export function addLockCommand(program: Command): void {
-  withTargetOptions(program.command('lock'))
+  const lock = withTargetOptions(program.command('lock'))
     .summary('run a command while holding a lock')
     .description(
       'Waits for a lock, runs a command without a shell, and releases the lock. The command gets RAFTKV_LOCK_KEY and ' +
@@ -30,11 +31,14 @@ export function addLockCommand(program: Command): void {
       integerParser(1, SECONDS_MAX),
       STOP_GRACE_SECONDS,
     )
+    .option('--keep-leftovers', 'let background processes run on, without the lock, when the command exits', false);
+  withSignalOptions(lock)
     // Always on, because a plain 1 could be the command's own exit code.
     .setOptionValue('detailedExitCodes', true)
     .examples(`
   $ raftkv lock lock:migrate -- ./migrate.sh up
   $ raftkv lock --wait 0 lock:backup -- sh -c 'pg_dump shop | gzip > shop.gz'
+  $ raftkv lock --stop-order main --forward-signal HUP lock:web -- gunicorn app:app
 
 Exits with the command's exit code, or with 74 if the lock was lost. If the command was not run, exits with
 75 (the lock stayed held), 69 (the cluster is unavailable), 65 (rejected), or 126 or 127 (not executable or not found).

@@ -1,11 +1,13 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { basename } from 'node:path';
 import { thisPlatform } from '../../base/platform.ts';
 
 /** Lists the running processes: from /proc on Linux, and from `ps` on other Unix systems. */
 
 export interface ProcessEntry {
   readonly pid: number;
+  readonly name: string;
   readonly parentPid: number;
   /** The session on Linux, and elsewhere the process group. */
   readonly leaderPid: number;
@@ -21,16 +23,46 @@ export interface ProcessEntry {
 const PS_OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 /** Indexes into /proc/PID/stat, counted from the field after the name. */
 const STAT = { state: 0, parent: 1, group: 2, session: 3, foregroundGroup: 5, threads: 17, start: 19 } as const;
-const HAS_PROC = thisPlatform.processInfoSource === 'proc' && existsSync('/proc/self/stat');
+const SOURCE = findSource();
+
+function findSource(): 'proc' | 'ps' | 'none' {
+  if (thisPlatform.processInfoSource !== 'proc') return thisPlatform.canSendSignals ? 'ps' : 'none';
+  // The /proc of another PID namespace, as under `unshare --pid`, has other pids than those that signals take.
+  return readLink('/proc/self') === `${process.pid}` ? 'proc' : 'none';
+}
 
 /** Omits zombies, which nobody may ever reap in a container. Empty where processes cannot be listed, as on Windows. */
 export function listProcesses(): ProcessEntry[] {
-  if (!HAS_PROC) return thisPlatform.canSendSignals ? listWithPs() : [];
+  if (SOURCE !== 'proc') return SOURCE === 'ps' ? listWithPs() : [];
   return readdirSync('/proc').flatMap((name) => (/^\d+$/.test(name) ? (readFromProc(Number(name)) ?? []) : []));
 }
 
 export function findProcess(pid: number): ProcessEntry | undefined {
-  return HAS_PROC ? readFromProc(pid) : listProcesses().find((entry) => entry.pid === pid);
+  return SOURCE === 'proc' ? readFromProc(pid) : listProcesses().find((entry) => entry.pid === pid);
+}
+
+/** With `hidepid`, as under systemd's ProtectProc, /proc hides even a user's own processes if they have capabilities. */
+export function mayHideProcesses(): boolean {
+  if (SOURCE !== 'proc') return SOURCE === 'none';
+  return / \/proc .*hidepid=(?!0|off)/.test(readProcFile('self', 'mountinfo'));
+}
+
+/** Whether the table would omit this process, should it exist. */
+export function isHidden(pid: number): boolean {
+  return SOURCE === 'none' || (SOURCE === 'proc' && readProcFile(pid, 'stat') === '');
+}
+
+/** The path of a process's open file. Empty if there is none, or it is not readable. */
+export function readDescriptorTarget(pid: number | 'self', descriptor: number): string {
+  return readLink(`/proc/${pid}/fd/${descriptor}`);
+}
+
+function readLink(path: string): string {
+  try {
+    return readlinkSync(path);
+  } catch {
+    return '';
+  }
 }
 
 function readFromProc(pid: number): ProcessEntry | undefined {
@@ -41,6 +73,7 @@ function readFromProc(pid: number): ProcessEntry | undefined {
   if (stat === '' || (fields[STAT.state] === 'Z' && Number(fields[STAT.threads]) <= 1)) return undefined;
   return {
     pid,
+    name: stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')')),
     parentPid: Number(fields[STAT.parent]),
     leaderPid: Number(fields[STAT.session]),
     startedAt: Number(fields[STAT.start]),
@@ -49,7 +82,7 @@ function readFromProc(pid: number): ProcessEntry | undefined {
   };
 }
 
-function readProcFile(pid: number, name: string): string {
+function readProcFile(pid: number | 'self', name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'latin1');
   } catch {
@@ -68,6 +101,7 @@ export function listWithPs(): ProcessEntry[] {
   const rows = [...(stdout ?? '').matchAll(/^ *(\d+) +(\d+) +(\d+) +([^Z ]\S*) +(.+?:\d\d \d{4}) (.*)$/gm)];
   return rows.map(([, pid, parent, group, state = '', start, command = '']) => ({
     pid: Number(pid),
+    name: basename(command.split(' ')[0] ?? ''),
     parentPid: Number(parent),
     leaderPid: Number(group),
     startedAt: Date.parse(`${start} UTC`),

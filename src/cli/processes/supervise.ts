@@ -1,4 +1,5 @@
-import { onFirstInterruption, terminate } from '../terminal/signals.ts';
+import type { SignalOptions } from '../terminal/signal-options.ts';
+import { installSupervisorHandlers, terminate } from '../terminal/signals.ts';
 import { ChildCommand, type CommandSpec } from './child-command.ts';
 import { Watchdog } from './watchdog.ts';
 
@@ -15,23 +16,27 @@ export interface Supervision {
  * Returns the exit code that `work` returns. If `work` throws the reason of `interrupted`, the process dies by the
  * signal that it received, because only that makes a calling shell script stop too.
  */
-export async function supervise(work: (supervision: Supervision) => Promise<number>): Promise<number> {
+export async function supervise(
+  options: SignalOptions,
+  work: (supervision: Supervision) => Promise<number>,
+): Promise<number> {
   const watchdog = new Watchdog();
   await watchdog.start();
   const interruption = new AbortController();
   let received: NodeJS.Signals = 'SIGTERM';
   let command: ChildCommand | undefined;
-  const unwatch = onFirstInterruption(
-    (_, signal) => {
+  const unwatch = installSupervisorHandlers(options.forwardSignal ?? [], {
+    stop(_, signal) {
       received = signal;
-      command?.forward(signal);
+      command?.stopFor(signal);
       interruption.abort();
     },
-    () => command?.stop(0),
-  );
+    repeat: () => command?.stop(0),
+    forward: (signal) => command?.signalMainProcess(signal),
+  });
   const createCommand = (spec: CommandSpec) => {
     interruption.signal.throwIfAborted();
-    command = new ChildCommand(spec, watchdog);
+    command = new ChildCommand(spec, options, watchdog);
     return command;
   };
   try {

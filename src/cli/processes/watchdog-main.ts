@@ -10,7 +10,7 @@ import type { WatchOrder } from './watchdog.ts';
 
 // `pkill -f raftkv` and `killall node` must not kill the watchdog together with the supervisor.
 process.title = `watchdog ${process.ppid}`;
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1']) process.on(signal, () => {});
+for (const signal of ['SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']) process.on(signal, () => {});
 
 let order: WatchOrder | null = null;
 let cancelDeadline = (): void => {};
@@ -19,7 +19,7 @@ function stopCommand(): void {
   cancelDeadline();
   if (order === null) return;
   const killAtMs = Math.min(machineTimeMs() + URGENT_GRACE_MS, order.killAtMs ?? Number.POSITIVE_INFINITY);
-  void new ProcessTree(order.tree).stop({ terminateAtMs: 0, killAtMs });
+  void new ProcessTree(order.tree, order.method).stop({ terminateAtMs: 0, killAtMs });
 }
 
 function receive(line: string): void {

@@ -2,12 +2,13 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { packageFile } from '../../base/package.ts';
 import { CommandError, EXIT_NOT_EXECUTABLE } from '../terminal/exit-codes.ts';
 import { describeError, printError } from '../terminal/output.ts';
-import type { TreeIdentity } from './process-tree.ts';
+import type { StopMethod, TreeIdentity } from './process-tree.ts';
 
 /** Starts `watchdog-main.ts`, and keeps it informed about the running command. */
 
 export interface WatchOrder {
   readonly tree: TreeIdentity;
+  readonly method: StopMethod;
   /** In machine time. */
   readonly killAtMs: number | undefined;
 }

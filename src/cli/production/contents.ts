@@ -84,7 +84,9 @@ function applicationFiles({ path, config }: OperatorDirectory, user: string): Fi
   return {
     // One file, so that a renewal cannot pair a new certificate with an old key.
     'client.pem': Object.values(readFiles(join(path, CERTS_DIRECTORY), ['client.crt', 'client.key'])).join('\n'),
+    'options.json': `${JSON.stringify({ nodes, user }, null, 2)}\n`,
     'options.mjs': `// Options for raftkv's connect(). Each new connection rereads the credentials, so replacing them needs no restart.
+// The raftkv command reads the nodes and the user from options.json instead.
 import { readFileSync } from 'node:fs';
 
 const read = (name) => readFileSync(new URL(name, import.meta.url), 'utf8');

@@ -1,4 +1,4 @@
-/** What one run of the CLI knows beyond its options. `runCommandLine` creates it, and adds it to the command's options. */
+/** What one run of the CLI knows beyond its options. `runCommandLine` adds it to the command's options. */
 export interface Invocation {
   /** Set if the user chose a file. */
   readonly config?: string | undefined;
@@ -6,8 +6,8 @@ export interface Invocation {
   readonly hasConfigOption?: boolean;
   readonly isJson?: boolean;
   readonly hasDetailedExitCodes?: boolean;
-  /** The number of arguments after the first `--`, which Commander does not report. */
-  readonly literalArgumentCount?: number;
+  /** The number of arguments after the first `--`, which Commander does not report. Undefined without one. */
+  readonly literalArgumentCount?: number | undefined;
   /** Whether the command connects with a URL, and takes its certificates from variables. */
   usesUrl?: boolean;
 }

@@ -14,19 +14,28 @@ import { SIGNAL_EXIT_CODE_BASE } from './exit-codes.ts';
  * process terminates.
  */
 
-type SignalActions = { readonly [Signal in NodeJS.Signals]?: 'stop' | 'reload' | 'ignore' };
+type SignalActions = { readonly [Signal in NodeJS.Signals]?: 'stop' | 'reload' | 'forward' | 'ignore' };
 
 /** nodemon restarts its command with SIGUSR2. */
-const COMMAND: SignalActions = { SIGINT: 'stop', SIGTERM: 'stop', SIGBREAK: 'stop', SIGHUP: 'stop', SIGUSR2: 'stop' };
+const COMMAND: SignalActions = {
+  SIGINT: 'stop',
+  SIGQUIT: 'stop',
+  SIGTERM: 'stop',
+  SIGBREAK: 'stop',
+  SIGHUP: 'stop',
+  SIGUSR2: 'stop',
+};
 /** By default, SIGUSR1 opens the inspector to any local user, and the other two skip the graceful shutdown. */
 const STRAY_SIGNALS: SignalActions = { SIGUSR1: 'ignore', SIGUSR2: 'ignore', SIGALRM: 'ignore' };
-const SERVER: SignalActions = { ...COMMAND, ...STRAY_SIGNALS, SIGQUIT: 'stop', SIGHUP: 'reload' };
+const SERVER: SignalActions = { ...COMMAND, ...STRAY_SIGNALS, SIGHUP: 'reload' };
 /** Unlike a node, `raftkv spawn` is a development tool, which nodemon must be able to restart. */
 const SPAWNER: SignalActions = { ...SERVER, SIGUSR2: 'stop' };
 /** The terminal signals the whole process group, and the spawner stops its children in the right order. */
 const SPAWNED: SignalActions = { ...SERVER, SIGINT: 'ignore', SIGQUIT: 'ignore', SIGBREAK: 'ignore' };
 /** One for each signal, because `process.emit('SIGINT')`, a common substitute on Windows, passes no signal name. */
-const LISTENERS = (Object.keys(SERVER) as NodeJS.Signals[]).map((signal) => [signal, () => onSignal(signal)] as const);
+const LISTENERS = ([...Object.keys(SERVER), 'SIGWINCH'] as NodeJS.Signals[]).map(
+  (signal) => [signal, () => onSignal(signal)] as const,
+);
 
 /**
  * A signal that follows the first within this time is a copy of it. Ctrl-C signals the whole process group, and npm,
@@ -45,6 +54,7 @@ interface GracefulHandler {
   /** Called for each further signal that is not a forwarded copy. */
   repeat(signal: NodeJS.Signals): void;
   reload?(): void;
+  forward?(signal: NodeJS.Signals): void;
   stoppedAtMs?: number;
 }
 
@@ -90,6 +100,15 @@ export function onFirstInterruption(
   repeat: GracefulHandler['repeat'] = terminate,
 ): () => void {
   return setGracefulHandler({ actions: COMMAND, stop, repeat });
+}
+
+/** For a command that runs another. A closed terminal stops it even if SIGHUP is `forwarded`. Returns the undoing. */
+export function installSupervisorHandlers(
+  forwarded: readonly NodeJS.Signals[],
+  handler: Required<Pick<GracefulHandler, 'stop' | 'repeat' | 'forward'>>,
+): () => void {
+  const forwarding = Object.fromEntries(forwarded.map((signal) => [signal, 'forward']));
+  return setGracefulHandler({ ...handler, actions: { ...COMMAND, ...forwarding } });
 }
 
 /**
@@ -141,6 +160,7 @@ function onSignal(signal: NodeJS.Signals): void {
     graceful?.reload?.();
   } else if (action === 'stop') requestStop(signal, signal);
   else if (action === 'reload') graceful?.reload?.();
+  else if (action === 'forward') graceful?.forward?.(signal);
 }
 
 function requestStop(reason: string, signal: NodeJS.Signals = 'SIGTERM'): void {
@@ -164,7 +184,8 @@ export function terminate(signal: NodeJS.Signals): void {
   } finally {
     process.removeAllListeners(signal);
     // A shell script stops on Ctrl-C only if its command died by the signal. PID 1 survives its own signal.
-    if (thisPlatform.canSendSignals) process.kill(process.pid, signal);
+    // SIGQUIT would dump core.
+    if (thisPlatform.canSendSignals && signal !== 'SIGQUIT') process.kill(process.pid, signal);
     process.exit(SIGNAL_EXIT_CODE_BASE + constants.signals[signal]);
   }
 }

@@ -38,11 +38,16 @@ it("accepts an application's certificate in a configuration, but not for the adm
   expect(await machine.run(`${script} member list`)).toEqual([1, expect.stringContaining('of an operator')]);
 });
 
-it('connects with a generated clients/USER directory', async () => {
+it.each([
+  ['a generated', 'options.json', 'options.mjs'],
+  ['an older', 'options.mjs', 'options.json'],
+])('connects with %s clients/USER directory', async (_, used, unused) => {
   const script = `set -e; unset RAFTKV_URL RAFTKV_PASSWORD RAFTKV_TLS_CA RAFTKV_TLS_CLIENT_CERT RAFTKV_TLS_CLIENT_KEY
+    cd "$(mktemp -d -p ..)"
     raftkv init --production --hosts db-1,db-2,db-3 >/dev/null
     mv production/clients/app .
-    sed -i -E 's/"db-.:[0-9]+"/"${cluster.addresses[0]}"/g; s/"app"/"${USER}"/' app/options.mjs
+    sed -i -E 's/"db-.:[0-9]+"/"${cluster.addresses[0]}"/g; s/"app"/"${USER}"/' app/${used}
+    rm app/${unused}
     cp ../certs/ca.crt app; awk 1 ../certs/client.* >app/client.pem; echo ${PASSWORD} >app/password
     raftkv lock --credentials app lock:a -- sh -c 'cd /; raftkv cli get a'`;
   expect(await machine.run(script)).toEqual([0, 'x']);

@@ -16,6 +16,7 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import type { CommonOptions } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, rethrowWithRemedy, UsageError } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
+import { neverBlockOn } from '../../terminal/standard-streams.ts';
 import { chooseDirectory, chooseMetricsPort, explainDirectoryError } from './directory.ts';
 import { openMetricsPort } from './metrics.ts';
 
@@ -35,6 +36,7 @@ const RELOAD_INTERVAL_MS = 60_000;
 
 /** @throws RaftkvError DATA_DIR_LOCKED, PORT_UNAVAILABLE, FORMAT_UNSUPPORTED, file errors; UsageError */
 export async function archiveRunCommand(options: ArchiveOptions & CommonOptions): Promise<void> {
+  neverBlockOn('stdout', 'stderr');
   const load = () => loadConfig({ file: options.config, environment: process.env, flags: options });
   const { config, warnings } = load();
   const { directory, warning: conflict } = await chooseDirectory(config, options, process.env);

@@ -19,6 +19,7 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
+import type { SignalOptions } from '../../terminal/signal-options.ts';
 import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
 import { runOnChanges } from './follow-command.ts';
 import { listKeys } from './keys.ts';
@@ -39,7 +40,7 @@ import { flagsOf, type StoreRequest, warnOfUnusedFlags } from './words.ts';
  * it starts an interactive shell on a terminal, or otherwise runs each line of standard input as a command.
  */
 
-export interface CliOptions extends TargetOptions {
+export interface CliOptions extends TargetOptions, SignalOptions {
   readonly json: boolean;
   readonly ttl?: number;
   readonly keepTtl?: boolean;
@@ -72,7 +73,19 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   if (words[0] === 'follow' && words.length > 2) return followWithCommand(words, options);
   if (words[0] === 'follow' && options.invocation.literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
     printWarning('the word after -- is taken as the prefix; to run a command, put a prefix before --');
-  return runCommands(words, options, await loadClientTarget(options));
+  if (words[0] === 'follow' && options.invocation.literalArgumentCount === 0)
+    printWarning('there is no command after --, so the changes are only printed');
+  try {
+    return await runCommands(words, options, await loadClientTarget(options));
+  } catch (error) {
+    if (options.json) printErrorAsJson(error);
+    throw error;
+  }
+}
+
+function printErrorAsJson(error: unknown): void {
+  if (!(error instanceof RaftkvError)) return;
+  printData(`${JSON.stringify({ code: error.code, error: error.message, remedy: error.remedy })}\n`);
 }
 
 async function followWithCommand(words: readonly string[], options: CliOptions): Promise<number> {
@@ -81,8 +94,8 @@ async function followWithCommand(words: readonly string[], options: CliOptions):
   checkRequest(await buildRequest([name, prefix], options));
   const target = await loadClientTarget(options);
   const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
-  const { json, exact = false } = options;
-  return runOnChanges(client, { prefix, exact, json, argv, environment: target.environment })
+  const { exact = false } = options;
+  return runOnChanges(client, { ...options, prefix, exact, argv, environment: target.environment })
     .catch(rethrowWithoutLibraryRemedy)
     .finally(() => client.close());
 }
@@ -93,12 +106,18 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);
   const store = { nodes, cluster, configFile: config?.file, readClusterTimeMs: () => readClusterTimeMs(config) };
+  // `raftkv status` needs the operator's configuration.
+  const outageRemedy =
+    config === null
+      ? 'Check the addresses, and ask the operator whether a majority of the nodes is running.'
+      : 'Run `raftkv status` to diagnose the problem.';
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
     const remove = (prefix: string) => deletePrefix({ ...store, prefix, signal, confirm: confirmation(request, ask) });
     const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
-    return runAndPrint(context, request, options, valueSuffix);
+    return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
-  const onFailure = async (line: string) => {
+  const onFailure = async (line: string, error?: unknown) => {
+    if (options.json) printErrorAsJson(error);
     if (await transaction.handleFailedLine(line))
       printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
   };
@@ -172,7 +191,7 @@ async function runAndPrint(
   context: Omit<StoreContext, 'show'>,
   request: StoreRequest,
   { json: asJson, invocation }: CliOptions,
-  valueSuffix: string,
+  { valueSuffix, outageRemedy }: { readonly valueSuffix: string; readonly outageRemedy: string },
 ): Promise<number> {
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
     printData(`${asJson ? JSON.stringify(json) : text}\n`);
@@ -181,7 +200,7 @@ async function runAndPrint(
     .catch((error: unknown) => {
       // `raftkv status` does not show a user's connection limit.
       if (reasonOf(error) === 'CONNECTIONS_FULL') throw error;
-      return rethrowWithRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.')(error);
+      return rethrowWithRemedy('NOT_DONE', outageRemedy)(error);
     });
   const { text, value, isSuccess, parts = [{ text, isData: isSuccess }], detailedExitCode } = result;
   if (asJson) show(result);
@@ -195,8 +214,9 @@ async function runAndPrint(
   return isSuccess ? EXIT_OK : EXIT_FAILURE;
 }
 
-/** The remedy for an invalid key is a JavaScript function, which is of no use in a shell. */
+/** The library's errors name its functions, which are of no use in a shell. */
 function rethrowWithoutLibraryRemedy(error: unknown): never {
-  const isInvalidKey = error instanceof RaftkvError && error.remedy === INVALID_KEY_REMEDY;
-  throw isInvalidKey ? new RaftkvError(error.code, error.message) : error;
+  if (!(error instanceof RaftkvError)) throw error;
+  const remedy = error.remedy === INVALID_KEY_REMEDY ? '' : error.remedy;
+  throw new RaftkvError(error.code, error.message.replace(/^getItem /, 'get '), remedy, error.cause, error.reason);
 }

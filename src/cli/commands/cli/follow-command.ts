@@ -3,8 +3,10 @@ import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Item, RaftkvClient, Subscription } from '../../../client/api.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { printWarning } from '../../terminal/command.ts';
+import { CommandError } from '../../terminal/exit-codes.ts';
 import { STOP_GRACE_SECONDS } from '../../terminal/options.ts';
 import { EXIT_OK, printWildcardHint } from '../../terminal/output.ts';
+import type { SignalOptions } from '../../terminal/signal-options.ts';
 import { itemToJson } from './store-commands.ts';
 
 /**
@@ -12,7 +14,7 @@ import { itemToJson } from './store-commands.ts';
  * arrive during a run, so one more run follows. Each run gets all current items, so a failed run loses nothing.
  */
 
-export interface FollowJob {
+export interface FollowJob extends SignalOptions {
   readonly prefix: string;
   readonly exact: boolean;
   readonly json: boolean;
@@ -25,14 +27,22 @@ const CONNECTION_CHECK_INTERVAL_MS = 5_000;
 
 /** Runs until the process is stopped. @throws CommandError COMMAND_NOT_STARTED; RaftkvError see `Client.follow` */
 export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<number> {
-  return supervise(async (supervision) => {
+  return supervise(job, async (supervision) => {
     const signal = supervision.interrupted;
     let timer: NodeJS.Timeout | undefined;
     try {
       const subscription = await client.follow(job.prefix, { exact: job.exact, signal });
       timer = reportOutages(subscription);
       if (subscription.items.size === 0) printWildcardHint(job.prefix);
-      for await (const _ of subscription) await runOnce(job, subscription.items, supervision);
+      let hasRun = false;
+      for await (const _ of subscription) {
+        await runOnce(job, subscription.items, supervision).catch((error: unknown) => {
+          // A command that has run before may only be in the middle of its deployment.
+          if (!(hasRun && error instanceof CommandError)) throw error;
+          printWarning(`${error.message}, and is tried again at the next change`);
+        });
+        hasRun = true;
+      }
       return EXIT_OK;
     } finally {
       clearInterval(timer);

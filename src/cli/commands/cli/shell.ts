@@ -2,6 +2,7 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
+import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { SkippedLine } from './transaction.ts';
 import { flagsOf, parseRequest, readWords, type StoreRequest, warnOfUnusedFlags } from './words.ts';
@@ -18,7 +19,7 @@ export interface ShellContext {
   /** Runs one command and returns its exit code. `ask` is absent without a terminal. */
   run(request: StoreRequest, signal: AbortSignal, ask?: Ask): Promise<number>;
   /** Called after a line has failed and its error has been printed. */
-  onFailure?(line: string): Promise<void>;
+  onFailure?(line: string, error?: unknown): Promise<void>;
   /** Lists the keys that start with `prefix`, quoted for the shell. May stop early after more than `countMax`. */
   keys(prefix: string, countMax?: number): Promise<string[]>;
 }
@@ -32,12 +33,12 @@ const COMPLETION_TIMEOUT_MS = 1_000;
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
-  for await (const text of readRequests(readLines(input))) {
-    if (outputClosed.aborted && text.trim() !== '') {
+  for await (const command of readScript(input)) {
+    if (outputClosed.aborted && command.text.trim() !== '') {
       const message = 'the process reading the output closed the pipe, so the remaining commands were not run';
       throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
     }
-    exitCode = Math.max(exitCode, await runText(text, context, signal));
+    exitCode = Math.max(exitCode, await runText(command, context, signal));
   }
   return exitCode;
 }
@@ -84,7 +85,7 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
     if (pendingInput === '') {
       running = new AbortController();
       const signal = AbortSignal.any([running.signal, closed.signal]);
-      await runText(text, context, running.signal, (question) =>
+      await runText({ text }, context, running.signal, (question) =>
         shell.question(question, { signal }).catch(() => null),
       );
       running = null;
@@ -97,45 +98,22 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
 }
 
 async function runText(
-  text: string,
+  { text, error: encodingError }: ScriptCommand,
   { run, onFailure, hasDetailedExitCodes }: ShellContext,
   signal: AbortSignal,
   ask?: Ask,
 ): Promise<number> {
   try {
+    if (encodingError) throw encodingError;
     const request = parseRequest(text);
     if (request.words.length > 0) return await run(request, signal, ask);
     warnOfUnusedFlags(flagsOf(request), 'without a command');
     return EXIT_OK;
   } catch (error) {
     printError(describeError(error));
-    await onFailure?.(text);
+    await onFailure?.(text, error);
     return hasDetailedExitCodes && !(error instanceof SkippedLine) ? exitCodeOf(error, true) : EXIT_FAILURE;
   }
-}
-
-/** Splits only at line feeds. node:readline would also split at characters that a value may contain. */
-async function* readLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
-  const decoder = new TextDecoder();
-  let partialLine = '';
-  for await (const chunk of input) {
-    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split('\n');
-    partialLine = lines.pop() ?? '';
-    yield* lines;
-  }
-  partialLine += decoder.decode();
-  if (partialLine !== '') yield partialLine;
-}
-
-/** Yields one command per line, joining lines while a quote is unclosed. */
-async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<string> {
-  let pendingInput = '';
-  for await (const line of lines) {
-    const text = pendingInput + line.replace(/\r$/, '');
-    pendingInput = readWords(text) === null ? `${text}\n` : '';
-    if (pendingInput === '') yield text;
-  }
-  if (pendingInput !== '') yield pendingInput;
 }
 
 /** The node:readline completer. Returns the candidates for the last word, and that word. */

@@ -1,4 +1,5 @@
 import { createDeferred } from '../../../base/abort.ts';
+import { closestMatch } from '../../../base/errors.ts';
 import type { Client, Transaction } from '../../../client/api.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -7,6 +8,19 @@ export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' |
 
 /** A line was not run, because an earlier line has aborted its transaction. */
 export class SkippedLine extends UsageError {}
+
+/** How transactions start and end here, in SQL, in Redis and in etcdctl. */
+const START_WORDS = ['begin', 'start', 'multi', 'transaction', 'txn', 'tx'];
+const END_WORDS = ['commit', 'abort', 'rollback', 'exec', 'discard'];
+
+function firstWordOf(line: string): string {
+  return /^[^a-z#]*([a-z]+)/i.exec(line)?.[1]?.toLowerCase() ?? '';
+}
+
+function looksLikeStart(line: string): boolean {
+  const word = firstWordOf(line);
+  return START_WORDS.includes(word) || closestMatch(word, ['begin']) !== undefined;
+}
 
 interface OpenTransaction {
   readonly items: ItemOperations;
@@ -43,8 +57,12 @@ export class ShellTransaction {
 
   /** Aborts the transaction that a failed line belonged to or tried to start. Returns whether there was one. */
   async handleFailedLine(line: string): Promise<boolean> {
+    if (this.hasFailed) {
+      if (END_WORDS.includes(firstWordOf(line))) this.#state = 'none';
+      return false;
+    }
     if (this.items !== null) await this.abort();
-    else if (this.hasFailed || !/^\s*begin\b/.test(line)) return false;
+    else if (!looksLikeStart(line)) return false;
     this.#state = 'failed';
     return true;
   }

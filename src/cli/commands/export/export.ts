@@ -9,6 +9,7 @@ import type { Command } from '../../terminal/command.ts';
 import { printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
+import { neverBlockOn } from '../../terminal/standard-streams.ts';
 import { ExportedItems, type ItemSink } from './exported-items.ts';
 import { readCluster } from './live-source.ts';
 import { readBackupFile, readPastMoment } from './past-sources.ts';
@@ -34,6 +35,7 @@ const PROGRESS_ITEMS = 1_000;
 /** @throws RaftkvError FILE_EXISTS, or any error of the source; UsageError */
 export async function exportCommand(file: string, options: ExportOptions, command: Command): Promise<void> {
   if (file !== STANDARD_OUTPUT) return exportItems(file, options, command);
+  neverBlockOn('stdout');
   const unwatch = beforeInterruption(markPipeAsFailed);
   try {
     await exportItems(file, options, command);

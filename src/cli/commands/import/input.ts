@@ -118,7 +118,11 @@ export class ImportInput {
     this.warnings.checkLine(text);
     this.#addItem(
       number,
-      () => parseItem(parseFields(text)),
+      () => {
+        const fields = parseFields(text);
+        this.warnings.checkFields(fields);
+        return parseItem(fields);
+      },
       () => keyOfLine(text),
     );
   }

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
-import { NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
+import { type Fields, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
 import { keyText } from '../../terminal/output.ts';
 
 /** An entry of `consul kv export`, as `jq -c '.[]'` prints it. An export has the flags after the value. */
@@ -27,6 +27,7 @@ export class ImportWarnings {
   #isEmpty = true;
   /** Null until there has been a line. */
   #hasOnlyConsulLines: boolean | null = null;
+  #nullFlagsCount = 0;
   #binaryKeyCount = 0;
   readonly #binaryKeySamples: string[] = [];
 
@@ -38,6 +39,10 @@ export class ImportWarnings {
     if (this.#hasOnlyConsulLines === false) return;
     const value = CONSUL_LINE.exec(line)?.[1];
     this.#hasOnlyConsulLines = value !== undefined && value.length % BASE64_GROUP_CHARACTERS === 0;
+  }
+
+  checkFields(fields: Fields): void {
+    if (fields['flags'] === null) this.#nullFlagsCount++;
   }
 
   checkItem({ key }: PortableItem): void {
@@ -52,6 +57,9 @@ export class ImportWarnings {
       yield 'the lines look like entries of `consul kv export`, but their values are not decoded from base64.\n' +
         'If they are from Consul, import its unchanged output with --format consul --overwrite.';
     yield* this.#others;
+    if (this.#nullFlagsCount > 0)
+      yield `"flags" is null on ${formatCountWithNoun(this.#nullFlagsCount, 'line')}, which counts as 0.\n` +
+        'If a tool has dropped the flags, memcached clients may no longer be able to decode these values.';
     if (this.#binaryKeyCount > 0)
       yield `the input has ${formatCountWithNoun(this.#binaryKeyCount, 'key')} with spaces, control characters or ` +
         `binary data, such as ${this.#binaryKeySamples.join(', ')}.\n` +

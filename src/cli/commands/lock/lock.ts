@@ -7,16 +7,18 @@ import { loadClientTarget, openClient, type TargetOptions } from '../../admin/cl
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { printWarning, splitOffCommand } from '../../terminal/command.ts';
 import { UsageError } from '../../terminal/output.ts';
+import type { SignalOptions } from '../../terminal/signal-options.ts';
 import { acquire } from './acquire.ts';
 import type { LeaseGuard } from './lease-guard.ts';
 
 /** `raftkv lock`: runs a command while holding a lock, and releases the lock once all of its processes are gone. */
 
 /** All in seconds. */
-export interface LockCommandOptions extends TargetOptions {
+export interface LockCommandOptions extends TargetOptions, SignalOptions {
   readonly ttl: number;
   readonly wait?: number;
   readonly killAfter: number;
+  readonly keepLeftovers: boolean;
 }
 
 interface LockJob extends LockCommandOptions {
@@ -39,7 +41,7 @@ export async function lockCommand(key: string, rest: readonly string[], options:
     printWarning(`this command already runs under the lock ${previewValue(key)}, and locks are not reentrant`);
   const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
   const job = { ...options, key, argv, environment: target.environment };
-  return supervise((supervision) => runLocked(client, job, supervision).finally(() => client.close()));
+  return supervise(options, (supervision) => runLocked(client, job, supervision).finally(() => client.close()));
 }
 
 function requireValidKey(key: string): void {
@@ -56,7 +58,8 @@ async function runLocked(client: Client, job: LockJob, { interrupted, createComm
   const run = async () => {
     const environment = { ...job.environment, RAFTKV_LOCK_KEY: key, RAFTKV_LOCK_TOKEN: `${held.token}` };
     const graceMs = job.killAfter * 1000;
-    const command = createCommand({ argv, environment, input: 'inherit', leftovers: 'stop', graceMs });
+    const leftovers = job.keepLeftovers ? 'keep' : 'stop';
+    const command = createCommand({ argv, environment, input: 'inherit', leftovers, graceMs });
     return { exitCode: await guard.run(command), wasKilled: command.wasKilled };
   };
   const { exitCode, wasKilled } = await run().finally(() => release(held, guard, job));

@@ -31,6 +31,7 @@ import { type PastState, readStateAt } from '../../history/state-at.ts';
 import { createTemporaryDirectory } from '../../history/temporary.ts';
 import { Command } from '../../terminal/command.ts';
 import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
+import { neverBlockOn } from '../../terminal/standard-streams.ts';
 
 /**
  * `raftkv snapshot save`: backs up a running cluster.
@@ -54,6 +55,7 @@ export async function snapshotSaveCommand(
   options: SnapshotSaveOptions,
   command = new Command(),
 ): Promise<void> {
+  neverBlockOn('stdout');
   const isStream = file === STANDARD_STREAM_ARGUMENT;
   if (isStream && process.stdout.isTTY)
     throw new UsageError(

@@ -15,8 +15,9 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
+import { neverBlockOn } from '../../terminal/standard-streams.ts';
 import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
-import { describeCluster, pageAddress, type SpawnedCluster } from './spawned-cluster.ts';
+import { describeCluster, pageAddress, type SpawnedCluster, unlistedVotersText } from './spawned-cluster.ts';
 import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
 import { type ChildId, childName } from './supervisor.ts';
 import { TerminalLog } from './terminal-log.ts';
@@ -32,6 +33,7 @@ const SPAWNER_NAME = 'raftkv';
  * in that case
  */
 export async function spawnCommand(given: CommonOptions, isDefault: boolean): Promise<void> {
+  neverBlockOn('stdout', 'stderr');
   const isNew = isDefault && !existsSync(given.config);
   const options = isNew ? { ...given, config: LOCAL_CONFIG_FILE } : given;
   if (isNew) await createLocalCluster(LOCAL_CONFIG_FILE);
@@ -74,6 +76,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       terminalLog?.enter('serving');
       if (onTerminal) write(withRunnableCommands(describeCluster(config, view, options.config)));
       else logger.info(servingFields(config, view), 'the cluster is serving');
+      if (!onTerminal && view.unlistedVoters.length > 0) logger.warn({}, unlistedVotersText(view.unlistedVoters));
     },
     onAllDown() {
       if (stopping || existsSync(file)) return;

@@ -16,7 +16,7 @@ import type { Supervisor } from './supervisor.ts';
 /** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
 const STRAGGLER_WAIT_MS_MAX = 1_500;
 
-export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid'>;
+export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid' | 'voters'>;
 type NodesById = ReadonlyMap<number, SpawnedNode>;
 
 /** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
@@ -38,6 +38,12 @@ export class SpawnedCluster {
   /** The nodes that wait to be added to the cluster. */
   get nonMembers(): number[] {
     return [...this.#unknownIds].filter((id) => !['serving', 'removed'].includes(this.stateOf(id)));
+  }
+
+  /** The voters that the configuration lacks, and that this spawner therefore does not run. */
+  get unlistedVoters(): number[] {
+    const voters = new Set([...this.#nodes.values()].flatMap((node) => node.voters));
+    return [...voters].filter((id) => !this.#nodes.has(id)).sort((a, b) => a - b);
   }
 
   /** The leader reported for the highest term; 0 if none is known. */
@@ -100,7 +106,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
 Cluster ${config.cluster} is serving.
 
 ${indent(table)}
-${describeNonMembers(config, view.nonMembers)}
+${describeNonMembers(config, view.nonMembers)}${describeUnlistedVoters(config, view.unlistedVoters)}
 Config:   ${printable(file)}
 Data:     ${printable(config.dataDir)}
 Watch it: ${watchIt}
@@ -122,13 +128,29 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
 
 function describeNonMembers(config: Config, ids: readonly number[]): string {
   if (ids.length === 0) return '';
-  const newDirectory = relative('.', `${config.dataDir}-new`);
   return `
 The cluster was created without ${nodesText(ids)}.
 To grow it and keep the data, run this in a second terminal, in this directory:
 ${indent(ids.map((id) => `raftkv member add ${id}`).join('\n'))}
-Or press Ctrl-C, and start a separate cluster without the data:
-  raftkv spawn --data-dir ${printable(shellQuote(newDirectory))}
+${describeFreshStart(config)}`;
+}
+
+export function unlistedVotersText(ids: readonly number[]): string {
+  return `The cluster's majority also counts ${nodesText(ids)}, which the configuration does not list.`;
+}
+
+function describeUnlistedVoters(config: Config, ids: readonly number[]): string {
+  if (ids.length === 0) return '';
+  return `
+${unlistedVotersText(ids)}
+A node that runs nowhere else counts as failed. List it again, or run this in a second terminal, in this directory:
+${indent(ids.map((id) => `raftkv member remove ${id}`).join('\n'))}
+${describeFreshStart(config)}`;
+}
+
+function describeFreshStart({ dataDir }: Config): string {
+  return `Or press Ctrl-C, and start a separate cluster without the data:
+  raftkv spawn --data-dir ${printable(shellQuote(relative('.', `${dataDir}-new`)))}
 `;
 }
 

@@ -88,6 +88,10 @@ export class Supervisor {
     return this.#child?.pid;
   }
 
+  get voters(): readonly number[] {
+    return this.#reportedState.voters;
+  }
+
   /** The leader and term as reported by this node. The leader is 0 if there is none. */
   get leadership(): Pick<ReportedNodeState, 'leader' | 'term'> {
     return this.#reportedState;

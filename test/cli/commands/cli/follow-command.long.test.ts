@@ -56,3 +56,16 @@ it('shows a slow command the last of many changes across a failover, one run at 
   await follow.waitFor(/<1000>\n/);
   expect(follow.output().replace(/raftkv: reconnect.*\n/g, '')).toMatch(/^(<\d*>\n)+$/);
 });
+
+it('outlasts a deployment that overwrites its command', async () => {
+  machine.write('apply', '#!/bin/sh\necho "got $(cat)."');
+  const follow = machine.start('exec raftkv cli follow --exact deployed -- ./apply');
+  await follow.waitFor(/got \./);
+  const deployment = machine.start('exec 3>>apply; echo open; read line');
+  await deployment.waitFor(/open/);
+  await machine.run('raftkv cli set deployed 1');
+  await follow.waitFor(/ETXTBSY.*next change/);
+  await deployment.close();
+  await machine.run('raftkv cli set deployed 2');
+  await follow.waitFor(/got 2\./);
+});

@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { closedPort } from '../../../support/closed-port.ts';
 import { commandFor, serveCluster, serveScriptedNode } from '../../served-cluster.ts';
 
-function pipe(text: string): void {
+function pipe(text: string | Buffer): void {
   vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from([Buffer.from(text)]) as typeof process.stdin);
 }
 
@@ -37,6 +37,52 @@ describe('raftkv cli in a script', () => {
       expect((await run(...line.split(' '))).code).toBe(2);
     },
   );
+});
+
+describe('a piped script', () => {
+  it.each([
+    ['BEGIN', 'COMMIT'],
+    ['multi', 'exec'],
+    ['MULTI', 'EXEC'],
+    ['START TRANSACTION;', 'COMMIT;'],
+    ['begin;', 'commit'],
+    ['"begin" now', 'commit'],
+    ['begn', 'commit'],
+  ])('skips the writes from %s to %s', async (start, end) => {
+    const { run } = await serveCluster();
+    pipe(`set paid:7 yes\n${start}\nadd paid:7 yes\nincr balance 100\n${end}\nset after 1\n`);
+    expect(await run('cli')).toMatchObject({ code: 1, stderr: expect.stringContaining('incr was skipped') });
+    expect((await run('cli', 'keys')).stdout).toBe('after\npaid:7\n');
+  });
+
+  it('runs no line that is not UTF-8, nor the rest of its transaction', async () => {
+    const { run } = await serveCluster();
+    pipe(Buffer.from('set a 1\nset name:Müller 1\nbegin\nset b "x\nMöller"\nset c 1\ncommit\n', 'latin1'));
+    const stderr = expect.stringMatching(/line 2 is not valid UTF-8[\s\S]*line 5 is not valid UTF-8/);
+    expect(await run('cli')).toMatchObject({ code: 1, stderr });
+    expect((await run('cli', 'keys')).stdout).toBe('a\n');
+  });
+
+  it.each([
+    ['little-endian', Buffer.from('\ufeffset a 1\n', 'utf16le')],
+    ['big-endian', Buffer.from('\ufeffset a 1\n', 'utf16le').swap16()],
+    ['unmarked', Buffer.from('set a 1\n', 'utf16le')],
+  ])('names %s UTF-16', async (_, input) => {
+    const { run } = await serveCluster();
+    pipe(input);
+    expect(await run('cli')).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining('line 1 is UTF-16') });
+  });
+
+  it('may have a byte-order mark and U+FFFD', async () => {
+    const { run } = await serveCluster();
+    pipe('\ufeffset a \ufffd\r\nget a\r\n');
+    expect(await run('cli')).toEqual({ code: 0, stdout: 'stored\n\ufffd\n', stderr: '' });
+  });
+});
+
+it('raftkv cli --json prints an outage as JSON', async () => {
+  const { code, stdout } = await commandFor([closedPort()])('cli', '--json', 'keys');
+  expect([code, JSON.parse(stdout)]).toMatchObject([1, { code: expect.any(String), error: expect.any(String) }]);
 });
 
 describe('raftkv cli --detailed-exit-codes', () => {

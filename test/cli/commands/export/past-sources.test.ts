@@ -54,6 +54,8 @@ describe('raftkv export of the past', () => {
     await send('set c:1 5 4102444800 1\r\nx\r\nflush_all 100000\r\n');
     const file = join(cluster.folder, 'backup');
     await cluster.command('snapshot', 'save', file);
+    const { stderr } = await runCommandInProcess(['export', '--backup', file, '--config', 'other.json']);
+    expect(stderr).toContain('--config has no effect with --backup');
     expect(await runCommandInProcess(['export', '--backup', file, '--prefix', 'c:'])).toEqual({
       code: 0,
       stdout: '{"key":"c:1","value":"x","flags":5,"expiresAt":"2100-01-01T00:00:00Z"}\n',

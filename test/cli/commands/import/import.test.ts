@@ -126,7 +126,8 @@ describe('raftkv import', () => {
 
   it('accepts repeated items, null fields and the CAS value of an HTTP listing', async () => {
     const text = line('a', '1') + line('a', '1', { cas: '5', flags: null, expiresAt: null, valueBase64: null });
-    expect(await importText(await serveCluster(), text)).toMatchObject({ code: 0, items: 1, added: 1 });
+    const stderr = expect.stringContaining('"flags" is null on 1 line');
+    expect(await importText(await serveCluster(), text)).toMatchObject({ code: 0, items: 1, added: 1, stderr });
   });
 
   it('needs access to the imported keys only, and checks that before the first write', async () => {

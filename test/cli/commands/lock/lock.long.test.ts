@@ -85,8 +85,53 @@ describe('raftkv lock', () => {
   });
 
   it('stops background processes before it releases the lock', async () => {
-    const [code, pid] = await machine.run(`raftkv lock ${key} -- env -i sh -c 'sleep 600 >/dev/null 2>&1 & echo $!'`);
-    expect([code, findProcess(Number(pid))]).toEqual([0, undefined]);
+    const script = `env -i sh -c 'setsid sleep 600 >/dev/null 2>&1 & echo $!'`;
+    const [code, output] = await machine.run(`raftkv lock ${key} -- ${script}`);
+    const pid = Number.parseInt(output, 10);
+    expect([code, findProcess(pid), output]).toEqual([0, undefined, expect.stringContaining(`(pid ${pid})`)]);
+  });
+
+  it('lets background processes run on with --keep-leftovers', async () => {
+    const script = `sh -c 'sleep 600 >/dev/null 2>&1 & echo $!'`;
+    const [code, pid] = await machine.run(`raftkv lock --keep-leftovers ${key} -- ${script}`);
+    onTestFinished(() => void process.kill(Number(pid)));
+    expect([code, findProcess(Number(pid))?.name, await tryOnce()]).toEqual([0, 'sleep', 0]);
+  });
+
+  it('passes SIGQUIT on, and frees the lock', async () => {
+    const script = `sh -c 'trap "echo quit; exit 5" QUIT; echo "holder $PPID."; while :; do sleep 0.1; done' 2>/dev/null`;
+    const program = machine.start(`ulimit -c 0; exec raftkv lock --ttl 600 --kill-after 600 ${key} -- ${script}`);
+    process.kill(Number((await program.waitFor(/holder (\d+)\./))[1]), 'SIGQUIT');
+    expect([await program.exited(), program.output(), await tryOnce()]).toEqual([
+      5,
+      expect.stringContaining('quit'),
+      0,
+    ]);
+  });
+
+  it.runIf(process.platform === 'linux')('stores nothing under an argument that is not UTF-8', async () => {
+    const result = await machine.run(`raftkv lock ${key} -- sh -c 'raftkv cli set "$(printf "M\\374ller")" 1'`);
+    expect(result).toEqual([2, expect.stringContaining('is not UTF-8')]);
+  });
+
+  it('rejects a signal that it cannot forward', async () => {
+    const result = await machine.run(`raftkv lock --forward-signal HUP,TERM ${key} -- true`);
+    expect(result).toEqual([2, expect.stringContaining('one of HUP, USR1, USR2, WINCH')]);
+  });
+
+  it('passes a configuration in the working directory on to a nested raftkv elsewhere', async () => {
+    const script = `cd .. && env -u RAFTKV_URL -u RAFTKV_PASSWORD -u RAFTKV_TLS_CA -u RAFTKV_TLS_CLIENT_CERT -u RAFTKV_TLS_CLIENT_KEY`;
+    const result = await machine.run(`${script} raftkv lock ${key} -- sh -c 'cd /; raftkv cli set a 1'`);
+    expect(result).toEqual([0, 'stored\n']);
+  });
+
+  it("accepts a password that ends in a line break, and ignores Kubernetes' variables", async () => {
+    const links =
+      'RAFTKV_SERVICE_HOST=h RAFTKV_CLIENT_SERVICE_PORT_HTTP=1 RAFTKV_PORT=tcp://h:1 RAFTKV_PORT_1_TCP_ADDR=h';
+    expect(await machine.run(`${links} RAFTKV_PASSWORD="$RAFTKV_PASSWORD\n" raftkv lock ${key} -- true`)).toEqual([
+      0,
+      '',
+    ]);
   });
 
   it('stops the command, and starts no other, without a majority', async () => {

@@ -6,7 +6,7 @@ import {
 } from '../../../../src/cli/commands/spawn/spawned-cluster.ts';
 import { createManualClock, fakeConfig } from '../../fake-cluster.ts';
 
-function createView(nodeCount: number) {
+function createView(nodeCount: number, voters: number[] = []) {
   const clock = createManualClock();
   let announcements = 0;
   const config = fakeConfig(nodeCount);
@@ -14,12 +14,17 @@ function createView(nodeCount: number) {
   const view = new SpawnedCluster(nodes, clock, () => announcements++);
   const become = (state: SpawnedNode['state'], ...ids: number[]) => {
     for (const id of ids) {
-      nodes.set(id, { state, pid: state === 'down' ? undefined : 700 + id, leadership: { leader: 0, term: 0 } });
+      nodes.set(id, {
+        state,
+        pid: state === 'down' ? undefined : 700 + id,
+        leadership: { leader: 0, term: 0 },
+        voters,
+      });
       view.checkServing();
     }
   };
   const follow = (id: number, leader: number, term: number) =>
-    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term } });
+    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term }, voters });
   become('starting', ...config.nodes.map(({ id }) => id));
   return { view, clock, config, become, follow, announced: () => announcements };
 }
@@ -31,6 +36,12 @@ describe('SpawnedCluster', () => {
     follow(2, 3, 5);
     follow(3, 0, 6);
     expect(view.leader).toBe(3);
+  });
+
+  it('names the voters that the configuration lacks', () => {
+    const { view, config, become } = createView(3, [1, 2, 3, 4, 5]);
+    become('serving', 1, 2, 3);
+    expect(describeCluster(config, view, 'cluster.json')).toMatch(/counts nodes 4 and 5,[\s\S]*member remove 5/);
   });
 
   it('announces only once, even if nodes restart later', () => {

@@ -1,0 +1,78 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { ApplicationMachine } from '../../support/application-machine.ts';
+import { type Cluster, startCluster } from '../../support/cluster.ts';
+import { HAS_TERMINAL, startInTerminal } from '../../support/terminal.ts';
+
+let cluster: Cluster;
+let machine: ApplicationMachine;
+beforeAll(async () => {
+  cluster = await startCluster({ secure: true });
+});
+afterAll(() => cluster.stop());
+beforeEach(() => {
+  machine = new ApplicationMachine(cluster);
+});
+
+const UNTIL_FOLLOWING = 'until [ -e ran ]; do sleep 0.05; done';
+
+describe.runIf(process.platform === 'linux')('a command leaves shared streams as they are', () => {
+  it.each([
+    ['pipes', 'true | ./check 2>&1 | cat'],
+    ['sockets', './check'],
+  ])('if they are %s', async (_, script) => {
+    machine.write(
+      'check',
+      `#!/bin/sh
+flags() { grep -h flags /proc/$$/fdinfo/[012] | cat >"$1"; }
+flags before
+exec 3<&0
+raftkv cli follow --exact a -- touch ran <&3 & pid=$!
+${UNTIL_FOLLOWING}
+flags during
+kill -9 $pid`,
+    );
+    await machine.run(script);
+    expect(machine.read('during')).toBe(machine.read('before'));
+  });
+
+  it('while it reads commands from a pipe and prints their results', async () => {
+    machine.write(
+      'check',
+      `#!/bin/sh
+flags() { grep -h flags /proc/$$/fdinfo/[012] | cat >"$1"; }
+flags before
+exec 3<&0
+raftkv cli <&3 & pid=$!
+until raftkv cli get piped >/dev/null 2>&1; do sleep 0.05; done
+flags during
+kill -9 $pid; touch ran`,
+    );
+    await machine.run(
+      `{ echo get missing; echo set other 1; echo set piped 1; ${UNTIL_FOLLOWING}; } | ./check 2>&1 | cat`,
+    );
+    expect(machine.read('during')).toBe(machine.read('before'));
+  });
+
+  it("so that a waiter does not break the holder's output", async () => {
+    const holder = `sh -c 'touch held; until [ -e waiting ]; do sleep 0.05; done; touch writing; seq 100000'`;
+    const [, output] = await machine.run(`{
+      raftkv lock lock:pipe -- ${holder} &
+      until [ -e held ]; do sleep 0.05; done
+      raftkv lock lock:pipe -- true &
+      until raftkv cli get lock:pipe other 2>&1 </dev/null | grep -q waiting; do sleep 0.05; done
+      touch waiting; wait
+    } 2>&1 | { until [ -e writing ]; do sleep 0.05; done; sleep 0.5; wc -l; }`);
+    expect(output.trim()).toBe('100000');
+  });
+
+  it.runIf(HAS_TERMINAL)('so that a terminal keeps the modes that another process has set', async () => {
+    const program = machine.start(`raftkv lock lock:modes -- stty -echo; stty -a`, startInTerminal);
+    await program.exited();
+    expect(program.output()).toMatch(/ -echo /);
+  });
+});
+
+it('writes all of a large value to a slow reader', async () => {
+  const script = `head -c 1000000 /dev/zero | raftkv cli set large - >/dev/null; raftkv cli get large | { sleep 1; wc -c; }`;
+  expect(await machine.run(script)).toEqual([0, '1000000\n']);
+});
