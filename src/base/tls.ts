@@ -33,7 +33,7 @@ export interface PortTlsOptions {
 }
 
 /** The handshake timeout. A healthy client needs a few ms; the margin is for slow networks and a busy event loop. */
-const HANDSHAKE_TIMEOUT_MS = 5_000;
+export const HANDSHAKE_TIMEOUT_MS = 5_000;
 /**
  * The maximum number of pending handshakes per port. At the limit, the oldest connection is closed: healthy clients
  * finish within milliseconds, so the oldest is most likely idle or hostile.

@@ -48,8 +48,10 @@ export interface TextConnection {
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_TIMEOUT_MS = 15_000;
 
+const STATUS_REMEDY = 'Run `raftkv status` to see which nodes are up and ready.';
 export const NODE_REMEDIES = {
-  connection: 'Run `raftkv status` to see which nodes are up and ready.',
+  connection: STATUS_REMEDY,
+  silence: STATUS_REMEDY,
   login:
     'Set RAFTKV_AUTH_FILE to a file containing one line, user:password, or correct the login of --url or --credentials.',
 };
@@ -57,6 +59,7 @@ const COPY_SOURCE_REMEDIES = {
   connection:
     'Check that the server is running and reachable. It must be memcached or raftkv and accept the text protocol, ' +
     'which rules out SASL (-S). If it uses TLS, pass --from-tls with its CA file.',
+  silence: 'Check that the server is not frozen or overloaded, and that no firewall drops the connection.',
   login: 'Pass --from-auth-file with a file containing one line, user:password.',
 };
 
@@ -160,7 +163,7 @@ export async function readStats(server: TextConnection, command: string): Promis
 
 function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection {
   const { address, tls } = access;
-  const remedy = remediesFor(access).connection;
+  let remedy = remediesFor(access).connection;
   const protocolError = (message: string) => new RaftkvError('MESSAGE_INVALID', message, remedy);
   const endpoint = hostAndPort(address.host, address.port);
   let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
@@ -184,6 +187,7 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   socket.setTimeout(IDLE_TIMEOUT_MS, () => {
     if (pending === null) return;
     closeReason = `it sent nothing for ${IDLE_TIMEOUT_MS / 1000} s`;
+    remedy = remediesFor(access).silence;
     socket.destroy();
   });
   socket.on('data', (chunk) => {

@@ -10,6 +10,7 @@ import {
 } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
+import { HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
 import type { NodeAddress } from './greeting.ts';
 
 export function openSocket(
@@ -22,6 +23,7 @@ export function openSocket(
   const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
     if (hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket));
   });
+  openingTimesMs.set(socket, systemClock.monotonicMs());
   return socket.once('close', () =>
     socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address),
   );
@@ -29,6 +31,8 @@ export function openSocket(
 
 /** Inspecting certificates costs as much as the handshake, so it waits until a node has hung up after one. */
 const hangUps = new WeakSet<NodeAddress>();
+
+const openingTimesMs = new WeakMap<Socket, number>();
 
 let latest: { readonly content: unknown[]; readonly context: SecureContext } | undefined;
 
@@ -88,7 +92,10 @@ export function findTlsMistake(socket: Socket, error: Error | null, hasCertifica
   if (code === 'CERT_NOT_YET_VALID') return "the node's certificate or its CA is not valid yet; check the clocks";
   const flaw = certificateFlaws.get(socket);
   if (isHangUp(error) && hasCertificate && flaw) return flaw;
-  if (isHangUp(error)) return socket.authorized && hasCertificate ? AMBIGUOUS_HANG_UP : null;
+  // A node also hangs up on a handshake that takes too long, because either side was frozen.
+  const isPrompt =
+    systemClock.monotonicMs() - (openingTimesMs.get(socket) ?? Number.POSITIVE_INFINITY) < HANDSHAKE_TIMEOUT_MS;
+  if (isHangUp(error)) return socket.authorized && hasCertificate && isPrompt ? AMBIGUOUS_HANG_UP : null;
   return socket.authorizationError
     ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`
     : null;

@@ -58,7 +58,7 @@ function leaderlessHeadline(view: ClusterView): Headline {
   const remedy =
     unreachable.length === 0
       ? ''
-      : ` Start the nodes that are down${wiped.length === 0 ? '; no data has been lost' : ''}.`;
+      : ` Start the nodes that are down${wiped.length === 0 ? '; nothing is lost if their disks are intact' : ''}.`;
   const election = `An election needs ${majority} of ${view.voters.length} nodes`;
   return { title, detail: `${election}, but ${reasons.join(', and ')}.${remedy}`, tone: 'down' };
 }

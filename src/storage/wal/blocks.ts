@@ -84,10 +84,10 @@ export function writeFailedError(action: string, cause: unknown): RaftkvError {
 }
 
 function remedyForWriteError(cause: unknown): string {
-  const nextStep = 'then restart the node. No acknowledged write is lost.';
-  if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${nextStep}`;
-  const isTooLarge = systemErrorCode(cause) === 'EFBIG';
-  return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${nextStep}`;
+  const lossless = 'No acknowledged write is lost.';
+  if (isDiskFull(cause)) return `Free space on the disk of the data directory, then restart the node. ${lossless}`;
+  if (systemErrorCode(cause) === 'EFBIG') return `${FILE_SIZE_REMEDY} ${lossless}`;
+  return "Check the disk, then restart the node. No acknowledged write is lost if a majority of the nodes' disks is intact.";
 }
 
 /** The initial size of the block buffer. Most blocks fit; the buffer doubles when one does not. */

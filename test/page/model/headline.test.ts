@@ -50,6 +50,8 @@ describe('without a leader', () => {
   it('the unreachable nodes are named if there is no majority', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, down, down]));
     expect(headline.detail).toMatch(/^An election needs 2 of 3 nodes, but nodes 2 and 3 cannot be reached/);
+    // The page cannot see their disks.
+    expect(headline.detail).toMatch(/nothing is lost if their disks are intact\.$/);
   });
 
   it('no election is reported if the reachable nodes have lost their data', () => {
