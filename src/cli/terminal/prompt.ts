@@ -1,6 +1,9 @@
 import { createInterface, type Interface, type ReadLineOptions } from 'node:readline/promises';
+import { isatty } from 'node:tty';
 
 /** Reads lines that the user types in a terminal. */
+
+const STANDARD_INPUT = 0;
 
 export interface PromptStreams {
   readonly input: NodeJS.ReadableStream;
@@ -12,9 +15,9 @@ export function promptStreams(): PromptStreams {
   return { input: process.stdin, output: process.stdout.isTTY ? process.stdout : process.stderr };
 }
 
-/** Whether the user would see a prompt, and could answer it. */
+/** Whether the user would see a prompt, and could answer it. Using `process.stdin` would claim the terminal. */
 export function canPrompt(): boolean {
-  return process.stdin.isTTY && (process.stdout.isTTY || process.stderr.isTTY);
+  return isatty(STANDARD_INPUT) && (process.stdout.isTTY || process.stderr.isTTY);
 }
 
 export function openLineEditor(options: ReadLineOptions): Interface {

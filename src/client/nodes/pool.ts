@@ -23,6 +23,8 @@ import { backoffMs } from './timers.ts';
 import { isTlsMistake, TLS_REMEDY, TlsCheck } from './tls-check.ts';
 import { TlsPacing } from './tls-pacing.ts';
 
+const UNTRIED = 'has not been tried, or is still connecting';
+
 export interface PoolListener {
   /** `isAvailable` has become true for some node. */
   onNodeAvailable?(): void;
@@ -135,7 +137,10 @@ export class NodePool {
     const nodes = all.map((node) => this.#stateOf(node).problem ?? `${node.label} connects but does not answer`);
     if (last?.reason !== undefined)
       return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
-    const summary = isReachable ? 'the cluster may have lost its majority' : 'no node is reachable';
+    const unreachable = all.some((node) => this.#stateOf(node).problem?.endsWith(UNTRIED))
+      ? 'no node is reachable so far'
+      : 'no node is reachable';
+    const summary = isReachable ? 'the cluster may have lost its majority' : unreachable;
     const remedy = !isReachable && all.some((node) => this.#stateOf(node).hasTlsMistake) ? TLS_REMEDY : undefined;
     return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE', remedy };
   }
@@ -338,7 +343,7 @@ export class NodePool {
         retries: 0,
         cancelBackoff: () => {},
         isConnected: false,
-        problem: `${node.label} has not been tried, or is still connecting`,
+        problem: `${node.label} ${UNTRIED}`,
         hasTlsMistake: false,
         silentConnectionCount: 0,
       };

@@ -70,6 +70,15 @@ kill -9 $pid; touch ran`,
     await program.exited();
     expect(program.output()).toMatch(/ -echo /);
   });
+
+  it.runIf(HAS_TERMINAL)('so that a pager keeps its modes', async () => {
+    // The value does not fit in the pipe, so the command exits only after the modes have changed.
+    const pager = '{ head -c 1 >/dev/null; stty -echo </dev/tty; cat >/dev/null; }';
+    const script = `head -c 500000 /dev/zero | raftkv cli set paged -; raftkv cli get paged | ${pager}; stty -a`;
+    const program = machine.start(script, startInTerminal);
+    await program.exited();
+    expect(program.output()).toMatch(/ -echo /);
+  });
 });
 
 it('writes all of a large value to a slow reader', async () => {

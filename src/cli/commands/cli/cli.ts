@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
-import { isatty } from 'node:tty';
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import type { Config } from '../../../config/schema.ts';
@@ -53,7 +52,6 @@ export interface CliOptions extends TargetOptions, SignalOptions {
 
 /** Request timeout. Kept short because a user is waiting. */
 const TIMEOUT_MS = 5_000;
-const STANDARD_INPUT = 0;
 
 /** Returns the exit code, which indicates failure if a command fails, finds nothing or changes nothing. */
 export async function cliCommand(words: readonly string[], options: CliOptions): Promise<number> {
@@ -122,7 +120,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
       printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
   };
   const run = async () => {
-    const ask = isatty(STANDARD_INPUT) && canPrompt() ? promptForLine : undefined;
+    const ask = canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const { hasDetailedExitCodes } = options.invocation;
     const context = { cluster, hasDetailedExitCodes, keys, onFailure, run: runWith('\n') };

@@ -18,6 +18,7 @@ const UTF8_BYTE_ORDER_MARK = /^\xef\xbb\xbf/;
 export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<ScriptCommand> {
   let pending: ScriptCommand = { text: '' };
   let lineNumber = 0;
+  let firstLineNumber = 1;
   for await (const line of readLines(input)) {
     const isFirst = ++lineNumber === 1;
     if (isFirst && UTF16_START.test(line))
@@ -27,9 +28,13 @@ export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<
     const error = pending.error ?? (isUtf8(bytes) ? undefined : encodingError(lineNumber));
     const isComplete = readWords(text) !== null;
     pending = isComplete ? { text: '' } : { text: `${text}\n`, error };
-    if (isComplete) yield { text, error };
+    if (!isComplete) continue;
+    firstLineNumber = lineNumber + 1;
+    yield { text, error };
   }
-  if (pending.text !== '') yield pending;
+  if (pending.text === '') return;
+  const error = new UsageError(`a quote is not closed, so nothing from line ${firstLineNumber} on was run`);
+  yield { text: pending.text, error };
 }
 
 function encodingError(lineNumber: number): UsageError {

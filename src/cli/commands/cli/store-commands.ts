@@ -183,7 +183,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
         after = [...page.keys()].at(-1);
       }
       if (count === 0) printWildcardHint(argumentText(prefix));
-      return remarkResult(pluralize(count, 'item'), { count });
+      const isCutShort = signal.aborted || outputClosed.aborted;
+      return remarkResult(`${isCutShort ? 'stopped after ' : ''}${pluralize(count, 'item')}`, { count });
     },
   },
   follow: {

@@ -14,7 +14,7 @@ const START_WORDS = ['begin', 'start', 'multi', 'transaction', 'txn', 'tx'];
 const END_WORDS = ['commit', 'abort', 'rollback', 'exec', 'discard'];
 
 function firstWordOf(line: string): string {
-  return /^[^a-z#]*([a-z]+)/i.exec(line)?.[1]?.toLowerCase() ?? '';
+  return /^[^a-z#]*(?:raftkv +cli +)?([a-z]+)/i.exec(line)?.[1]?.toLowerCase() ?? '';
 }
 
 function looksLikeStart(line: string): boolean {

@@ -76,7 +76,8 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       terminalLog?.enter('serving');
       if (onTerminal) write(withRunnableCommands(describeCluster(config, view, options.config)));
       else logger.info(servingFields(config, view), 'the cluster is serving');
-      if (!onTerminal && view.unlistedVoters.length > 0) logger.warn({}, unlistedVotersText(view.unlistedVoters));
+      if (!onTerminal && view.unlistedVoters.length > 0)
+        logger.warn({}, `${unlistedVotersText(view.unlistedVoters)} List them, or run \`raftkv member remove ID\`.`);
     },
     onAllDown() {
       if (stopping || existsSync(file)) return;

@@ -143,7 +143,7 @@ function describeUnlistedVoters(config: Config, ids: readonly number[]): string 
   if (ids.length === 0) return '';
   return `
 ${unlistedVotersText(ids)}
-A node that runs nowhere else counts as failed. List it again, or run this in a second terminal, in this directory:
+Unless they run elsewhere, the cluster tolerates fewer failures. List them again, or run this in a second terminal:
 ${indent(ids.map((id) => `raftkv member remove ${id}`).join('\n'))}
 ${describeFreshStart(config)}`;
 }

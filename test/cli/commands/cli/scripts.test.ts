@@ -48,6 +48,7 @@ describe('a piped script', () => {
     ['begin;', 'commit'],
     ['"begin" now', 'commit'],
     ['begn', 'commit'],
+    ['raftkv cli begin', 'abort'],
   ])('skips the writes from %s to %s', async (start, end) => {
     const { run } = await serveCluster();
     pipe(`set paid:7 yes\n${start}\nadd paid:7 yes\nincr balance 100\n${end}\nset after 1\n`);
@@ -71,6 +72,12 @@ describe('a piped script', () => {
     const { run } = await serveCluster();
     pipe(input);
     expect(await run('cli')).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining('line 1 is UTF-16') });
+  });
+
+  it('names the line from which an unclosed quote has kept it from running', async () => {
+    const { run } = await serveCluster();
+    pipe('set a "1\n2"\nset b "3\nset c 4\n');
+    expect(await run('cli')).toMatchObject({ code: 1, stderr: expect.stringContaining('from line 3 on') });
   });
 
   it('may have a byte-order mark and U+FFFD', async () => {
