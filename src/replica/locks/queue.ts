@@ -95,6 +95,7 @@ export class LockQueue {
     const turn = this.#turn;
     const isUsed = turn !== null && this.#isHeldAfter(turn.releaseIndex);
     if (isUsed || this.length === 0) this.#missedCount = 0;
+    if (isUsed && turn.waiters === null) this.#tickets.recordOpenTurn('used');
     if (isUsed || turn?.waiters?.size === 0) this.#endTurn();
     if (isUsed) this.#tickets.deleteIfAbandoned();
     // The barrier would spoil an open turn.
@@ -151,7 +152,7 @@ export class LockQueue {
     if (waiters) this.#missedCount += waiters.size;
     else {
       this.#openTurns.recordMiss();
-      this.#tickets.markAbandoned();
+      this.#tickets.recordOpenTurn('missed');
     }
     this.#endTurn();
     this.advance();

@@ -25,14 +25,19 @@ export interface TicketsHost {
   write(commands: readonly WriteCommand[], onSettled?: () => void): void;
 }
 
+/** If none of this many open turns in a row serves a ticket, the first has no owner, or none that can win. */
+const FRUITLESS_TURNS_MAX = 3;
+
 export class LockTickets {
   barrier: 'down' | 'rising' | 'up' = 'down';
   readonly #lockKey: string;
   readonly #key: string;
   readonly #host: TicketsHost;
   #barrierLength = 0;
-  /** The version of the tickets at the last open turn that nobody took. Their owners have given up. */
+  /** The version of the tickets when they were last found to be abandoned. */
   #abandonedCas: Cas | undefined;
+  #servedAtLastTurn: number | undefined;
+  #fruitlessTurnCount = 0;
 
   constructor(lockKey: string, host: TicketsHost) {
     this.#lockKey = lockKey;
@@ -76,8 +81,13 @@ export class LockTickets {
     if (count >= this.#barrierLength) this.#host.write([this.#command(Op.incr).setArg(this.#barrierLength, 0)]);
   }
 
-  markAbandoned(): void {
-    this.#abandonedCas = this.#item?.cas;
+  /** Owners skip an abandoned ticket only if the lock stays free, which clients that poll can prevent. */
+  recordOpenTurn(outcome: 'used' | 'missed'): void {
+    const item = this.#item;
+    const served = item && parseTickets(item.value).served;
+    this.#fruitlessTurnCount = served === this.#servedAtLastTurn ? this.#fruitlessTurnCount + 1 : 0;
+    this.#servedAtLastTurn = served;
+    if (outcome === 'missed' || this.#fruitlessTurnCount >= FRUITLESS_TURNS_MAX) this.#abandonedCas = item?.cas;
   }
 
   /** They would make every newcomer queue. An owner who is still there takes a new ticket. */

@@ -39,6 +39,8 @@ export const fleetSchema = z.strictObject({
   /** When the nodes restart with the candidate, one after another. */
   upgradeAtMs: z.number().nullable(),
   members: z.array(memberSchema),
+  /** Tickets that have no owner, as after a crash. Only saved fleets have them. */
+  abandonedTickets: z.int().optional(),
 });
 
 export type Fleet = z.infer<typeof fleetSchema>;

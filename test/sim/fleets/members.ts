@@ -1,5 +1,6 @@
 /** The ways in which a fleet's members take and release the lock. */
 
+import { emptyTicketsFrom, TICKETS_TTL, ticketsKeyOf } from '../../../src/base/lock-tickets.ts';
 import type { SimProcess } from '../applications/process.ts';
 import { sleep } from '../comparison/flow.ts';
 import type { Member } from './fleet.ts';
@@ -65,6 +66,15 @@ export function createAcquire(member: Member, process: SimProcess, host: string,
       if (releaseHeld !== null) return releaseHeld;
     }
   };
+}
+
+/** Call in a member's process. */
+export async function abandonTickets(count: number, process: SimProcess, host: string): Promise<void> {
+  const value = `${BigInt(emptyTicketsFrom(0)) + BigInt(count)}`;
+  await createTextClient(
+    process,
+    host,
+  )(`set ${ticketsKeyOf(KEY)} 0 ${TICKETS_TTL.ttlSeconds} ${value.length}\r\n${value}`);
 }
 
 /** The returned function resolves with the whole response, or with an empty one if the connection is lost. */

@@ -60,7 +60,10 @@ export function partiesOf(fleet: Fleet): Party[] {
     // Only a queue leaves the lock free for clients that poll, and those with tickets would be quicker to take it.
     const queuers = members.filter((member) => canQueue(member) && !mayHang(member));
     const servesPollers = pollers.length > 0 && queuers.length > 1 && !members.some(takesTickets);
-    const parties = waiters.map((member) => partyOf([member], canQueue(member)));
+    // Released code has no say if no other such client can skip its ticket, and it needs no extra time.
+    const isOnlyOlder = (member: Member) =>
+      members.filter(takesTickets).length === 1 && reactionMsOf(member) < OLDEST_SKIP_MS / 2;
+    const parties = waiters.map((member) => partyOf([member], canQueue(member) || isOnlyOlder(member)));
     return servesPollers ? [...parties, partyOf(pollers, true)] : parties;
   }
   // On older nodes, these clients take a free lock whoever has a ticket, or can block the head of the queue.

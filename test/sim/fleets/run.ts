@@ -21,7 +21,7 @@ import type { SimNode } from '../node.ts';
 import { emptyRun, type RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
 import { CANDIDATE, CLIENT_RELEASES, type Fleet, fleetOf, formatFleet, type Member, NODE_RELEASES } from './fleet.ts';
-import { createAcquire, type Library, RETRY_DELAY_MS } from './members.ts';
+import { abandonTickets, createAcquire, type Library, RETRY_DELAY_MS } from './members.ts';
 import { beforeUpgrade, type Party, partiesOf, waitMsMaxOf } from './promise.ts';
 
 /** A run ends when each party has had this many turns since all members started. The first ones may be luck. */
@@ -146,6 +146,8 @@ class FleetRun {
     process.link.roundTripMs = member.roundTripMs;
     process.link.onRequest = this.#onTrace && ((request) => this.#trace(member, `sends ${JSON.stringify(request)}`));
     process.post(member.startMs, async () => {
+      const { abandonedTickets } = this.#fleet;
+      if (index === 0 && abandonedTickets) await abandonTickets(abandonedTickets, process, hostOf(node));
       const acquire = createAcquire(member, process, hostOf(node), lib);
       for (;;) {
         const release = await acquire().catch((error) => this.#fail(member, error));
