@@ -52,7 +52,7 @@ export const programMutants: readonly Mutant[] = [
     find: 'Math.min(call.byteLength, this.#meter.provenBytes)',
     replace: 'call.byteLength',
     also: { file: 'client/nodes/admission.ts', within: '#recordRate', find: '!this.isLate &&', replace: 'false &&' },
-    comparison: true,
+    test: 'test/client/nodes/admission.test.ts',
   },
   {
     name: 'busy-connection-is-dropped',
