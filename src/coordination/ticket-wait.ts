@@ -107,16 +107,16 @@ export class TicketWait {
     // Doubling gives a client that was skipped the time that it needs, whatever delays it.
     if (this.#ticket !== null) this.#neededMs = Math.min(2 * this.#neededMs, TURN_MS_MAX);
     const taking = this.#hasLeft ? null : takeTicket(client, this.#key, item);
-    if (taking !== null) this.#requestTime(timeoutMs ?? 0);
+    if (taking !== null) this.#requestTime(timeoutMs ?? TICKET_TIMEOUT_MS);
     const tickets = await taking;
     this.#ticket = tickets?.issued ?? null;
     return tickets ?? ticketsOf(item);
   }
 
-  /** Asks the clients behind to wait long enough for this one. */
-  #requestTime(timeoutMs: number): void {
-    if (this.#hasLeft || !this.#canRequestTime || this.#neededMs <= TICKET_TIMEOUT_MS) return;
-    const request = requestTicketTimeout(this.#context.client, this.#key, Math.max(this.#neededMs, timeoutMs));
+  /** Asks the clients behind to wait long enough for this one. A longer request stays, because its owner needs it. */
+  #requestTime(currentMs: number): void {
+    if (this.#hasLeft || !this.#canRequestTime || this.#neededMs <= currentMs) return;
+    const request = requestTicketTimeout(this.#context.client, this.#key, this.#neededMs);
     request.catch(() => {});
     this.#cleanups.push(() => request.then((withdraw) => withdraw()));
   }
@@ -124,7 +124,7 @@ export class TicketWait {
   /** A client that was ahead may have replaced the request and withdrawn its own. One of a client behind must stay. */
   async #restoreRequest(): Promise<void> {
     if (this.#neededMs <= TICKET_TIMEOUT_MS) return;
-    if ((await this.#context.client.get(ticketTimeoutKeyOf(this.#key))) === null) this.#requestTime(0);
+    if ((await this.#context.client.get(ticketTimeoutKeyOf(this.#key))) === null) this.#requestTime(TICKET_TIMEOUT_MS);
   }
 
   /** Serving a ticket that is not due would skip the clients ahead. */

@@ -11,7 +11,7 @@ export const NODE_RELEASES = [TICKET_RELEASE, QUEUE_RELEASE, CANDIDATE] as const
 export const CLIENT_RELEASES = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', ...NODE_RELEASES] as const;
 
 /** `members.ts` has the requests. */
-export const POLLS = ['add', 'ms', 'ms with cas', 'mg', 'ma', 'transaction', 'check', 'tryLock'] as const;
+const POLLS = ['add', 'ms', 'ms with cas', 'mg', 'ma', 'transaction', 'check', 'tryLock'] as const;
 
 const place = {
   node: z.int(),
