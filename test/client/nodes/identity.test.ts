@@ -2,11 +2,12 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { createServer as createTlsServer } from 'node:tls';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { RaftkvError } from '../../../src/base/errors.ts';
-import type { PortTlsOptions } from '../../../src/base/tls.ts';
+import { HANDSHAKE_TIMEOUT_MS, type PortTlsOptions } from '../../../src/base/tls.ts';
 import { createClient } from '../../../src/client/client.ts';
+import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from '../../../src/client/nodes/socket.ts';
 import { lead } from '../../../src/coordination/main.ts';
 import { EXPIRED, newAuthority } from '../../support/certificates.ts';
 import { serveStore } from '../../support/client-port.ts';
@@ -178,6 +179,18 @@ describe('a client with the right TLS options, whose node is down', async () => 
   const [identity, own] = [await authority.node(1), await authority.client()];
   const HANDSHAKE_RECORD = 22;
   const INTERNAL_ERROR_ALERT = Buffer.from([21, 3, 3, 0, 2, 2, 80]);
+
+  it('suspects its certificate only if the hangup comes before a handshake can time out', async () => {
+    const terminator = createTlsServer({ ...identity, requestCert: true }, (socket) => socket.end());
+    const port = await listen((socket) => terminator.emit('connection', socket));
+    const now = vi.spyOn(systemClock, 'monotonicMs').mockReturnValue(0);
+    onTestFinished(() => now.mockRestore());
+    const socket = openSocket({ address: { host: '127.0.0.1', port } }, own);
+    await once(socket.resume(), 'close');
+    expect(findTlsMistake(socket, null, true)).toBe(AMBIGUOUS_HANG_UP);
+    now.mockReturnValue(HANDSHAKE_TIMEOUT_MS);
+    expect(findTlsMistake(socket, null, true)).toBeNull();
+  });
 
   it.each([
     { proxy: 'terminates TLS', tls: own },
