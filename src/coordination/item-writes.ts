@@ -76,8 +76,7 @@ export async function createItem(
  * Returns false if the item was already gone. The client's own backlog does not make this fail before the item expires.
  *
  * The first attempt waits in the backlog, so that it does not overtake the writes that the holder has not awaited. Once
- * it has failed, those have been sent or have failed too, and the next attempt can skip the queue. Later attempts
- * are ever further apart, because on a full link they would otherwise sustain the backlog.
+ * it has failed, those have been sent or have failed too, and the next attempt can skip the queue.
  */
 export async function deleteItem(
   { client, clock, closeSignal }: Context,
@@ -86,18 +85,14 @@ export async function deleteItem(
 ): Promise<boolean> {
   const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
   let mayHaveDeleted = false;
-  let firstFailureMs: number | undefined;
   for (let deleter: Deleter = client; ; deleter = internalsOf(client)?.urgent ?? client) {
-    const earliestRetryMs = clock.monotonicMs() + RETRY_DELAY_MS;
+    const nextAttemptMs = clock.monotonicMs() + RETRY_DELAY_MS;
     try {
       return (await deleteOnce(deleter, key, item)) || mayHaveDeleted;
     } catch (error) {
-      const nowMs = clock.monotonicMs();
-      if (reasonOf(error) !== 'BACKLOG' || nowMs >= expiryMs) throw error;
+      if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);
-      firstFailureMs ??= nowMs;
-      const backoffMs = Math.min(nowMs - firstFailureMs, expiryMs - nowMs);
-      await pause(Math.max(backoffMs, earliestRetryMs - nowMs), closeSignal, clock);
+      await pause(Math.max(0, nextAttemptMs - clock.monotonicMs()), closeSignal, clock);
     }
   }
 }

@@ -170,9 +170,10 @@ class ResponseMeter {
     this.#sampledAtMs = nowMs;
   }
 
-  /** A response that has not queued shows only that the client sent little, so it cannot lower what is known. */
+  /** Among responses that have not queued, a smaller one shows only that the client sent less, not a lower rate. */
   #recordRate(bytes: number, responseMs: number): void {
-    if (!this.isLate && bytes < this.#rateBytes && bytes * this.#rateMs < this.#rateBytes * responseMs) return;
+    const isUnqueued = !this.isLate && this.#rateMs <= this.#baseMs + this.lateMs;
+    if (isUnqueued && bytes < this.#rateBytes && bytes * this.#rateMs < this.#rateBytes * responseMs) return;
     this.#rateBytes = bytes;
     this.#rateMs = responseMs;
   }

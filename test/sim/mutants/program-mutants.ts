@@ -42,7 +42,7 @@ export const programMutants: readonly Mutant[] = [
     fault: 'gives up a release that its own backlog has rejected, as 1.0.0-rc.1 did',
     file: 'coordination/item-writes.ts',
     find: "reasonOf(error) !== 'BACKLOG'",
-    replace: 'nowMs >= 0',
+    replace: 'true',
     comparison: true,
   },
   {
