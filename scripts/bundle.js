@@ -62,7 +62,8 @@ const options = {
   target: 'node20.19',
   define: { RAFTKV_VERSION: JSON.stringify(version), RAFTKV_COMMIT: JSON.stringify(process.env.RAFTKV_COMMIT ?? '') },
   // Bundled CommonJS packages load built-in modules with it, so any base path will do. `import.meta.url` would be
-  // undefined after an application has bundled these files as CommonJS, and `process.execPath` is relative without /proc.
+  // undefined after an application has bundled these files as CommonJS. Without /proc, `process.execPath`
+  // can be relative.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire('/');" },
   metafile: true,
   // For debuggers and `npm run profile` in a clone. The package has no `src`, so package.json leaves the maps out.

@@ -13,7 +13,7 @@ import { isLockHeld, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
 
 /** The others wait at least this long for a client to use its turn. It covers a garbage collection. */
 const TURN_MS_MIN = 100;
-/** After this many lost turns, a client also takes a ticket, because an older leader does not hold back their owners. */
+/** After this many lost turns, a client also takes a ticket, because an older leader lets ticket owners win. */
 const LOSSES_BEFORE_TICKET = 2;
 
 type WaitEnd = TurnWaitEnd | 'ticket';

@@ -67,8 +67,8 @@ export class TicketWait {
   }
 
   /**
-   * Call when the client has the lock, or has given up. While the lock is free, the wait goes on in the background, or
-   * callers who give up sooner than an abandoned ticket times out would never get past it.
+   * Call when the client has the lock, or no longer wants it. While the lock is free, the wait continues in the
+   * background. Otherwise, callers that abort before an abandoned ticket times out would never get past it.
    */
   leave(): void {
     this.#hasLeft = true;

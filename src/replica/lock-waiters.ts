@@ -19,6 +19,6 @@ export interface LockWaiters {
   queueLength(key: string): number;
   /** Returns a function that leaves the queue, or gives up the turn. */
   join(waiter: Waiter): () => void;
-  /** Call for each request that would take the key as a lock. The leader learns from these of clients that cannot queue. */
+  /** Call for each request that would take the key as a lock, so that the leader notices clients that poll. */
   reportAttempt(key: string): void;
 }

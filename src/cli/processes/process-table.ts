@@ -41,7 +41,7 @@ export function findProcess(pid: number): ProcessEntry | undefined {
   return SOURCE === 'proc' ? readFromProc(pid) : listProcesses().find((entry) => entry.pid === pid);
 }
 
-/** With `hidepid`, as under systemd's ProtectProc, /proc hides even a user's own processes if they have capabilities. */
+/** With `hidepid` (systemd's ProtectProc), /proc hides even a user's own processes if they have capabilities. */
 export function mayHideProcesses(): boolean {
   if (SOURCE !== 'proc') return SOURCE === 'none';
   return / \/proc .*hidepid=(?!0|off)/.test(readProcFile('self', 'mountinfo'));

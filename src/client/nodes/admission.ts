@@ -45,8 +45,8 @@ type Backlog = 'none' | 'late' | 'draining';
  * - Calls are rejected only in an overload, which ends one timeout after the last expiry or rejection on a busy
  *   connection.
  * - A call with three quarters of its timeout left is never rejected.
- * - Beyond the bytes that responses have shown to fit, a call's size does not delay it. Otherwise small calls would keep
- *   the connection busy while each large one waits, and its rejection would sustain the overload.
+ * - Beyond the bytes that responses have shown to fit, a call's size does not delay it. Otherwise small calls would
+ *   keep the connection busy while each large one waits, and its rejection would sustain the overload.
  *
  * `admission.test.ts` asserts them for random sequences of events.
  */

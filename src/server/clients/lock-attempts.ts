@@ -1,6 +1,6 @@
 /**
- * Tells the lock queues of each request that would take a key as a lock, so that clients that poll get their turns. That
- * is any request that creates its item only if there is none. A holder renews and releases the lock with others.
+ * Tells the lock queues of each request that would take a key as a lock, so that clients that poll get their turns.
+ * That is any request that creates its item only if there is none. A holder renews and releases the lock with others.
  */
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { Op, opTraits } from '../../kv/operations/operations.ts';
