@@ -8,7 +8,7 @@ import { findRegressions } from './rule.ts';
 
 const generated = programOf(1);
 const flow: Flow = { ...(generated.flows[0] as Flow), name: 'a', kinds: ['set'], isShared: false, keepMs: 0 };
-const program = { ...generated, timeoutMs: 10_000, wrapper: null, flows: [flow] };
+const program = { ...generated, timeoutMs: 10_000, wrapper: null, pause: null, flows: [flow] };
 
 function runOf(slowestMs: number, ...statuses: CallRecord['status'][]): Outcome {
   const failureOf = (status: string) => (status === 'failed' ? { failure: 'set failed' } : {});
@@ -56,6 +56,12 @@ it('does not count the time for which a lock is kept', () => {
   const keeping = { ...program, flows: [{ ...flow, keepMs: 5_000 }] };
   expect(findRegressions(keeping, runOf(5_400), runOf(10)).size).toBe(0);
   expect(findRegressions(keeping, runOf(6_000), runOf(5_010)).size).toBe(1);
+});
+
+it("allows for the application's own pause once, whether or not it has delayed a call with the release", () => {
+  const pausing = { ...program, pause: { atMs: 300, forMs: 2_000 } };
+  const isReported = (ours: number, theirs: number) => findRegressions(pausing, runOf(ours), runOf(theirs)).size > 0;
+  expect([isReported(2_400, 10), isReported(2_600, 10), isReported(4_300, 2_100)]).toEqual([false, true, true]);
 });
 
 it('takes the geometric mean of the costs, over the programs without a failed call', () => {

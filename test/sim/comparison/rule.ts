@@ -25,7 +25,7 @@ export function findRegressions(program: Program, candidate: Outcome, reference:
   const slowestMsOf = ({ flows }: Outcome) =>
     program.flows.map(({ keepMs }, i) => (flows[i] as FlowOutcome).slowestMs - keepMs);
   const [ourSlowestMs, theirSlowestMs] = [slowestMsOf(candidate), slowestMsOf(reference)];
-  const carefulTimeoutMs = Math.max(CAREFUL_TIMEOUT_MS_MIN, CAREFUL_TIMEOUT_FACTOR * Math.max(...theirSlowestMs));
+  const carefulTimeoutMs = carefulTimeoutMsOf(program, Math.max(...theirSlowestMs));
 
   const findings: Findings = new Map();
   for (const [i, flow] of program.flows.entries()) {
@@ -40,6 +40,12 @@ export function findRegressions(program: Program, candidate: Outcome, reference:
       findings.set(flow.name, `flow ${flow.name} needs ${Math.round(ourMs)} ms instead of ${Math.round(theirMs)}`);
   }
   return findings;
+}
+
+/** An application that blocks delays whichever calls are pending. With the release, there may happen to be none. */
+function carefulTimeoutMsOf({ pause }: Program, slowestMs: number): number {
+  const missedPauseMs = pause !== null && slowestMs < pause.forMs ? pause.forMs : 0;
+  return missedPauseMs + Math.max(CAREFUL_TIMEOUT_MS_MIN, CAREFUL_TIMEOUT_FACTOR * slowestMs);
 }
 
 /** A call that is aborted with the release has not worked either, so the candidate may reject it before its signal. */

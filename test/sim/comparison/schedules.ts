@@ -32,12 +32,16 @@ export function confirmFindings(contest: Contest): Findings {
 }
 
 /**
- * Moves the start of the fault and of the pause, because it is a matter of chance. Otherwise a call that is only
- * slightly slower than the reference's would be caught by the same outage under every schedule.
+ * Varies what is a matter of chance, because the sign test needs independent schedules. Otherwise a call that is only
+ * slightly slower than the reference's would be caught by the same outage under every schedule. Likewise, the exact
+ * speed of a full link decides which calls are the excess, whatever the client.
  */
 export function programUnder(schedule: number, program: Program): Program {
+  if (schedule === 0) return program;
   const random = new Random(program.seed, 5_000 + schedule);
   const shift = <Event extends Interval>(event: Event | null) =>
     event && { ...event, atMs: event.atMs * random.between(0.5, 1.5) };
-  return schedule === 0 ? program : { ...program, fault: shift(program.fault), pause: shift(program.pause) };
+  const [fault, pause] = [shift(program.fault), shift(program.pause)];
+  const link = { ...program.link, bytesPerMs: program.link.bytesPerMs * random.between(0.9, 1.1) };
+  return { ...program, fault, pause, link };
 }
