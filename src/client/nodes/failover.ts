@@ -270,6 +270,12 @@ class FailoverSender implements GracefulSender {
       else if (this.#window.has(call)) this.#handleHalt(channel, call);
     }
     const kind = classifyReply(reply.line);
+    // A write that is out of sequence was committed too, so the cluster is working through this client's calls.
+    if (kind === 'success' || kind === 'out-of-sequence') {
+      const { receivedAtMs } = channel.connection;
+      this.#servedUntilMs[channel.name] =
+        receivedAtMs + Math.max(this.#settings.timeoutMs / 2, receivedAtMs - call.sentAtMs);
+    }
     if (kind === 'success') {
       this.#handleSuccess(channel, call, reply);
       return;
@@ -312,9 +318,6 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
-    const { receivedAtMs } = channel.connection;
-    this.#servedUntilMs[channel.name] =
-      receivedAtMs + Math.max(this.#settings.timeoutMs / 2, receivedAtMs - call.sentAtMs);
     this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
