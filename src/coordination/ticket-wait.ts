@@ -2,7 +2,7 @@
  * Waits for a lock with a ticket, as clients up to 1.0.0-rc.1 do (docs/internals/design/locks.md, Tickets). It follows
  * the lock and its tickets, and reads them while it has no subscriptions.
  */
-import { hasLockId, TURN_MS_MAX } from '../base/lock-id.ts';
+import { TURN_MS_MAX } from '../base/lock-id.ts';
 import {
   parseTicketTimeoutMs,
   skipDelayMs,
@@ -21,8 +21,8 @@ import { isLockHeld, OUTAGE_CHECK_MS } from './turn-wait.ts';
 interface View {
   readonly isHeld: boolean;
   readonly tickets: Item | null;
-  /** As last read. Null if the view comes from the subscriptions, which may lag, and so cannot justify a skip. */
-  readonly timeoutMs: number | null;
+  /** A slow waiter's request. Absent if the view comes from the subscriptions, which may lag and so justify no skip. */
+  readonly request?: Item | null;
 }
 
 /** Since when the lock has been free, with the same ticket next. */
@@ -44,8 +44,6 @@ export class TicketWait {
   /** The time that this client needs to take the free lock. */
   #neededMs: number;
   #waiting: Promise<'due' | 'held'> | null = null;
-  /** False if the application has an item of its own where the request would go. */
-  #canRequestTime = true;
   #isDue = false;
   #hasLeft = false;
   #hasChanged = false;
@@ -84,15 +82,17 @@ export class TicketWait {
     let wasBehind = false;
     for (let view = await this.#read(), timeoutMs = TICKET_TIMEOUT_MS; ; ) {
       const { served } = this.#hasTicket(view.tickets) ? ticketsOf(view.tickets) : await this.#join(view);
-      timeoutMs = view.timeoutMs ?? timeoutMs;
+      const isRead = view.request !== undefined;
+      if (isRead) timeoutMs = parseTicketTimeoutMs(view.request?.value.toString());
       if (view.isHeld && this.#hasLeft) return 'held';
       if (view.isHeld) stall = NO_STALL;
       else if (stall.served !== served) stall = { served, sinceMs: clock.monotonicMs() };
       const ahead = (this.#ticket ?? 0) - served - 1;
-      if (ahead === 0 && wasBehind) this.#restoreRequest().catch(() => {});
+      // A client that was ahead may have withdrawn the request that this one relied on.
+      if (ahead === 0 && wasBehind) this.#requestTime(view);
       wasBehind = ahead > 0;
       const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
-      if (leftMs <= 0 && (ahead <= 0 || view.timeoutMs !== null)) return 'due';
+      if (leftMs <= 0 && (ahead <= 0 || isRead)) return 'due';
       view = (await this.#awaitChange(leftMs)) ?? (await this.#read());
     }
   }
@@ -102,29 +102,23 @@ export class TicketWait {
     return this.#ticket !== null && served < this.#ticket && this.#ticket <= issued;
   }
 
-  async #join({ tickets: item, timeoutMs }: View): Promise<Tickets> {
+  async #join(view: View): Promise<Tickets> {
     const { client } = this.#context;
     // Doubling gives a client that was skipped the time that it needs, whatever delays it.
     if (this.#ticket !== null) this.#neededMs = Math.min(2 * this.#neededMs, TURN_MS_MAX);
-    const taking = this.#hasLeft ? null : takeTicket(client, this.#key, item);
-    if (taking !== null) this.#requestTime(timeoutMs ?? TICKET_TIMEOUT_MS);
+    const taking = this.#hasLeft ? null : takeTicket(client, this.#key, view.tickets);
+    this.#requestTime(view);
     const tickets = await taking;
     this.#ticket = tickets?.issued ?? null;
-    return tickets ?? ticketsOf(item);
+    return tickets ?? ticketsOf(view.tickets);
   }
 
-  /** Asks the clients behind to wait long enough for this one. A longer request stays, because its owner needs it. */
-  #requestTime(currentMs: number): void {
-    if (this.#hasLeft || !this.#canRequestTime || this.#neededMs <= currentMs) return;
-    const request = requestTicketTimeout(this.#context.client, this.#key, this.#neededMs);
+  /** Asks the clients behind to wait long enough for this one. */
+  #requestTime(view: View): void {
+    if (this.#hasLeft || this.#neededMs <= TICKET_TIMEOUT_MS) return;
+    const request = requestTicketTimeout(this.#context.client, this.#key, this.#neededMs, view.request ?? null);
     request.catch(() => {});
     this.#cleanups.push(() => request.then((withdraw) => withdraw()));
-  }
-
-  /** A client that was ahead may have replaced the request and withdrawn its own. One of a client behind must stay. */
-  async #restoreRequest(): Promise<void> {
-    if (this.#neededMs <= TICKET_TIMEOUT_MS) return;
-    if ((await this.#context.client.get(ticketTimeoutKeyOf(this.#key))) === null) this.#requestTime(TICKET_TIMEOUT_MS);
   }
 
   /** Serving a ticket that is not due would skip the clients ahead. */
@@ -138,14 +132,13 @@ export class TicketWait {
 
   async #read(): Promise<View> {
     const { client } = this.#context;
-    const [isHeld, tickets, timeout] = await Promise.all([
+    const [isHeld, tickets, request] = await Promise.all([
       isLockHeld(client, this.#key),
       readTickets(client, this.#key),
-      client.get(ticketTimeoutKeyOf(this.#key)).catch(() => null),
+      client.getItem(ticketTimeoutKeyOf(this.#key)).catch(() => null),
     ]);
     if (this.#hasTicket(tickets)) renewTickets(client, this.#key, tickets).catch(() => {});
-    this.#canRequestTime = timeout === null || hasLockId(timeout);
-    return { isHeld, tickets, timeoutMs: parseTicketTimeoutMs(timeout ?? '') };
+    return { isHeld, tickets, request };
   }
 
   /** Returns null if the caller has to read instead, at the latest after `msMax`. */
@@ -163,7 +156,7 @@ export class TicketWait {
     const { lock, tickets } = this.#hasChanged ? this.#mirror : {};
     this.#hasChanged = false;
     // The mirror may only be too old to have the ticket.
-    return lock !== undefined && this.#hasTicket(tickets) ? { isHeld: lock !== null, tickets, timeoutMs: null } : null;
+    return lock !== undefined && this.#hasTicket(tickets) ? { isHeld: lock !== null, tickets } : null;
   }
 
   #follow(name: 'lock' | 'tickets', key: string): () => void {

@@ -1,12 +1,13 @@
 /** Reads and writes the tickets of a lock (`base/lock-tickets.ts`). They are advisory, so most errors are ignored. */
 import { randomInt, randomUUID } from 'node:crypto';
 import { RaftkvError } from '../base/errors.ts';
-import { lockIdOf } from '../base/lock-id.ts';
+import { hasLockId, lockIdOf } from '../base/lock-id.ts';
 import {
   canBeTickets,
   emptyTicketsFrom,
   encodeTickets,
   parseTickets,
+  parseTicketTimeoutMs,
   TICKETS_TTL,
   type Tickets,
   ticketsKeyOf,
@@ -65,13 +66,27 @@ export async function discardTickets(client: Client, key: string): Promise<void>
 }
 
 /**
- * Makes other clients wait this long before they skip a ticket. Returns a function that withdraws the request, unless
- * a later waiter has replaced it.
+ * Makes other clients wait this long before they skip a ticket. A longer request stays, because its owner needs it,
+ * and so does an item of the application. Returns a function that withdraws the request, unless it has been replaced.
+ * @param known the item as last read
  */
-export async function requestTicketTimeout(client: Client, key: string, ms: number): Promise<() => Promise<unknown>> {
+export async function requestTicketTimeout(
+  client: Client,
+  key: string,
+  ms: number,
+  known: Item | null,
+): Promise<() => Promise<unknown>> {
+  const timeoutKey = ticketTimeoutKeyOf(key);
   // The lock id keeps `raftkv undo` from restoring the item.
   const value = `${lockIdOf(randomUUID())} ${Math.ceil(ms)}`;
-  await client.set(ticketTimeoutKeyOf(key), value, TICKETS_TTL);
-  const item = await client.getItem(ticketTimeoutKeyOf(key));
-  return async () => item?.value.toString() === value && client.delete(ticketTimeoutKeyOf(key), item.unique);
+  const isShorter = (text: string) => hasLockId(text) && parseTicketTimeoutMs(text) < ms;
+  let item = known;
+  while (item === null || isShorter(item.value.toString())) {
+    const isStored = await (item === null
+      ? client.add(timeoutKey, value, TICKETS_TTL)
+      : client.cas(timeoutKey, value, item.unique, TICKETS_TTL));
+    item = await client.getItem(timeoutKey);
+    if (isStored) break;
+  }
+  return async () => item?.value.toString() === value && client.delete(timeoutKey, item.unique);
 }

@@ -5,6 +5,7 @@ import type { Client } from '../../src/client/api.ts';
 import type { Context } from '../../src/coordination/context.ts';
 import { lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { TicketWait } from '../../src/coordination/ticket-wait.ts';
+import { requestTicketTimeout } from '../../src/coordination/tickets.ts';
 import { newStore } from '../client/support.ts';
 import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -208,6 +209,19 @@ describe('the queue of a lock', () => {
     wait.leave();
     await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
     expect(await store.get('job.waiting.slow')).toBe('data');
+  });
+
+  it.each([
+    ['shorter', 1_000, 200],
+    ['longer', 200, 1_000],
+  ])('keeps the longest request for time if a client that has not seen it makes a %s one', async (_, first, second) => {
+    const store = await newLibraryClient();
+    const withdrawals = new Map<number, () => Promise<unknown>>();
+    for (const ms of [first, second]) withdrawals.set(ms, await requestTicketTimeout(store, 'job', ms, null));
+    await withdrawals.get(200)?.();
+    expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
+    await withdrawals.get(1_000)?.();
+    expect(await store.get('job.waiting.slow')).toBeNull();
   });
 
   it('works for the longest key', async () => {
