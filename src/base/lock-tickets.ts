@@ -41,6 +41,14 @@ export function canBeTickets(value: string, ttlSeconds: number | null): boolean 
   return ttlSeconds !== null && ttlSeconds <= TICKETS_TTL.ttlSeconds && /^(\d+ *)?$/.test(value);
 }
 
+/** For an item as a node stores it. */
+export function canItemBeTickets(
+  item: { readonly value: string; readonly expiresAtMs: number },
+  timeMs: number,
+): boolean {
+  return canBeTickets(item.value, Math.floor((item.expiresAtMs - timeMs) / 1000));
+}
+
 export function parseTicketTimeoutMs(value = ''): number {
   return Math.max(TICKET_TIMEOUT_MS, Number(lockValueOf(value)) || 0);
 }

@@ -44,9 +44,9 @@ export class LockQueue {
   #turn: Turn | null = null;
   /** The queue gets the turn after an outsider's, whether that was an open turn or one that a waiter has lost. */
   #isOwedTurn = false;
-  /** The length of that turn, if it needs the barrier because a waiter has lost one; otherwise 0. */
+  /** The length of that turn, if it needs the barrier against the outsider; otherwise 0. */
   #barrierMs = 0;
-  /** How many turns in a row have followed a lost one. */
+  /** How many of the queue's turns in a row have needed the barrier, with no open turn in between. */
   #retryCount = 0;
   /** The last entry that deletes the key. */
   #releaseIndex = 0;
@@ -58,7 +58,7 @@ export class LockQueue {
   constructor(key: string, host: QueueHost) {
     this.key = key;
     this.#host = host;
-    this.#tickets = new LockTickets(key, host);
+    this.#tickets = new LockTickets(key, host, () => this.advance());
   }
 
   get length(): number {
@@ -77,7 +77,7 @@ export class LockQueue {
   /** Call when a waiter rejoins because someone else has taken the lock in its turn. */
   recordLostTurn({ turnMs }: QueuedWaiter): void {
     this.#isOwedTurn = true;
-    this.#barrierMs = Math.min(Math.max(this.#barrierMs, turnMs), TURN_MS_MAX);
+    this.#requireBarrier(turnMs);
   }
 
   recordAttempt(): void {
@@ -95,20 +95,19 @@ export class LockQueue {
     const turn = this.#turn;
     const isUsed = turn !== null && this.#isHeldAfter(turn.releaseIndex);
     if (isUsed || this.length === 0) this.#missedCount = 0;
-    if (isUsed && turn.waiters === null) this.#tickets.recordOpenTurn('used');
+    if (isUsed && turn.waiters === null) this.#recordOpenTurn('used');
     if (isUsed || turn?.waiters?.size === 0) this.#endTurn();
     if (isUsed) this.#tickets.deleteIfAbandoned();
     // The barrier would spoil an open turn.
-    if (this.#barrierMs > 0 && this.#turn?.waiters !== null)
-      this.#tickets.raiseBarrier(this.#barrierMs, () => this.advance());
+    if (this.#barrierMs > 0 && this.#turn?.waiters !== null) this.#tickets.raiseBarrier(this.#barrierMs);
     const isDue = this.#turn === null && this.#waiters.length > 0 && !this.#isHeldAfter(this.#releaseIndex);
-    if (isDue && this.#tickets.barrier !== 'rising' && this.#host.mayStartTurns()) this.#startTurn();
+    if (isDue && this.#tickets.barrier !== 'moving' && this.#host.mayStartTurns()) this.#startTurn();
     this.#host.onChanged(this);
   }
 
   close(): void {
+    this.#tickets.close();
     this.#endTurn();
-    this.#tickets.lowerBarrier();
   }
 
   #endTurn(): void {
@@ -139,7 +138,7 @@ export class LockQueue {
   }
 
   #takeNextWaiters(): QueuedWaiter[] {
-    // The first retry goes to the same waiter. But one that always loses must not keep the others from their turns.
+    // A waiter that loses in spite of the barrier must not keep the others from their turns.
     const first = this.#barrierMs > 0 ? this.#retryCount % this.#waiters.length : 0;
     this.#retryCount = this.#barrierMs > 0 ? this.#retryCount + 1 : 0;
     this.#barrierMs = 0;
@@ -147,13 +146,22 @@ export class LockQueue {
     return this.#waiters.splice(first, Math.max(1, this.#missedCount));
   }
 
+  #recordOpenTurn(outcome: 'used' | 'missed'): void {
+    this.#openTurns.recordOutcome(outcome);
+    this.#tickets.recordOpenTurn(outcome);
+    this.#retryCount = 0;
+    // The next ticket's owner would win the queue's turn too, and so would a holder that wants the lock again.
+    if (this.#tickets.waitingCount !== null) this.#requireBarrier(this.#waiters[0]?.turnMs ?? 0);
+  }
+
+  #requireBarrier(turnMs: number): void {
+    this.#barrierMs = Math.min(Math.max(this.#barrierMs, turnMs), TURN_MS_MAX);
+  }
+
   #handleMissedTurn(): void {
     const waiters = this.#turn?.waiters;
     if (waiters) this.#missedCount += waiters.size;
-    else {
-      this.#openTurns.recordMiss();
-      this.#tickets.recordOpenTurn('missed');
-    }
+    else this.#recordOpenTurn('missed');
     this.#endTurn();
     this.advance();
   }

@@ -6,7 +6,7 @@
  */
 import { isLock } from '../../base/lock-id.ts';
 import {
-  canBeTickets,
+  canItemBeTickets,
   emptyTicketsFrom,
   parseTickets,
   parseTicketTimeoutMs,
@@ -29,20 +29,24 @@ export interface TicketsHost {
 const FRUITLESS_TURNS_MAX = 3;
 
 export class LockTickets {
-  barrier: 'down' | 'rising' | 'up' = 'down';
+  /** While it is `moving`, the stored tickets are not those that the next turn will find. */
+  barrier: 'down' | 'moving' | 'up' = 'down';
   readonly #lockKey: string;
   readonly #key: string;
   readonly #host: TicketsHost;
+  #onBarrierMoved: () => void;
   #barrierLength = 0;
   /** The version of the tickets when they were last found to be abandoned. */
   #abandonedCas: Cas | undefined;
   #servedAtLastTurn: number | undefined;
   #fruitlessTurnCount = 0;
+  #lastOutcome: 'used' | 'missed' | null = null;
 
-  constructor(lockKey: string, host: TicketsHost) {
+  constructor(lockKey: string, host: TicketsHost, onBarrierMoved: () => void) {
     this.#lockKey = lockKey;
     this.#key = ticketsKeyOf(lockKey);
     this.#host = host;
+    this.#onBarrierMoved = onBarrierMoved;
   }
 
   /** Null if there are no tickets, or only abandoned ones. */
@@ -58,41 +62,58 @@ export class LockTickets {
     return parseTicketTimeoutMs(this.#host.state.get(ticketTimeoutKeyOf(this.#lockKey))?.value);
   }
 
-  raiseBarrier(turnMs: number, onUp: () => void): void {
+  raiseBarrier(turnMs: number): void {
     if (this.barrier !== 'down' || !this.#mayWrite()) return;
-    const { state } = this.#host;
-    const { served } = parseTickets(this.#item?.value ?? '');
+    const item = this.#item;
+    const { served, issued } = parseTickets(item?.value ?? '');
     // The inverse of `skipDelayMs`.
     this.#barrierLength = Math.ceil(2 ** (turnMs / TICKET_TIMEOUT_MS)) - 1;
-    const restart = served < this.#barrierLength ? [this.#command(Op.set, emptyTicketsFrom(state.appliedIndex))] : [];
-    this.barrier = 'rising';
-    this.#host.write([...restart, this.#command(Op.decr).setArg(this.#barrierLength, 0)], () => {
-      if (this.barrier === 'rising') this.barrier = 'up';
-      onUp();
-    });
+    // A client that skips a barrier serves it a second time. The `add` is for an item that its last owner deletes.
+    const isUnusable = item !== undefined && (served < this.#barrierLength || served > issued);
+    const start = this.#command(isUnusable ? Op.set : Op.add, emptyTicketsFrom(this.#host.state.appliedIndex));
+    this.#moveBarrier('up', [start, this.#command(Op.decr).setArg(this.#barrierLength, 0)]);
   }
 
   lowerBarrier(): void {
-    if (this.barrier === 'down') return;
-    this.barrier = 'down';
-    const count = this.waitingCount ?? 0;
-    if (count === this.#barrierLength) this.#delete();
-    // With fewer tickets, a client has waited for long enough to skip the barrier.
-    if (count >= this.#barrierLength) this.#host.write([this.#command(Op.incr).setArg(this.#barrierLength, 0)]);
+    if (this.barrier !== 'up') return;
+    const count = Math.max(0, this.waitingCount ?? 0);
+    const deletion = count <= this.#barrierLength ? this.#deletion() : [];
+    this.#moveBarrier('down', [...deletion, this.#command(Op.incr).setArg(Math.min(count, this.#barrierLength), 0)]);
   }
 
-  /** Owners skip an abandoned ticket only if the lock stays free, which clients that poll can prevent. */
+  close(): void {
+    this.#onBarrierMoved = () => {};
+    this.lowerBarrier();
+  }
+
+  /**
+   * Finds abandoned tickets. Owners skip one only if the lock stays free for long enough, but a client that polls can
+   * prevent that, and a slow owner can ask for more time than a turn has.
+   */
   recordOpenTurn(outcome: 'used' | 'missed'): void {
     const item = this.#item;
     const served = item && parseTickets(item.value).served;
     this.#fruitlessTurnCount = served === this.#servedAtLastTurn ? this.#fruitlessTurnCount + 1 : 0;
     this.#servedAtLastTurn = served;
-    if (outcome === 'missed' || this.#fruitlessTurnCount >= FRUITLESS_TURNS_MAX) this.#abandonedCas = item?.cas;
+    // Deleting all tickets would cost a distant owner its place, and a new ticket takes it several round trips.
+    const blamesFirst = outcome === 'missed' && this.#lastOutcome === 'used' && (this.waitingCount ?? 0) > 1;
+    this.#lastOutcome = outcome;
+    if (blamesFirst && this.#mayWrite()) this.#host.write([this.#command(Op.incr).setArg(1, 0)]);
+    else if (outcome === 'missed' || this.#fruitlessTurnCount >= FRUITLESS_TURNS_MAX) this.#abandonedCas = item?.cas;
   }
 
   /** They would make every newcomer queue. An owner who is still there takes a new ticket. */
   deleteIfAbandoned(): void {
-    if (this.#abandonedCas !== undefined && this.waitingCount === null && this.#mayWrite()) this.#delete();
+    if (this.#abandonedCas === undefined || this.waitingCount !== null || !this.#mayWrite()) return;
+    this.#host.write(this.#deletion());
+  }
+
+  #moveBarrier(to: 'up' | 'down', commands: readonly WriteCommand[]): void {
+    this.barrier = 'moving';
+    this.#host.write(commands, () => {
+      this.barrier = to;
+      this.#onBarrierMoved();
+    });
   }
 
   /** The key of the tickets is reserved only if a Node.js client uses the lock. */
@@ -104,18 +125,18 @@ export class LockTickets {
   }
 
   /** Has no effect if a client changes the tickets first. */
-  #delete(): void {
+  #deletion(): WriteCommand[] {
     const cas = this.#item?.cas;
-    if (cas === undefined) return;
+    if (cas === undefined) return [];
     const [high, low] = [Number(BigInt(cas) >> 32n), Number(BigInt.asUintN(32, BigInt(cas)))];
-    this.#host.write([this.#command(Op.cas, '', -1).setArg(high, low)]);
+    return [this.#command(Op.cas, '', -1).setArg(high, low)];
   }
 
   /** Undefined also if the item is the application's. */
   get #item(): Item | undefined {
     const { state } = this.#host;
     const item = state.get(this.#key);
-    return item && canBeTickets(item.value, Math.floor((item.expiresAtMs - state.timeMs) / 1000)) ? item : undefined;
+    return item && canItemBeTickets(item, state.timeMs) ? item : undefined;
   }
 
   /** A negative TTL deletes the item. */

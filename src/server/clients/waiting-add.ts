@@ -11,7 +11,7 @@
  *    │        ▼
  *    └──── confirming ─▶ refused
  */
-import { canBeTickets, parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
+import { canItemBeTickets, parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
@@ -43,7 +43,7 @@ export function yieldsToWaiters(request: Request, input: Buffer, replica: Replic
 function hasWaiters(key: string, replica: Replica): boolean {
   if (replica.lockWaiters.queueLength(key) > 0) return true;
   const item = replica.get(ticketsKeyOf(key));
-  if (!item || !canBeTickets(item.value, Math.floor((item.expiresAtMs - replica.clusterTimeMs()) / 1000))) return false;
+  if (!item || !canItemBeTickets(item, replica.clusterTimeMs())) return false;
   const { served, issued } = parseTickets(item.value);
   return issued > served;
 }

@@ -121,7 +121,7 @@ export const lockQueueMutants: readonly Mutant[] = [
     name: 'open-turn-ignores-distance',
     fault: 'ends an open turn before a distant client with a ticket can use it, as 1.0.0-rc.2 did',
     file: 'replica/locks/open-turns.ts',
-    find: 'Math.max(OPEN_TURN_MS, tickets.timeoutMs)',
+    find: 'Math.max(OPEN_TURN_MS, timeoutMs)',
     replace: 'OPEN_TURN_MS',
     fleets: true,
   },
