@@ -26,6 +26,11 @@ const REUSE_WASTE_FRACTION_MAX = 0.25;
 /**
  * A large value in its own off-heap allocation. The item's next value reuses the allocation if it fits, because the
  * page faults of fresh memory cost far more than copying (docs/internals/design/performance.md, "Buffer reuse").
+ * Keeping a slice of the log entry instead would pin the whole entry, and need fresh memory for every `set`.
+ *
+ * A snapshot or digest pins a value only until it has read it. An item that is overwritten before then needs another
+ * allocation, and the pinned one later passes to the next such item. Otherwise every value would need fresh memory
+ * after each snapshot.
  */
 export class LargeValue {
   readonly #allocation: Allocation;
