@@ -146,7 +146,8 @@ function* claim(contender: Contender, generation: number, observedText: string |
   } catch (error) {
     // On a full disk, creating the empty file can succeed while writing the record fails. The empty file is already a
     // claim, so an unchanged record proves that its holder has stopped, and its space can be reused. The claim stays
-    // even if that fails, because it may now be the only file that keeps generations from being reused.
+    // even if that fails, because it may now be the only file that keeps generations from being reused. Acquiring the
+    // lock on a full disk lets an archiver start and prune.
     if (observedText === null || (yield* read(generation - 1)) !== observedText) throw error;
     yield* removeOlderGenerations(generation);
     return yield* hold(contender, generation, beat + 1);
