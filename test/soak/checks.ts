@@ -21,7 +21,28 @@ export interface Request {
 
 type Result = string | boolean | null;
 
-/** A line of `history.jsonl`, which docs/internals/testing.md describes. */
+/**
+ * A line of `history.jsonl`, which has every operation on the registers and counters, in no particular order. Keys are
+ * independent, and start out missing. This line is wrapped:
+ *
+ *   {"client":"http","op":"cas","key":"shared:items:7:a","value":"v93","expected":"v88",
+ *    "call":61200417,"return":61204983,"status":"ok","result":true}
+ *
+ * `call` and `return` are microseconds on one clock. `client` names a process, whose operations can overlap. `status`
+ * is `ok`, `failed` (it had no effect) or `unknown` (it may take effect at any time after `call`, or never). Only `ok`
+ * has a `result`:
+ *
+ *   op       effect                                      result
+ *   get      none                                        the value, or null
+ *   set      stores `value`                              true
+ *   add      stores `value` if the key is missing        whether it did
+ *   cas      stores `value` if the key holds `expected`  whether it did
+ *   delete   removes the key                             whether it existed
+ *   incr     adds 1 if the key exists                    the new value as a string, or null
+ *
+ * For Porcupine (https://github.com/anishathalye/porcupine), partition by key, drop the failed operations, and give the
+ * unknown ones the latest possible return time and any result. `npm run soak -- --check FILE` runs our own checker.
+ */
 export interface HistoryLine extends Request {
   readonly client: string;
   readonly call: number;

@@ -1,4 +1,20 @@
-/** `npm run soak`: see docs/internals/testing.md. */
+/**
+ * `npm run soak` (docs/internals/testing.md, "Soak test"). Three applications, a memcached client and an HTTP client
+ * make about 120 calls per second to the installed package, while faults are injected. Slow calls, timeouts and unknown
+ * outcomes are recorded, but do not fail the run.
+ *
+ * ```
+ *  deployment.ts  the nodes, the archiver and the clients
+ *  workloads.ts   what the clients do, and what must hold; checks.ts also specifies `history.jsonl`
+ *  faults.ts      kills, freezes, partitions, slow nodes and operators' procedures
+ *  restore.ts     at the end, the archive must restore a new cluster that equals the live one
+ *  growth.ts      finds leaks in the processes that are never restarted; summary.ts has the tolerances
+ *  plants.ts      bugs that show that these checks work
+ * ```
+ *
+ * Growth is judged only in runs of at least three times `--warm-up`, and disk use needs 45 minutes in any case. The
+ * archive has to grow for `keepDays`, so its size is only reported.
+ */
 import { execFileSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { setMaxListeners } from 'node:events';

@@ -7,7 +7,9 @@ import { readTls } from './credentials.ts';
 
 /**
  * Bugs that `--plant` puts into the system under test, to show that the soak fails when it should. The clients and the
- * checks know nothing about them.
+ * checks know nothing about them. The first three put a faulty relay in front of the nodes. With `leak`,
+ * `--minutes 3 --warm-up 1` reports growth of node 1's heap and descriptors. Resident memory can grow in so short a run
+ * even without it.
  */
 export const PLANTS = ['stale-read', 'lost-write', 'double-increment', 'leak'] as const;
 export type Plant = (typeof PLANTS)[number];

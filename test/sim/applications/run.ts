@@ -29,6 +29,11 @@ import { sharedOrder } from './workloads/shared-order.ts';
  *            faults.ts, overload.ts ─▶ disturbances.ts  when a failure or a delay is excused
  *            cluster.ts  the nodes of the other simulator, with their invariants
  * ```
+ *
+ * A seed enables only some of the calls and faults. Transactions, updates, reads, and mirrors after `current()` must be
+ * strictly serializable, and every call must succeed unless it is refused or faults take half of its timeout. After
+ * `OUTCOME_UNKNOWN`, the models follow both possibilities. Almost half of the seeds play scenes instead, which expect
+ * exact results. The summary counts how often each property was checked.
  */
 
 /** Those with the most states appear twice. */
