@@ -1,4 +1,4 @@
-// The functions shown in the guides under docs/guides. `store` is the client that `connect` returns.
+// The functions that the guides under docs/guides show or call. `store` is the client that `connect` returns.
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -39,7 +39,7 @@ async function withoutLeader<T>(work: Promise<T>): Promise<T> {
 }
 
 describe('the guides', () => {
-  it('show every function of examples/recipes.js, unchanged', () => {
+  it('show every function of examples/recipes.js unchanged, or a call of it', () => {
     const example = readFileSync(EXAMPLE, 'utf8');
     const guides = join(root, 'docs/guides');
     const document = readdirSync(guides)
@@ -48,7 +48,8 @@ describe('the guides', () => {
     const shown = [...document.matchAll(/```js\n(export [\s\S]*?)```/g)].flatMap(([, code = '']) => code.split('\n\n'));
     const functions = [...example.matchAll(/^export async function (\w+)/gm)].map(([, name]) => name);
     expect(shown.filter((code) => !example.includes(code.trim()))).toEqual([]);
-    expect(functions.filter((name) => !shown.some((code) => code.includes(`function ${name}(`)))).toEqual([]);
+    const isShown = (name?: string) => shown.some((code) => code.includes(`function ${name}(`));
+    expect(functions.filter((name) => !isShown(name) && !document.includes(`await ${name}(store, `))).toEqual([]);
   });
 });
 
