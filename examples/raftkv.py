@@ -1,7 +1,22 @@
 """A raftkv client over HTTP, for Python 3.9 or later, using only the standard library.
 
 Copy this file into your project, or port it. docs/guides/other-languages.md explains the protocol.
-Keys and values are text. Threads and forked processes may share a Store.
+Keys and values are text. A failing node is skipped, also if it rejects the certificate or password. A call fails
+before its timeout only after it has tried every node, and most have rejected it.
+
+Create one Store at import, and use it from any thread or forked process, as under `gunicorn --preload` or in a
+multiprocessing.Pool. In a forked child:
+
+- The child picks its own node and opens its own connections. The parent's stay usable, with or without TLS.
+  In a port, never use a connection that another process opened.
+- A held lock stays with the parent: is_held() is false, commit() raises LOCK_LOST, and leaving the `with` block
+  releases nothing. A daemon must take its locks after it forks.
+- A follow() loop continues on a new stream. Threads do not survive a fork, so start a loop's thread in each worker.
+- A RaftkvError can be pickled, so a pool passes it to the parent.
+
+os.fork waits up to ten seconds for other threads' requests in flight, and holds back new ones, including renewals.
+Otherwise the child could deadlock on a mutex of OpenSSL. This does not protect your own threads' use of TLS.
+A thread that waits for a lock does not delay a fork.
 """
 
 import base64
@@ -141,7 +156,10 @@ class Store:
         self.commit([{'op': 'set', 'key': key, 'value': value, **options}])
 
     def delete(self, key):
-        """Deletes the item, if any. Works in a full store, because a conditional delete needs no marker."""
+        """Deletes the item, if any. Works in a full store, because a conditional delete needs no marker.
+
+        Raises OUTCOME_UNKNOWN if the response is lost and the key exists afterward, rather than delete a newer item.
+        """
         found = _expect(self._send('GET', _path(key)), 200, 404)
         if found.status == 404:
             return
@@ -205,7 +223,12 @@ class Store:
 
     @contextmanager
     def lock(self, key, *, ttl, value='', wait=math.inf):
-        """Holds and renews the lock during a `with` block. Raises TimeoutError if it is still taken after `wait` seconds."""
+        """Holds and renews the lock during a `with` block. Raises TimeoutError if it is still taken after `wait` seconds.
+
+        `wait=0` tries once. If no node is usable, it retries for the store's `timeout`, regardless of `wait`, and raises
+        a RaftkvError. A request that a failed node still holds may take the lock later, for its TTL.
+        If the release fails, the block keeps its outcome and the lock expires.
+        """
         lock = self._acquire(key, ttl, value, time.monotonic() + wait)
         try:
             threading.Thread(target=lock._keep_renewing, daemon=True).start()
@@ -281,7 +304,11 @@ class Store:
                     yield items.get(key)
 
     def follow(self, prefix):
-        """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages."""
+        """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages.
+
+        Logs a warning to the logger `raftkv` after each `timeout` without a response. Raises a RaftkvError for a wrong
+        port, certificate or password.
+        """
         previous = None
         while True:
             try:
@@ -420,7 +447,7 @@ class Lock:
         return self._owner != _current_process()
 
     def is_held(self):
-        """False if the lock may have been lost. Stop the work that it protects."""
+        """False if the lock may have been lost: stop the work that it protects. Notices a deletion at the next renewal."""
         if self._is_inherited() or self._ended.is_set():
             return False
         return time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
