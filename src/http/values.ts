@@ -9,6 +9,7 @@ export function readUint64(text: string): Uint64Field | null {
   return number.read(Buffer.from(text), 0, text.length) ? number : null;
 }
 
+/** Keeps the expiration time representable. */
 const TTL_SECONDS_MAX = 1e10;
 
 /** Converts a TTL in seconds to a memcached exptime. Returns null unless it is a positive integer. */

@@ -20,6 +20,7 @@ interface Entry extends RequestCounts {
   rank: number;
 }
 
+/** Bounds memory, and still finds every name with over 0.01% of the requests. */
 const TRACKED_NAMES_MAX = 20_000;
 
 export const totalRequestsOf = ({ reads, writes }: RequestCounts): number => reads + writes;
