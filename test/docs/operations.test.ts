@@ -60,7 +60,7 @@ it.skipIf(!hasMemcached)('the migration guide copies items from memcached', asyn
   onTestFinished(() => source.destroy());
   for (const key of ['a', 'b']) await source.set(key, 'copied');
   await startDemoCluster({ nodes: 1 });
-  await runExamples('guides/migrating-from-memcached.md', { '10.0.0.7:11211': `127.0.0.1:${memcached.port}` });
+  await runExamples('guides/memcached-clients.md', { '10.0.0.7:11211': `127.0.0.1:${memcached.port}` });
   expect(await (await cluster.connect(1)).request('get a\r\n', 'block')).toBe('VALUE a 0 6\r\ncopied\r\nEND');
 });
 

@@ -25,6 +25,6 @@ export function addCopyCommand(program: Command): void {
   $ raftkv copy --from 10.0.0.7:11211
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    show what has changed since the last copy
 
-Exits with 0 if the cluster has all items, otherwise 1. See docs/guides/migrating-from-memcached.md.`)
+Exits with 0 if the cluster has all items, otherwise 1. See docs/guides/memcached-clients.md.`)
     .action(lazyAction(async () => (await import('../commands/copy/copy.ts')).copyCommand));
 }
