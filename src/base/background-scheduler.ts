@@ -67,8 +67,7 @@ export class JobQueue {
       job.serve();
       this.#justDequeuedJob = null;
     }
-    // V8 would keep deleted jobs reachable from the old set (docs/internals/design/performance.md, "Connection sets are
-    // recreated").
+    // V8 would keep deleted jobs reachable from the old set: see server/clients/connection-set.ts.
     if (this.isEmpty) this.#waiting = new Set();
   }
 }

@@ -61,8 +61,8 @@ export class ConnectionSet implements Iterable<Connection> {
 
   /**
    * When V8 rehashes a set, the old table keeps references to its members and to the new table. Once such a table
-   * reaches the old generation, closed connections stay in memory until a full garbage collection
-   * (docs/internals/design/performance.md, "Connection sets are recreated").
+   * reaches the old generation, every later member stays in memory until a full garbage collection. Recreating the sets
+   * lets closed connections be collected young.
    */
   #reallocateSets(): void {
     this.#connections = new Set(this.#connections);

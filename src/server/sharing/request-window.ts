@@ -8,7 +8,7 @@ import type { ClientLimits } from './limits.ts';
 
 /**
  * The first measurement is assumed: about what one core does before its code is optimized. Otherwise, the first burst
- * would need several round trips to open the window.
+ * would need several round trips to open the window. A higher rate would delay quiet clients under a CPU limit.
  */
 const ASSUMED = { requests: 2500, ms: 25 };
 /** Earlier measurements fade out. This spans two periods of a container's CPU limit. */
@@ -102,7 +102,7 @@ export class RequestWindow {
       this.#waiting.delete(client);
       client.startTurn(requestCount);
     }
-    // See docs/internals/design/performance.md, "Connection sets are recreated".
+    // V8 would keep deleted clients reachable from the old set: see server/clients/connection-set.ts.
     this.#waiting = new Set();
   }
 }
