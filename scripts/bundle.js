@@ -89,8 +89,9 @@ const commonJs = {
   banner: { js: "'use strict'; const { Buffer } = globalThis;" },
   define: { ...options.define, 'import.meta.url': '__filename', 'import.meta.dirname': '__dirname' },
 };
-// A node runs from a single file. Modules that it loads with `import()` run slower, so the hot path must be imported
-// statically (docs/internals/design/performance.md, "The hot path is imported statically").
+// A node runs from a single file, which `require` loads faster than `import`. esbuild wraps every module that is
+// reached through `import()` in a function, so its constants and classes become variables that V8 must load and check
+// on each use. The hot path must therefore be imported statically (src/cli/node-program.ts).
 const node = await build({
   ...commonJs,
   stdin: {

@@ -262,8 +262,9 @@ describe('tidy', () => {
     expect(readers, 'files that touch the protocol data of a slot').toEqual(['server/clients/pipeline.ts']);
   });
 
-  it('has no directory that docs/internals/architecture.md leaves out', () => {
-    const lines = readFileSync(join(root, 'docs/internals/architecture.md'), 'utf8').split('\n');
+  it('has no directory that docs/internals/architecture.md and src/README.md leave out', () => {
+    const pages = ['docs/internals/architecture.md', 'src/README.md'];
+    const lines = pages.flatMap((page) => readFileSync(join(root, page), 'utf8').split('\n'));
     const isDescribed = (folder: string) => {
       const [top = '', subdirectory] = folder.split('/');
       if (subdirectory === undefined) return lines.some((line) => line.includes(` | \`${top}/\` | `));

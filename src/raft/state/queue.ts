@@ -1,7 +1,7 @@
 /**
  * A FIFO queue with random access, backed by a ring buffer that grows but never shrinks. With a plain array, `shift`
- * would move every item, and removed items would stay in memory longer (docs/internals/design/performance.md, "Entries
- * are kept in a ring buffer").
+ * would move every item. Log entries are also needed only for milliseconds, and should be collected young: a growing
+ * array abandons its backing store, which keeps them alive until a full collection if it is in the old generation.
  */
 export class Queue<T> {
   /** The ring buffer, whose length is always a power of two. */
