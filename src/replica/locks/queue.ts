@@ -46,7 +46,9 @@ export class LockQueue {
   #isOwedTurn = false;
   /** The length of that turn, if it needs the barrier against the outsider; otherwise 0. */
   #barrierMs = 0;
-  /** How many of the queue's turns in a row have needed the barrier, with no open turn in between. */
+  /** Whether a waiter has reported a lost turn since the queue's last one began. */
+  #hasLostTurn = false;
+  /** How many of the queue's turns in a row have followed a lost one. */
   #retryCount = 0;
   /** The last entry that deletes the key. */
   #releaseIndex = 0;
@@ -77,6 +79,7 @@ export class LockQueue {
   /** Call when a waiter rejoins because someone else has taken the lock in its turn. */
   recordLostTurn({ turnMs }: QueuedWaiter): void {
     this.#isOwedTurn = true;
+    this.#hasLostTurn = true;
     this.#requireBarrier(turnMs);
   }
 
@@ -138,9 +141,10 @@ export class LockQueue {
   }
 
   #takeNextWaiters(): QueuedWaiter[] {
-    // A waiter that loses in spite of the barrier must not keep the others from their turns.
-    const first = this.#barrierMs > 0 ? this.#retryCount % this.#waiters.length : 0;
-    this.#retryCount = this.#barrierMs > 0 ? this.#retryCount + 1 : 0;
+    // The first retry goes to the same waiter. But one that always loses must not keep the others from their turns.
+    const first = this.#hasLostTurn ? this.#retryCount % this.#waiters.length : 0;
+    this.#retryCount = this.#hasLostTurn ? this.#retryCount + 1 : 0;
+    this.#hasLostTurn = false;
     this.#barrierMs = 0;
     // Calling as many as have missed their turns gets past 100 frozen waiters in eight turns.
     return this.#waiters.splice(first, Math.max(1, this.#missedCount));
@@ -149,7 +153,6 @@ export class LockQueue {
   #recordOpenTurn(outcome: 'used' | 'missed'): void {
     this.#openTurns.recordOutcome(outcome);
     this.#tickets.recordOpenTurn(outcome);
-    this.#retryCount = 0;
     // The next ticket's owner would win the queue's turn too, and so would a holder that wants the lock again.
     if (this.#tickets.waitingCount !== null) this.#requireBarrier(this.#waiters[0]?.turnMs ?? 0);
   }
