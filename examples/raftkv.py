@@ -251,7 +251,8 @@ class Store:
         may_hold = has_failed = False
         while True:
             node, sent_at = self._pool().node, time.monotonic()
-            wait = max(0, min(LOCK_REQUEST_SECONDS, deadline - sent_at))
+            # With equal waits, every release could fall between two requests.
+            wait = max(0, min(LOCK_REQUEST_SECONDS * random.uniform(0.75, 1), deadline - sent_at))
             query = f'ttl={ttl}&waitMs={math.ceil(wait * 1000)}&waitedMs={int((sent_at - started_at) * 1000)}'
             # Not resent, because it would wait behind the lock that its first copy may have taken.
             response = self._attempt(node, 'PUT', f'{_path(key)}?{query}', value.encode(), {'If-None-Match': '*'}, wait)

@@ -61,6 +61,8 @@ export interface TransactionRequest {
   readonly commands: readonly Command[];
   /** The log operation of each command. */
   readonly encoded: Buffer;
+  /** Whether it has an `add` with `wait=0`. */
+  readonly respectsQueue?: boolean;
 }
 
 /**

@@ -18,3 +18,8 @@ export function parseWait(text: string): WaitRequest | null {
 export function waitOf({ command, argument }: Request): WaitRequest | null {
   return command === Command.add && argument?.kind === 'wait' && argument.limitMs > 0 ? argument : null;
 }
+
+/** Whether the request is an `add` that respects the key's queue, if only by failing with `wait=0`. */
+export function respectsQueue({ command, argument }: Request): boolean {
+  return command === Command.add && argument?.kind === 'wait';
+}

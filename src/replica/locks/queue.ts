@@ -85,7 +85,7 @@ export class LockQueue {
 
   recordAttempt(): void {
     if (this.#expectedAttempts > 0) this.#expectedAttempts--;
-    else this.#openTurns.recordAttempt(this.#host.clock.monotonicMs());
+    else this.#recordOutsiderAttempt();
   }
 
   /** A turn need not wait until the release commits, because the waiter's `add` comes after it in the log. */
@@ -111,6 +111,12 @@ export class LockQueue {
   close(): void {
     this.#tickets.close();
     this.#endTurn();
+  }
+
+  #recordOutsiderAttempt(): void {
+    this.#openTurns.recordAttempt(this.#host.clock.monotonicMs());
+    // A lock that is free while nobody waits is as good as an open turn.
+    if (this.length === 0 && !this.#isHeldAfter(this.#releaseIndex)) this.#openTurns.recordOutcome('used');
   }
 
   #endTurn(): void {

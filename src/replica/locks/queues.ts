@@ -8,14 +8,13 @@ import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { Op } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { NodeId } from '../../raft/state/types.ts';
+import { EMPTY_QUEUE_MS, EMPTY_QUEUES_MAX } from '../lock-waiters.ts';
 import { type LockMessage, lockMessage } from '../peers/messages.ts';
 import { KeyMap } from './key-map.ts';
 import { LockQueue, type QueuedWaiter, type QueueHost } from './queue.ts';
 
 /** All queues are checked this often, because an expired item is removed only much later if very many expire. */
-const SWEEP_INTERVAL_MS = 5_000;
-/** An empty queue remembers its outsiders until the next sweep. This many take about a megabyte. */
-const EMPTY_QUEUES_MAX = 2_000;
+const SWEEP_INTERVAL_MS = EMPTY_QUEUE_MS;
 
 interface QueuesHost extends Pick<QueueHost, 'clock' | 'mayStartTurns' | 'write'> {
   readonly state: Pick<StateMachine, 'get' | 'store' | 'appliedIndex' | 'timeMs'>;
@@ -34,6 +33,8 @@ export class LockQueues {
   /** The queues that have waiters, as the nodes know them. */
   readonly #publishedLengths = new Map<LockQueue, number>();
   readonly #changedQueues = new Set<LockQueue>();
+  /** The queues that have been empty since the last sweep. */
+  readonly #idleQueues = new WeakSet<LockQueue>();
   readonly #command = new CommandReader();
   #scannedOffset: ChangeOffset = 0;
   #nextSweepMs = 0;
@@ -111,7 +112,10 @@ export class LockQueues {
     if (nowMs < this.#nextSweepMs) return;
     this.#nextSweepMs = nowMs + SWEEP_INTERVAL_MS;
     this.advanceAll();
-    for (const queue of this.#queues.values()) if (queue.length === 0) this.#delete(queue);
+    for (const queue of this.#queues.values()) {
+      if (this.#idleQueues.has(queue)) this.#delete(queue);
+      else if (queue.length === 0) this.#idleQueues.add(queue);
+    }
   }
 
   readonly #advanceKey = (bytes: Buffer, start: number, end: number): true => {
@@ -125,6 +129,7 @@ export class LockQueues {
     const queue = this.#queues.get(key) ?? this.#create(key);
     const place = { queue, node, id, turnMs, sinceMs: this.#host.clock.monotonicMs() - waitedMs };
     this.#places.set(node, places.set(id, place));
+    this.#idleQueues.delete(queue);
     queue.add(place);
     if (hasLostTurn) queue.recordLostTurn(place);
     queue.advance();

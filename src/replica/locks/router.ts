@@ -118,6 +118,7 @@ export class LockRouter extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   override onTimer(nowMs: number): void {
+    this.waiters.onTimer(nowMs);
     this.#queues.onTimer(nowMs);
     for (const peer of [...this.#outdatedPeers]) {
       this.#outdatedPeers.delete(peer);

@@ -198,7 +198,7 @@ function startTransaction(
   slot.trace.noteTransaction(transaction.encoded);
   const proposer = session.proposerFor(request.number);
   if (proposer === null) return 'noSession';
-  reportAttemptsOfTransaction(transaction.encoded, replica.lockWaiters);
+  if (!transaction.respectsQueue) reportAttemptsOfTransaction(transaction.encoded, replica.lockWaiters);
   proposeTransaction(slot, transaction, proposer);
   return null;
 }

@@ -7,12 +7,15 @@ import { Op, opTraits } from '../../kv/operations/operations.ts';
 import type { LockWaiters } from '../../replica/lock-waiters.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { respectsQueue } from '../../requests/wait.ts';
 
 export function reportAttempt(request: Request, input: Buffer, lockWaiters: LockWaiters): void {
   if (!lockWaiters.hasQueues) return;
   const { op, isMeta } = commandSpecOf(request.command);
-  if (isMeta ? request.meta.mode === 'E' || request.meta.has('N') : op === Op.add)
-    lockWaiters.reportAttempt(request.key(input));
+  if (!(isMeta ? request.meta.mode === 'E' || request.meta.has('N') : op === Op.add)) return;
+  const key = request.key(input);
+  // A newcomer that will queue needs no open turn. The attempt of a waiter in its turn is one that the leader expects.
+  if (!respectsQueue(request) || lockWaiters.queueLength(key) > 0) lockWaiters.reportAttempt(key);
 }
 
 const command = new CommandReader();

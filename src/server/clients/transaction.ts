@@ -3,7 +3,7 @@ import { Op, opTraits } from '../../kv/operations/operations.ts';
 import type { TransactionRequest } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
-import { waitOf } from '../../requests/wait.ts';
+import { respectsQueue, waitOf } from '../../requests/wait.ts';
 import { admit, type Client, isAdmitted } from '../access/admission.ts';
 import { checkTransaction } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
@@ -43,6 +43,7 @@ export class ConnectionTransaction {
   /** A cluster never loses support for transactions, so once this is true, `begin` succeeds even with full disks. */
   #isSupported = false;
   /** The error that `commit` will report; null while all commands are valid. */
+  #respectsQueue = false;
   #commitError: ConnectionReplyStatus | null = null;
 
   constructor(client: TransactionClient, host: TransactionHost) {
@@ -116,12 +117,13 @@ export class ConnectionTransaction {
     this.#host.memory.add(-this.heldBytes);
     this.#encoded = null;
     this.#commands = [];
+    this.#respectsQueue = false;
     this.#commitError = null;
   }
 
   toRequest(): TransactionRequest {
     const encoded = this.#encoded?.bytes.subarray(0, this.length) ?? Buffer.alloc(0);
-    return { kind: 'transaction', commands: this.#commands, encoded };
+    return { kind: 'transaction', commands: this.#commands, encoded, respectsQueue: this.#respectsQueue };
   }
 
   #begin(): ConnectionReplyStatus {
@@ -152,6 +154,7 @@ export class ConnectionTransaction {
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
     if (op === null || waitOf(parser) !== null || (op === Op.guard && commands.count > 0)) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);
+    this.#respectsQueue ||= respectsQueue(parser);
     if (yieldsToWaiters(parser, input, this.#host.replica)) toFailingWrite(write);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return 'transactionTooLarge';
     const heldBytes = this.heldBytes;

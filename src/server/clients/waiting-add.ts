@@ -15,8 +15,8 @@ import { canItemBeTickets, parseTickets, ticketsKeyOf } from '../../base/lock-ti
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
-import { Command } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { respectsQueue, waitOf } from '../../requests/wait.ts';
 import type { User } from '../access/credentials.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { PortServices } from './connection-host.ts';
@@ -32,9 +32,7 @@ type Services = Pick<PortServices, 'clock' | 'replica' | 'userShares'>;
 
 /** Returns whether a write must fail, because it is an `add` with `wait=0` and others wait. */
 export function yieldsToWaiters(request: Request, input: Buffer, replica: Replica): boolean {
-  const { command, argument } = request;
-  if (!replica.lockWaiters.hasQueues || command !== Command.add) return false;
-  if (argument?.kind !== 'wait' || argument.limitMs > 0) return false;
+  if (!replica.lockWaiters.hasQueues || !respectsQueue(request) || waitOf(request) !== null) return false;
   const key = request.key(input);
   // The `cas` that replaces the write would match an item whose CAS value a client has set to 0.
   return replica.lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;

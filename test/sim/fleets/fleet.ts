@@ -18,13 +18,15 @@ const place = {
   /** To its node. */
   roundTripMs: z.number(),
   holdMs: z.number(),
+  /** After each release. */
+  pauseMs: z.number().default(0),
   startMs: z.number(),
 };
 
 const memberSchema = z.discriminatedUnion('kind', [
   /** Calls `lock`. */
   z.strictObject({ kind: z.literal('library'), release: z.enum(CLIENT_RELEASES), ...place }),
-  /** Repeats `add … wait=`, with its age. */
+  /** Repeats `add … wait=`, with its age, for up to `waitMs` at a time. */
   z.strictObject({ kind: z.literal('waiting add'), waitMs: z.int(), ...place }),
   /** Sleeps for `intervalMs` after each attempt and each release. */
   z.strictObject({ kind: z.enum(POLLS), intervalMs: z.number(), hasJitter: z.boolean(), ...place }),
@@ -58,11 +60,15 @@ export function fleetOf(seed: number): Fleet {
   const holdMs = random.chance(0.05) ? scale(random, 1, 30) : scale(random, 30, 3_000);
   const kinds = ['library', 'library', ...['waiting add', 'poll'].filter(() => random.chance(0.4))];
   const count = random.pick([2, 2, 3, 3, 4, 6, 10]);
+  // A pause that is almost as long as a hold leaves the queue empty most of the time, but the lock never free.
+  const pauses = new Random(seed, 59);
+  const pauseMsMax = pauses.chance(0.3) ? holdMs : 0;
   const members = Array.from({ length: count }, (): Member => {
     const where = {
       node: random.pick([1, 2, 3]),
       roundTripMs: random.chance(0.6) ? scale(random, 0.1, 3) : scale(random, 10, 400),
       holdMs: random.chance(0.7) ? holdMs : scale(random, holdMs / 3, 3 * holdMs),
+      pauseMs: Math.round(pauses.between(0.5, 1) * pauseMsMax),
       startMs: Math.round(random.skewed(0, 2_000)),
     };
     const kind = random.pick(kinds);
@@ -91,10 +97,12 @@ export function formatFleet({ nodes, distantNodeMs, upgradeAtMs, members }: Flee
   const upgrade = upgradeAtMs === null ? '' : `; upgraded from ${upgradeAtMs} ms on`;
   const lines = members.map(
     (member, index) =>
-      `client ${index + 1}: ${describeKind(member)}, ${member.roundTripMs} ms from node ${member.node}, holds for ${member.holdMs} ms`,
+      `client ${index + 1}: ${describeKind(member)}, ${member.roundTripMs} ms from node ${member.node}, holds for ${member.holdMs} ms${describePause(member)}`,
   );
   return [`nodes: ${nodes.join(', ')}${distance}${upgrade}`, ...lines].map((line) => `// ${line}`).join('\n');
 }
+
+const describePause = ({ pauseMs }: Member) => (pauseMs > 0 ? `, pauses for ${pauseMs} ms` : '');
 
 function describeKind(member: Member): string {
   if (member.kind === 'library') return `lock of ${member.release}`;

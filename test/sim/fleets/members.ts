@@ -46,9 +46,11 @@ export function createAcquire(member: Member, process: SimProcess, host: string,
     return async () => {
       for (const sinceMs = process.nowMs; ; ) {
         const sentMs = process.nowMs;
-        const wait = `wait=${member.waitMs},${Math.floor(sentMs - sinceMs)}`;
+        // As the manual advises.
+        const waitMs = Math.round(member.waitMs * process.random.between(0.75, 1));
+        const wait = `wait=${waitMs},${Math.floor(sentMs - sinceMs)}`;
         if (/^STORED/.test(await send(`add ${KEY} 0 ${TTL_SECONDS} 1 ${wait}\r\nx`))) return release;
-        if (process.nowMs - sentMs < member.waitMs) await sleep(process, RETRY_DELAY_MS);
+        if (process.nowMs - sentMs < waitMs) await sleep(process, RETRY_DELAY_MS);
       }
     };
   }

@@ -77,8 +77,9 @@ export function partiesOf(fleet: Fleet): Party[] {
 /** The same fleet when nothing could queue yet. */
 export function beforeUpgrade(fleet: Fleet): Fleet {
   const members = fleet.members.map((member): Member => {
-    const { node, roundTripMs, holdMs, startMs } = member;
-    return canQueue(member) ? { kind: 'library', release: TICKET_RELEASE, node, roundTripMs, holdMs, startMs } : member;
+    const { node, roundTripMs, holdMs, pauseMs, startMs } = member;
+    const place = { node, roundTripMs, holdMs, pauseMs, startMs };
+    return canQueue(member) ? { kind: 'library', release: TICKET_RELEASE, ...place } : member;
   });
   return { ...fleet, nodes: fleet.nodes.map(() => TICKET_RELEASE), upgradeAtMs: null, members };
 }

@@ -154,6 +154,7 @@ class FleetRun {
         if (release === undefined) continue;
         await this.#hold(member, process);
         await release().catch((error) => this.#fail(member, error));
+        if (member.pauseMs > 0) await sleep(process, member.pauseMs);
       }
     });
   }
