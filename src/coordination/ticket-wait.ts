@@ -89,7 +89,7 @@ export class TicketWait {
       else if (stall.served !== served) stall = { served, sinceMs: clock.monotonicMs() };
       const ahead = (this.#ticket ?? 0) - served - 1;
       // A client that was ahead may have withdrawn the request that this one relied on.
-      if (ahead === 0 && wasBehind) this.#requestTime(view);
+      if (ahead === 0 && wasBehind) this.#requestTime(view, false);
       wasBehind = ahead > 0;
       const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
       if (leftMs <= 0 && (ahead <= 0 || isRead)) return 'due';
@@ -104,19 +104,21 @@ export class TicketWait {
 
   async #join(view: View): Promise<Tickets> {
     const { client } = this.#context;
+    const wasSkipped = this.#ticket !== null;
     // Doubling gives a client that was skipped the time that it needs, whatever delays it.
-    if (this.#ticket !== null) this.#neededMs = Math.min(2 * this.#neededMs, TURN_MS_MAX);
+    if (wasSkipped) this.#neededMs = Math.min(2 * this.#neededMs, TURN_MS_MAX);
     const taking = this.#hasLeft ? null : takeTicket(client, this.#key, view.tickets);
-    this.#requestTime(view);
+    this.#requestTime(view, wasSkipped);
     const tickets = await taking;
     this.#ticket = tickets?.issued ?? null;
     return tickets ?? ticketsOf(view.tickets);
   }
 
   /** Asks the clients behind to wait long enough for this one. */
-  #requestTime(view: View): void {
+  #requestTime(view: View, takesOver: boolean): void {
     if (this.#hasLeft || this.#neededMs <= TICKET_TIMEOUT_MS) return;
-    const request = requestTicketTimeout(this.#context.client, this.#key, this.#neededMs, view.request ?? null);
+    const wanted = { ms: this.#neededMs, known: view.request ?? null, takesOver };
+    const request = requestTicketTimeout(this.#context.client, this.#key, wanted);
     request.catch(() => {});
     this.#cleanups.push(() => request.then((withdraw) => withdraw()));
   }

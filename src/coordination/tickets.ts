@@ -16,6 +16,9 @@ import {
 import type { Client, Item } from '../client/api.ts';
 import { extendItem } from '../client/wrappers.ts';
 
+/** Two waiters could otherwise keep taking a request over from each other. */
+const REQUEST_ATTEMPTS_MAX = 3;
+
 export const ticketsOf = (item: Item | null | undefined): Tickets => parseTickets(item?.value.toString() ?? '');
 
 const isApplicationItem = (item: Item): boolean => !canBeTickets(item.value.toString(), item.ttlSeconds);
@@ -66,27 +69,29 @@ export async function discardTickets(client: Client, key: string): Promise<void>
 }
 
 /**
- * Makes other clients wait this long before they skip a ticket. A longer request stays, because its owner needs it,
- * and so does an item of the application. Returns a function that withdraws the request, unless it has been replaced.
+ * Makes other clients wait this long before they skip a ticket. It never shortens a request, and leaves an item of the
+ * application alone. Returns a function that withdraws the request, unless it has been replaced.
  * @param known the item as last read
+ * @param takesOver whether to own a longer request too, so that a client ahead cannot withdraw it
  */
 export async function requestTicketTimeout(
   client: Client,
   key: string,
-  ms: number,
-  known: Item | null,
+  { ms, known, takesOver }: { readonly ms: number; readonly known: Item | null; readonly takesOver: boolean },
 ): Promise<() => Promise<unknown>> {
   const timeoutKey = ticketTimeoutKeyOf(key);
   // The lock id keeps `raftkv undo` from restoring the item.
-  const value = `${lockIdOf(randomUUID())} ${Math.ceil(ms)}`;
-  const isShorter = (text: string) => hasLockId(text) && parseTicketTimeoutMs(text) < ms;
+  const id = lockIdOf(randomUUID());
   let item = known;
-  while (item === null || isShorter(item.value.toString())) {
-    const isStored = await (item === null
-      ? client.add(timeoutKey, value, TICKETS_TTL)
-      : client.cas(timeoutKey, value, item.unique, TICKETS_TTL));
+  const isOwn = () => item?.value.toString().startsWith(id) === true;
+  for (let attempt = 0; attempt < REQUEST_ATTEMPTS_MAX && !isOwn(); attempt++) {
+    const text = item?.value.toString();
+    const currentMs = parseTicketTimeoutMs(text);
+    if (text !== undefined && (!hasLockId(text) || (currentMs >= ms && !takesOver))) break;
+    const value = `${id} ${Math.ceil(Math.max(ms, currentMs))}`;
+    if (item === null) await client.add(timeoutKey, value, TICKETS_TTL);
+    else await client.cas(timeoutKey, value, item.unique, TICKETS_TTL);
     item = await client.getItem(timeoutKey);
-    if (isStored) break;
   }
-  return async () => item?.value.toString() === value && client.delete(timeoutKey, item.unique);
+  return async () => item !== null && isOwn() && client.delete(timeoutKey, item.unique);
 }

@@ -217,10 +217,20 @@ describe('the queue of a lock', () => {
   ])('keeps the longest request for time if a client that has not seen it makes a %s one', async (_, first, second) => {
     const store = await newLibraryClient();
     const withdrawals = new Map<number, () => Promise<unknown>>();
-    for (const ms of [first, second]) withdrawals.set(ms, await requestTicketTimeout(store, 'job', ms, null));
+    for (const ms of [first, second]) withdrawals.set(ms, await requestTicketTimeout(store, 'job', { ms, known: null, takesOver: false }));
     await withdrawals.get(200)?.();
     expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
     await withdrawals.get(1_000)?.();
+    expect(await store.get('job.waiting.slow')).toBeNull();
+  });
+
+  it('takes over a longer request after it was skipped, so that the client ahead cannot withdraw it', async () => {
+    const store = await newLibraryClient();
+    const withdrawAhead = await requestTicketTimeout(store, 'job', { ms: 1_000, known: null, takesOver: false });
+    const withdraw = await requestTicketTimeout(store, 'job', { ms: 400, known: null, takesOver: true });
+    await withdrawAhead();
+    expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
+    await withdraw();
     expect(await store.get('job.waiting.slow')).toBeNull();
   });
 
