@@ -52,6 +52,7 @@ export class RaftLog {
   /** The term of the entry at `snapshotIndex`, kept for the AppendEntries consistency check. */
   snapshotTerm: number;
   readonly cacheBytesMax: number;
+  /** The paper's "last log index", which a candidate sends as lastLogIndex. */
   lastIndex: number;
   /** The paper's commitIndex. Never decreases (§3.6.2), and can exceed `persistedIndex`. */
   commitIndex: number;

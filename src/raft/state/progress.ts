@@ -15,9 +15,9 @@ import { CatchUpTracker } from './catch-up.ts';
  * Only the methods of this class change the state.
  */
 export class Progress {
-  /** The highest index known to be persisted on the follower. Never decreases during a leader's term. */
+  /** The paper's matchIndex: the highest index known to be persisted on the follower. Never decreases in a term. */
   matchIndex = 0;
-  /** The index of the next entry to send. Invariant: `matchIndex < nextIndex`. */
+  /** The paper's nextIndex: the index of the next entry to send. Invariant: `matchIndex < nextIndex`. */
   nextIndex: number;
   state: 'probe' | 'replicate' | 'snapshot' = 'probe';
   /** In the `snapshot` state, the last index of the offered snapshot; otherwise 0. */

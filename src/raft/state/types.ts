@@ -10,7 +10,9 @@ export const NO_NODE: NodeId = 0;
 
 /** The state that must be persisted before sending any message that depends on it (dissertation §3.8). */
 export interface HardState {
+  /** The paper's currentTerm. */
   readonly term: number;
+  /** The paper's votedFor. */
   readonly vote: NodeId;
   /** A lower bound on the commit index, which lets a restarted node apply entries without waiting for a leader. */
   readonly commitIndex: number;
@@ -57,8 +59,9 @@ export interface MemberDetail {
 export interface Configuration {
   /** The cluster's id, which membership changes never alter. */
   readonly clusterId: ClusterId;
+  /** In a joint configuration, the voters after the change: the paper's C-new. */
   readonly voters: readonly NodeId[];
-  /** In a joint configuration, the voters before the change; otherwise empty. */
+  /** In a joint configuration, the voters before the change (the paper's C-old); otherwise empty. */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** Outgoing voters that become learners when the joint configuration ends. */
@@ -139,6 +142,7 @@ export interface Entry {
  * compiler reports every omission except the decoder, which the test of `wire.ts` catches.
  */
 interface Envelope {
+  /** The sender: the paper's candidateId or leaderId. */
   readonly from: NodeId;
   readonly to: NodeId;
   /** The sender's term. In a pre-vote request or grant, the proposed term instead (§9.6). */
@@ -161,6 +165,7 @@ export interface SenderStatus {
  */
 export interface PreVote extends Envelope {
   readonly kind: 'preVote';
+  /** As in `Vote`. */
   readonly lastIndex: number;
   readonly lastTerm: number;
 }
@@ -175,7 +180,9 @@ export interface PreVoteReply extends Envelope, SenderStatus {
  */
 export interface Vote extends Envelope {
   readonly kind: 'vote';
+  /** The paper's lastLogIndex. */
   readonly lastIndex: number;
+  /** The paper's lastLogTerm. */
   readonly lastTerm: number;
   /** Whether this election is a leadership transfer, which overrides leader stickiness (§4.2.3). */
   readonly transfer: boolean;
@@ -185,6 +192,7 @@ export interface Vote extends Envelope {
  */
 export interface VoteReply extends Envelope, SenderStatus {
   readonly kind: 'voteReply';
+  /** The paper's voteGranted. */
   readonly granted: boolean;
 }
 /**
@@ -193,8 +201,11 @@ export interface VoteReply extends Envelope, SenderStatus {
  */
 export interface Append extends Envelope {
   readonly kind: 'append';
+  /** The paper's prevLogIndex. */
   readonly prevIndex: number;
+  /** The paper's prevLogTerm. */
   readonly prevTerm: number;
+  /** The paper's leaderCommit. */
   readonly commitIndex: number;
   readonly entries: readonly Entry[];
 }
@@ -216,7 +227,10 @@ export interface AppendReply extends Envelope, SenderStatus {
  */
 export interface Heartbeat extends Envelope {
   readonly kind: 'heartbeat';
-  /** Capped at the match index of the receiver's directory `directoryId`, so that stale entries are never committed. */
+  /**
+   * The paper's leaderCommit, capped at the match index of the receiver's directory `directoryId`, so that stale
+   * entries are never committed.
+   */
   readonly commitIndex: number;
   readonly directoryId: number;
   /** The heartbeat round. A response proves that the receiver still followed this leader after it started (§6.4). */
@@ -239,6 +253,7 @@ export interface Commit extends Envelope {
   readonly kind: 'commit';
   readonly index: number;
   readonly indexTerm: number;
+  /** The paper's leaderCommit. */
   readonly commitIndex: number;
 }
 /**
@@ -266,7 +281,9 @@ export interface ReadIndexReply extends Envelope {
  */
 export interface SnapshotOffer extends Envelope {
   readonly kind: 'snapshotOffer';
+  /** The paper's lastIncludedIndex (Figure 13). */
   readonly snapshotIndex: number;
+  /** The paper's lastIncludedTerm. */
   readonly snapshotTerm: number;
 }
 /** An ineligible node's request that the leader register its data directory as a learner, so that it can vote again. */
