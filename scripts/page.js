@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { build } from 'esbuild';
+import { quoteFunctions } from './quoted-source.js';
 
 /**
  * Bundles each page into one HTML file with its script, styles and font, and a content security policy that allows
@@ -9,13 +10,6 @@ import { build } from 'esbuild';
  */
 const SOURCE = 'src/page';
 const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
-/**
- * Frequently used fields of the Raft core, which are mangled to make the lessons page smaller. The fields of a
- * configuration must not be listed, because configurations are serialized as JSON. Neither must a field that is
- * tested with `in`, because strings are not mangled.
- */
-const LONG_NAMES =
-  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|fastFailoverCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes)$/;
 
 /**
  * Builds the live page.
@@ -99,14 +93,14 @@ const licenseOf = (name) => {
 /** The esbuild options that bundle the Raft core and the lessons' transcripts for a browser. */
 export function playerOptions() {
   const lessons = JSON.parse(readFileSync(`${SOURCE}/lesson/lessons.json`, 'utf8'));
+  const rules = JSON.parse(readFileSync(`${SOURCE}/lesson/rules.json`, 'utf8'));
   const transcripts = lessons.map(({ transcript }) => {
     const text = readFileSync(`test/raft/transcripts/${transcript}.txt`, 'utf8');
     // Strip the recorded output, because the page runs the commands itself.
     return text.replaceAll(/\n----\n[\s\S]*?(?=\n\n|$)/g, '').replaceAll(/(?<=^#.*)\n#/gm, '');
   });
   return {
-    define: { TRANSCRIPTS: JSON.stringify(transcripts) },
-    mangleProps: LONG_NAMES,
+    define: { TRANSCRIPTS: JSON.stringify(transcripts), FUNCTIONS: JSON.stringify(quoteFunctions(lessons, rules)) },
     alias: { 'node:zlib': resolve(`${SOURCE}/polyfills/zlib.ts`) },
     inject: [`${SOURCE}/polyfills/buffer.ts`],
     plugins: [linesToDelete(lessons)],
@@ -119,7 +113,7 @@ function linesToDelete(lessons) {
   return {
     name: 'lines-to-delete',
     setup({ onLoad }) {
-      onLoad({ filter: /[\\/]src[\\/](raft|scenario)[\\/].+\.ts$/ }, ({ path }) => {
+      onLoad({ filter: /[\\/]src[\\/](raft|kv)[\\/].+\.ts$/ }, ({ path }) => {
         let contents = readFileSync(path, 'utf8');
         lessons.forEach(({ delete: { file, within, line, replacement = '' } }, i) => {
           if (path !== resolve(core, file)) return;
@@ -127,14 +121,18 @@ function linesToDelete(lessons) {
           const at = contents.indexOf(line, from);
           if (from < 0 || at < 0) throw new Error(`lesson ${i + 1}: ${within} in src/raft/${file} has no line ${line}`);
           const isGone = `deletedLine.lesson === ${i + 1}`;
-          const optional = line.endsWith('&&')
-            ? `(${isGone} || ${line.slice(0, -2)}) &&`
-            : `if (${isGone}) { ${replacement} } else ${line}`;
-          contents = contents.slice(0, at) + optional + contents.slice(at + line.length);
+          contents = contents.slice(0, at) + makeOptional(line, replacement, isGone) + contents.slice(at + line.length);
         });
         const state = JSON.stringify(resolve(`${SOURCE}/lesson/deleted-line.ts`));
         return { contents: `import { deletedLine } from ${state};\n${contents}`, loader: 'ts' };
       });
     },
   };
+}
+
+/** `line` is an operand of `&&`, a property of an object literal, or a statement. */
+function makeOptional(line, replacement, isGone) {
+  if (line.endsWith('&&')) return `(${isGone} || ${line.slice(0, -2)}) &&`;
+  if (line.endsWith(',')) return `...(${isGone} ? { ${replacement} } : { ${line} }),`;
+  return `if (${isGone}) { ${replacement} } else ${line}`;
 }

@@ -1,57 +1,77 @@
-import { buildBoardState } from './lesson/board-state.ts';
 import { describeCommand } from './lesson/command-text.ts';
-import { type Lesson, lessons } from './lesson/lessons.ts';
-import { buildNarration } from './lesson/narration.ts';
+import { lessons } from './lesson/lessons.ts';
+import { parseUrlHash, toUrlHash } from './lesson/links.ts';
 import {
+  commandsOf,
   enterFreePlay,
-  fromUrlHash,
+  isLessonEnd,
   type LessonPosition,
-  lessonOf,
-  nextScene,
-  nextSceneEndIndex,
-  replay,
+  leaveFreePlay,
+  lessonStart,
+  liveSetup,
+  STEP_MS,
   stepBack,
   stepForward,
-  toUrlHash,
   withLineDeleted,
 } from './lesson/position.ts';
-import { createBoard } from './player/board.ts';
-import { renderCommandList, renderStepList, renderSteps } from './player/steps.ts';
+import { Simulation } from './lesson/simulation.ts';
+import { cutAt, durationMsOf, totalMsOf, withTimePassed } from './lesson/timeline.ts';
+import { isCodeShown, renderRuleList } from './player/code-view.ts';
+import { showLineInContext } from './player/deletion.ts';
+import { type Playback, playFreely, playScene } from './player/playback.ts';
+import { Screen } from './player/screen.ts';
+import { renderCommandList } from './player/steps.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './view/elements.ts';
 
 /**
- * Entry point of the lessons page: ten interactive Raft lessons that run the real Raft core in the browser, with no
- * server or network. The page is rendered entirely from the reader's `LessonPosition`:
+ * Entry point of the lessons page: a live cluster and interactive lessons that run the real Raft core in the browser,
+ * with no server or network. The page is rendered entirely from the reader's `LessonPosition`, in which even the
+ * passing of time is a command. This file turns input into new positions.
  *
- *   position ─▶ commands ─▶ replay on a simulated cluster ─┬─▶ narration   a question and its answer
- *                           (src/scenario)                 ├─▶ board       nodes, logs and messages
- *                                                          └─▶ steps       a transcript of what happened
+ *   position ─▶ commands ─▶ simulation ──────┬─▶ network, board   timers, messages and logs
+ *      │                    (src/scenario)   └─▶ events           what happened, by which rule and in which code
+ *      └─▶ narration   a question and its answer
  *
  * `lesson/` holds the logic and does not touch the DOM; `player/` renders it.
  */
 
-/** Delay between the commands of a scene. Shortened for long scenes, so that none takes longer than `SCENE_MS_MAX`. */
-const COMMAND_DELAY_MS = 700;
-const SCENE_MS_MAX = 4_000;
-const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
+/** A background tab gets no frames. Time stands still meanwhile, instead of jumping when the reader returns. */
+const FRAME_MS_MAX = 100;
+/** The largest number that a command accepts. */
+const SEED_MAX = 1000;
 
-const renderBoard = createBoard(requireElement('board'));
-const answerElement = requireElement('answer');
+const commandInput = requireElement('command') as HTMLInputElement;
 const deletionSelect = requireElement('choice') as HTMLSelectElement;
-const command = requireElement('command') as HTMLInputElement;
-const commandListElement = requireElement('commands') as HTMLDetailsElement;
-let position = fromUrlHash(location.hash);
-let playbackTimer = 0;
-/** Whether a scene is currently auto-playing. */
-let isPlaying = false;
+const speedSelect = requireElement('speed') as HTMLSelectElement;
+const slider = requireElement('timeline') as HTMLInputElement;
+const screen = new Screen(runUserCommands);
 
-function navigateTo(to: LessonPosition, keepPlaying = false): void {
-  clearTimeout(playbackTimer);
-  isPlaying = keepPlaying;
-  const isNewLesson = to.lesson !== position.lesson;
+let position = lessonStart(0);
+let simulation = new Simulation([], 0);
+/** Null while paused. */
+let playback: Playback | null = null;
+let frameRequest = 0;
+/** The user's commands up to the latest moment reached, so that the slider can go forward again after going back. */
+let recording: readonly string[] = [];
+
+function show(to: LessonPosition): void {
   position = to;
+  simulation = simulation.advancedTo(commandsOf(position), position.deletedLesson);
+  screen.render({ position, simulation, isPlaying: playback !== null });
+  slider.max = String(totalMsOf(recording));
+  slider.value = String(totalMsOf(position.userCommands ?? []));
+}
+
+/** Moves at the reader's request. Unlike the frames in between, such a move is recorded in the URL. */
+function navigateTo(to: LessonPosition, nextPlayback: Playback | null = null, recorded = to.userCommands): void {
+  const isNewLesson = to.lesson !== position.lesson;
+  playback = nextPlayback;
+  recording = recorded ?? [];
+  setText(requireElement('notice'), '');
+  show(to);
   if (location.hash !== toUrlHash(position)) history.replaceState(null, '', toUrlHash(position));
-  render();
+  cancelAnimationFrame(frameRequest);
+  if (playback !== null) requestFrame(performance.now());
   // Scroll back to the question if it is above the viewport. In free play, keep the scroll position so that buttons
   // stay put.
   if (isNewLesson) scrollTo(0, 0);
@@ -59,160 +79,162 @@ function navigateTo(to: LessonPosition, keepPlaying = false): void {
     requireElement('question').scrollIntoView();
 }
 
-function render(): void {
-  const run = replay(position);
-  const lesson = lessonOf(position);
-  const isFreePlay = position.userCommands !== null;
-  document.body.dataset['mode'] = isFreePlay ? 'free' : 'lesson';
-  document.title = lesson === undefined ? 'Learn Raft' : `${lesson.title} – Learn Raft`;
-  setText(
-    requireElement('place'),
-    lesson === undefined ? 'Free play' : `Lesson ${position.lesson}: ${lesson.title} · Use the → and ← keys`,
-  );
-  setText(requireElement('title'), lesson?.question ?? 'Can you break it?');
-  for (const link of requireElement('lessons').children) {
-    if (link.getAttribute('href') === `#${position.lesson}`) link.setAttribute('aria-current', 'page');
-    else link.removeAttribute('aria-current');
+function requestFrame(lastFrameAtMs: number): void {
+  frameRequest = requestAnimationFrame(() => {
+    const nowMs = performance.now();
+    if (!isCodeShown()) playFrame(Math.min(nowMs - lastFrameAtMs, FRAME_MS_MAX));
+    if (playback !== null) requestFrame(nowMs);
+  });
+}
+
+function playFrame(realMs: number): void {
+  if (playback === null) return;
+  const { position: next, fractionMs } = playback.advance(position, realMs);
+  if (next.userCommands === null && !next.isAtQuestion) navigateTo(next);
+  else if (next !== position) {
+    const previous = position;
+    recording = next.userCommands ?? [];
+    show(next);
+    const last = simulation.outputs.at(-1);
+    if (next.userCommands !== null && last?.isRejected === true) {
+      navigateTo(previous);
+      setText(requireElement('notice'), `The clock has stopped: ${last.lines.join(' ')}.`);
+    }
   }
-  const narration = buildNarration(position);
-  setText(requireElement('question'), narration.question);
-  setText(answerElement, narration.answer);
-  answerElement.classList.toggle('covered', narration.isAnswerHidden);
-  answerElement.ariaHidden = String(narration.isAnswerHidden);
-  setText(
-    requireElement('read'),
-    isLessonEnd() && position.deletedLesson === 0 ? `Related code in src/raft: ${lesson?.read}` : '',
-  );
-  renderBoard(buildBoardState(run.transcript), isFreePlay ? runUserCommand : null);
-  requireElement('steps').replaceChildren(...renderSteps(position, run));
-  requireElement('transcript').replaceChildren(renderStepList(run.steps));
-  showButtons();
-  showDeletion();
+  if (playback !== null && !prefersReducedMotion()) screen.network.move(fractionMs);
 }
 
-const isLessonEnd = (): boolean =>
-  position.userCommands === null && !position.isAtQuestion && nextScene(position) === undefined;
+const runningClock = (): Playback => playFreely(() => Number(speedSelect.value));
+const withCommands = (userCommands: readonly string[]): LessonPosition => ({ ...position, userCommands });
 
-function mainButtonLabel(): string {
-  if (position.userCommands !== null) return 'Run until idle';
-  if (isPlaying) return 'Skip to the end';
-  if (position.isAtQuestion)
-    return nextScene(position) === lessonOf(position)?.scenes.at(-1) ? 'Show the answer' : 'What happens next?';
-  if (!isLessonEnd()) return 'Continue';
-  if (position.deletedLesson === 0) return wordingOf(lessons[position.lesson - 1]).offer;
-  return position.lesson < lessons.length ? 'Next lesson' : 'Break it yourself';
+function runUserCommands(...commands: readonly string[]): void {
+  if (commands.length === 0) return;
+  navigateTo(withCommands([...(position.userCommands ?? []), ...commands]), playback);
+  dropRejectedRuns();
 }
 
-function showButtons(): void {
-  setText(requireElement('next'), mainButtonLabel());
-  setText(requireElement('back'), position.userCommands === null ? 'Back' : 'Undo');
-  requireElement('back').ariaDisabled = String(stepBack(position) === position);
-  requireElement('free').hidden = position.lesson === 0;
-  setText(requireElement('free'), position.userCommands === null ? 'Free play' : 'Lesson');
+/** A `run` beyond the clock's limits took no time, so it must not stay on the timeline, or be extended. */
+function dropRejectedRuns(): void {
+  const entered = simulation.outputs.slice(position.commandsPlayed);
+  const rejected = entered.filter(({ command, isRejected }) => isRejected && durationMsOf(command) > 0);
+  const [first] = rejected;
+  if (first === undefined) return;
+  navigateTo(withCommands(entered.flatMap((output) => (rejected.includes(output) ? [] : [output.command]))));
+  setText(requireElement('notice'), `"${first.command}" was skipped: ${first.lines.join(' ')}.`);
 }
 
-function wordingOf(lesson: Lesson | undefined): Record<'offer' | 'invitation' | 'action' | 'done', string> {
-  return lesson?.delete.replacement === undefined
-    ? { offer: 'Delete a line', invitation: 'Try deleting this line', action: 'Delete it', done: 'Deleted line' }
-    : { offer: 'Change a line', invitation: 'Try changing this line', action: 'Change it', done: 'Changed line' };
+/** Runs or pauses the clock in free play. In a lesson, plays the next scene, or skips to the end of one that plays. */
+function pressMainButton(): void {
+  if (position.userCommands !== null) navigateTo(position, playback === null ? runningClock() : null);
+  else if (isLessonEnd(position) && position.deletedLesson === 0) navigateTo(withLineDeleted(position));
+  else if (position.isAtQuestion && playback === null && !prefersReducedMotion())
+    navigateTo(position, playScene(position));
+  else navigateTo(stepForward(position));
 }
 
-/**
- * Renders the panel for deleting a line of Raft code. It is visible at the end of a lesson, in free play, and while a
- * line is deleted.
- */
-function showDeletion(): void {
-  const isDeleted = position.deletedLesson > 0;
-  const lesson = lessons[(position.deletedLesson || position.lesson) - 1];
-  const toggle = requireElement('toggle');
-  requireElement('deletion').hidden = !isDeleted && !isLessonEnd() && position.userCommands === null;
-  requireElement('deletion').classList.toggle('is-gone', isDeleted);
-  setText(requireElement('missing'), isDeleted ? wordingOf(lesson).done : wordingOf(lesson).invitation);
-  deletionSelect.hidden = position.lesson > 0;
-  deletionSelect.value = String(position.deletedLesson);
-  setText(requireElement('line'), position.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
-  const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`.replace('raft/../', '');
-  setText(requireElement('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
-  toggle.hidden = position.lesson === 0 || (isLessonEnd() && !isDeleted);
-  setText(toggle, isDeleted ? 'Restore it' : wordingOf(lesson).action);
+const goBack = (): void => navigateTo(stepBack(position), null, recording);
+
+function goForward(): void {
+  if (position.userCommands === null) pressMainButton();
+  else navigateTo(withCommands(withTimePassed(position.userCommands, STEP_MS)));
 }
 
-function runUserCommand(line: string): void {
-  const written = replay(position).steps.flatMap(
-    ({ command }) => /^propose \S+ (.*)/.exec(command)?.[1]?.split(' ') ?? [],
-  );
-  // Give each write an unused letter as its payload, so that writes can be told apart.
-  const letter = [...LETTERS].find((each) => !written.includes(each)) ?? 'x';
-  const text = /^propose \d+$/.test(line) ? `${line} ${letter}` : line;
-  navigateTo({ ...position, userCommands: [...(position.userCommands ?? []), text] });
+function switchMode(): void {
+  if (position.lesson === 0) navigateTo(lessonStart(1));
+  else navigateTo(position.userCommands === null ? enterFreePlay(position) : leaveFreePlay(position));
 }
 
-/** Plays the next scene one command at a time. If a scene is already playing, skips to its end. */
-function playNextScene(): void {
-  if (position.userCommands !== null) return;
-  if (isLessonEnd() && position.deletedLesson === 0) {
-    navigateTo(withLineDeleted(position));
-    return;
+/** A lesson's cluster returns to the scene; the live cluster gets new random timeouts. */
+function startOver(): void {
+  const commands = position.lesson === 0 ? liveSetup(1 + Math.floor(Math.random() * SEED_MAX)) : [];
+  navigateTo(withCommands(commands), playback);
+}
+
+async function copyLink(): Promise<void> {
+  navigateTo(position, null, recording);
+  const notice = requireElement('notice');
+  try {
+    await navigator.clipboard.writeText(location.href);
+    setText(notice, 'Copied a link that replays this run up to now.');
+  } catch {
+    // There is no clipboard on a page that is served over plain HTTP, as a node's admin port may be.
+    setText(notice, "The link in the browser's address bar replays this run up to now.");
   }
-  const end = nextSceneEndIndex(position);
-  if (!position.isAtQuestion || prefersReducedMotion() || isPlaying) {
-    navigateTo(stepForward(position));
-    return;
-  }
-  const stepDelayMs = Math.min(COMMAND_DELAY_MS, SCENE_MS_MAX / (end - position.commandsPlayed));
-  const step = () => {
-    const done = position.commandsPlayed + 1;
-    navigateTo({ ...position, commandsPlayed: done, isAtQuestion: done < end }, done < end);
-    if (isPlaying) playbackTimer = window.setTimeout(step, stepDelayMs);
-  };
-  step();
 }
 
-requireElement('lessons').append(
-  ...lessons.map(({ title }, i) => createElement('a', { href: `#${i + 1}`, title }, String(i + 1))),
-  createElement('a', { href: '#0' }, 'Free'),
-);
-deletionSelect.append(
-  ...['None', ...lessons.map((lesson) => lesson.delete.line)].map((text, value) =>
-    createElement('option', { value }, text),
-  ),
-);
-commandListElement.append(renderCommandList());
-requireElement('next').addEventListener('click', () =>
-  position.userCommands === null ? playNextScene() : runUserCommand('stabilize'),
-);
-answerElement.addEventListener('click', () => {
-  if (position.isAtQuestion) playNextScene();
-});
-requireElement('back').addEventListener('click', () => navigateTo(stepBack(position)));
-requireElement('free').addEventListener('click', () =>
-  navigateTo(position.userCommands === null ? enterFreePlay(position) : { ...position, userCommands: null }),
-);
-requireElement('toggle').addEventListener('click', () =>
-  navigateTo({ ...position, deletedLesson: position.deletedLesson > 0 ? 0 : position.lesson }),
-);
-deletionSelect.addEventListener('change', () =>
-  navigateTo({ ...position, deletedLesson: Number(deletionSelect.value) }),
-);
-requireElement('form').addEventListener('submit', (event) => {
+/** A new live cluster starts running. A saved run waits at the moment at which it was saved. */
+function openLink(): void {
+  const { position: linked, problem } = parseUrlHash(location.hash);
+  const starts = linked.userCommands?.length === 0 && !prefersReducedMotion();
+  navigateTo(linked, starts ? runningClock() : null);
+  const rejected = simulation.outputs.slice(position.commandsPlayed).find(({ isRejected }) => isRejected);
+  const rejection = rejected && `The link's command "${rejected.command}" was skipped: ${rejected.lines.join(' ')}.`;
+  setText(requireElement('notice'), problem ?? rejection ?? '');
+  dropRejectedRuns();
+}
+
+function submitCommand(event: Event): void {
   event.preventDefault();
-  const line = command.value.trim();
+  const line = commandInput.value.trim();
   if (describeCommand(line) !== '') {
-    runUserCommand(line);
-    command.value = '';
+    runUserCommands(line);
+    commandInput.value = '';
     return;
   }
   // For an unknown command, such as "help", show the list of commands below the input.
-  commandListElement.open = true;
+  requireElement('commands').setAttribute('open', '');
   requireElement('form').scrollIntoView();
-});
-// The "skip to the question" link also changes the hash, but must not change the position.
-addEventListener('hashchange', () => navigateTo(/^#\d/.test(location.hash) ? fromUrlHash(location.hash) : position));
-addEventListener('keydown', ({ key, target, altKey, ctrlKey, metaKey }) => {
+}
+
+function handleKey({ key, target, altKey, ctrlKey, metaKey }: KeyboardEvent): void {
   // Form controls use the arrow keys themselves.
   if (target instanceof Element && target.matches('input, select')) return;
-  if (altKey || ctrlKey || metaKey) return;
-  if (key === 'ArrowRight') playNextScene();
-  if (key === 'ArrowLeft') navigateTo(stepBack(position));
+  if (altKey || ctrlKey || metaKey || isCodeShown()) return;
+  if (key === 'ArrowRight') goForward();
+  if (key === 'ArrowLeft') goBack();
+}
+
+const on = (id: string, type: string, listener: (event: Event) => void): void =>
+  requireElement(id).addEventListener(type, listener);
+
+requireElement('lessons').append(
+  createElement('a', { href: '#live' }, 'Live'),
+  ...lessons.map(({ id, title }, i) => createElement('a', { href: `#${id}`, title }, String(i + 1))),
+);
+deletionSelect.append(
+  createElement('option', { value: 0 }, 'None'),
+  ...lessons.map(({ title }, i) => createElement('option', { value: i + 1 }, `Lesson ${i + 1}: ${title}`)),
+);
+requireElement('commands').append(renderCommandList());
+requireElement('rules').append(renderRuleList());
+on('next', 'click', pressMainButton);
+on('answer', 'click', () => position.isAtQuestion && pressMainButton());
+on('back', 'click', goBack);
+on('step', 'click', goForward);
+on('free', 'click', switchMode);
+on('restart', 'click', startOver);
+on('share', 'click', copyLink);
+on('prevote', 'change', () => runUserCommands(`prevote ${simulation.transcript.cluster.skipsPreVote ? 'on' : 'off'}`));
+// Browsers limit how often the URL may change, so it is only updated when the slider is released.
+on('timeline', 'input', () => {
+  playback = null;
+  show(withCommands(cutAt(recording, slider.valueAsNumber)));
 });
-render();
+on('timeline', 'change', () => navigateTo(position, null, recording));
+on('toggle', 'click', () =>
+  navigateTo({ ...position, deletedLesson: position.deletedLesson > 0 ? 0 : position.lesson }),
+);
+on('choice', 'change', () => navigateTo({ ...position, deletedLesson: Number(deletionSelect.value) }, playback));
+on('context', 'click', () => showLineInContext(position));
+on('form', 'submit', submitCommand);
+on('full-transcript', 'toggle', () => show(position));
+on('close', 'click', () => (requireElement('code') as HTMLDialogElement).close());
+// Following this link would replace the position in the URL.
+on('skip', 'click', (event) => {
+  event.preventDefault();
+  requireElement('next').focus();
+});
+addEventListener('hashchange', openLink);
+addEventListener('resize', () => show(position));
+addEventListener('keydown', handleKey);
+openLink();

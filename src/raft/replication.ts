@@ -121,7 +121,7 @@ export function advanceCommit(core: Core): void {
     return progress?.canVote === true ? progress.matchIndex : 0;
   });
   if (held <= log.commitIndex) return;
-  // The Figure 8 rule (docs/internals/raft-lessons.md, lesson 3).
+  // The Figure 8 rule (docs/internals/raft-lessons.md, lesson 4).
   if (log.termAt(held) !== core.term) return;
   commitTo(core, held);
   // A quorum shares this log, so any divergence recorded earlier was the other leader's error.

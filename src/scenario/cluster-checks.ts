@@ -104,7 +104,7 @@ export class ClusterChecks {
     const position = entry.index - 1;
     if (this.committed[position] === entry.term && this.committedPayloads[position] === describePayload(entry)) return;
     fail(
-      `node ${node.id} applies ${entry.index}@${entry.term} "${describePayload(entry)}", but a different entry was committed`,
+      `state-machine safety: node ${node.id} applies ${entry.index}@${entry.term} "${describePayload(entry)}", but a different entry was committed`,
     );
   }
 
@@ -184,8 +184,8 @@ export class ClusterChecks {
       fail(`election safety: ${known} and ${core.id} lead in term ${core.term}`);
     this.leadersByTerm.set(core.term, core.id);
     if (!isNew) return;
-    this.checkElectedByQuorum(core);
     this.checkLeaderCompleteness(core, 0);
+    this.checkElectedByQuorum(core);
   }
 
   /** Checks that a quorum of eligible directories voted for this leader, in both halves of a joint configuration. */

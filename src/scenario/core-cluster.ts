@@ -2,7 +2,7 @@ import { LeaderPlacement } from '../placement/leader-placement.ts';
 import { type CoreSummary, summarize } from '../raft/invariants.ts';
 import { acceptsProposals } from '../raft/local-log.ts';
 import { Raft } from '../raft/raft.ts';
-import { EMPTY_CONFIGURATION, members } from '../raft/state/configuration.ts';
+import { EMPTY_CONFIGURATION, findMemberDetail, members, NO_DIRECTORY } from '../raft/state/configuration.ts';
 import type { Core, CoreOptions } from '../raft/state/core.ts';
 import type {
   Configuration,
@@ -22,7 +22,8 @@ import {
   isFromSecondLeader,
   makeNode,
 } from './cluster-node.ts';
-import { describeInput, describeMessage } from './describe.ts';
+import { describeDirectory, describeInput, describeMessage, describePayload } from './describe.ts';
+import { applyPayloads, type Register } from './register.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
 /**
@@ -41,7 +42,9 @@ export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
   /** Receives a line of text for every input and every message sent. */
   readonly trace?: (line: string) => void;
   /** Called after each step, before its effects are carried out. */
-  readonly observe?: (core: Core, before: CoreSummary, effects: Effects) => void;
+  readonly observe?: (core: Core, before: CoreSummary, effects: Effects, input: Input) => void;
+  /** Receives each message that is dropped as it is sent. */
+  readonly observeLoss?: (message: Message) => void;
   /**
    * Receives invariant violations, which are thrown if this is not set. The cluster keeps running so that the
    * consequences can be seen, but a node whose core throws crashes, as its process would.
@@ -49,7 +52,7 @@ export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
   readonly onViolation?: (what: string) => void;
 }
 
-/** The nominal duration of a tick. Only leader placement needs it, to time its measurement windows. */
+/** The duration of a tick, for `ClusterClock` and for the measurement windows of leader placement. */
 export const TICK_MS = 10;
 
 export class CoreCluster {
@@ -61,6 +64,11 @@ export class CoreCluster {
   readonly partitions = new Set<string>();
   /** Whether the connection between two nodes is down, which also drops messages. */
   isDisconnected: (from: NodeId, to: NodeId) => boolean = () => false;
+  /**
+   * Gives elections as in the paper, from the unmodified core: a pre-vote is granted at once instead of being sent, so
+   * a node that times out becomes a candidate in the same step.
+   */
+  skipsPreVote = false;
   private readonly options: ClusterOptions;
   private lastReadId = 0;
   private lastDirectoryId = 0;
@@ -118,7 +126,7 @@ export class CoreCluster {
     node.disk.wipe(++this.lastDirectoryId, lifecycle);
     // Real connections never deliver messages across incarnations of a node.
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} loses its disk and creates directory ${node.disk.directoryId}, ${node.disk.lifecycle}`);
+    this.options.trace?.(`${id} loses its disk and creates ${describeDirectory(node.disk.directoryId)}, ${lifecycle}`);
   }
 
   /** Replaces the disk of a stopped node with one that it lost earlier. */
@@ -126,7 +134,7 @@ export class CoreCluster {
     const node = this.node(id);
     node.disk.restore(lostDisk);
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} gets its old disk back, with directory ${node.disk.directoryId}`);
+    this.options.trace?.(`${id} gets its old disk back, with ${describeDirectory(node.disk.directoryId)}`);
   }
 
   /** Requests a membership change on node `id`. Returns the rejection, if any, or undefined if the node is down. */
@@ -166,10 +174,20 @@ export class CoreCluster {
       this.crash(node.id);
       return null;
     }
-    this.options.observe?.(raft.core, before, effects);
+    this.options.observe?.(raft.core, before, effects, input);
     this.afterStep(node, raft, before, effects, input);
     node.placement?.afterStep();
+    if (this.skipsPreVote) this.grantPreVotes(node, raft, effects.sendNow);
     return effects;
+  }
+
+  private grantPreVotes(node: ClusterNode, raft: Raft, sent: readonly Message[]): void {
+    for (const { kind, from, to, term } of sent) {
+      if (kind !== 'preVote' || raft.core.role !== 'preCandidate') continue;
+      const directoryId = findMemberDetail(raft.core.configurations.current, to)?.directoryId ?? NO_DIRECTORY;
+      const grant = { from: to, to: from, term, granted: true, directoryId, cannotVote: false };
+      this.runStep(node, raft, { kind: 'receive', message: { kind: 'preVoteReply', ...grant } });
+    }
   }
 
   private afterStep(node: ClusterNode, raft: Raft, before: CoreSummary, effects: Effects, input: Input): void {
@@ -382,6 +400,16 @@ export class CoreCluster {
     return entry;
   }
 
+  /** The node's state machine once it has applied its log up to `index`, which must be committed. */
+  registerAt({ core, disk }: ClusterNode, index: number): Register {
+    const payloads = Array.from({ length: index }, (_, position) => {
+      const entry = core?.log.cachedEntryAt(position + 1) ?? disk.entryAt(position + 1);
+      // A simulated snapshot stores no state, but the checks have verified that it covers the committed entries.
+      return entry === undefined ? (this.checks.committedPayloads[position] ?? '') : describePayload(entry);
+    });
+    return applyPayloads(payloads);
+  }
+
   /**
    * Simulates the transport refusing connections from removed nodes. A node learns of its removal when a majority of
    * the other voters in its configuration refuse it.
@@ -404,14 +432,16 @@ export class CoreCluster {
   }
 
   private send(node: ClusterNode, message: Message): void {
+    if (this.skipsPreVote && message.kind === 'preVote') return;
     this.verify(() => this.checks.checkSent(message, node.disk));
     const { from, to } = message;
     const lost = this.isMessageDropped(from, to);
     this.options.trace?.(`  ${describeMessage(message)}${lost ? ' (lost)' : ''}`);
-    if (!lost) this.wire.push(message);
+    if (lost) this.options.observeLoss?.(message);
+    else this.wire.push(message);
   }
 
-  private isMessageDropped(from: NodeId, to: NodeId): boolean {
+  isMessageDropped(from: NodeId, to: NodeId): boolean {
     return !this.nodes.has(to) || this.partitions.has(`${from}->${to}`) || this.isDisconnected(from, to);
   }
 }

@@ -35,14 +35,19 @@ function details(message: Message): string {
     case 'readIndex':
       return `, read #${message.id}${describeSender(message)}`;
     case 'recovering':
-      return `, directory ${message.directoryId}`;
+      return `, ${describeDirectory(message.directoryId)}`;
     case 'readIndexReply':
       return message.index < 0 ? `, read #${message.id} rejected` : `, read #${message.id} at ${message.index}`;
   }
 }
 
+/** Names a data directory by a letter, so that it cannot be mistaken for a node. Every founding member has A. */
+export function describeDirectory(directoryId: number): string {
+  return `directory ${'ABCDEFGHIJKLMNOPQRSTUVWXYZ'[directoryId] ?? directoryId}`;
+}
+
 function describeSender(message: Extract<Message, { readonly cannotVote: boolean }>): string {
-  const directoryId = message.directoryId === 0 ? '' : `, directory ${message.directoryId}`;
+  const directoryId = message.directoryId === 0 ? '' : `, ${describeDirectory(message.directoryId)}`;
   const diskFull = 'diskFull' in message && message.diskFull ? ', disk full' : '';
   return `${directoryId}${message.cannotVote ? ', ineligible' : ''}${diskFull}`;
 }
@@ -56,7 +61,8 @@ export function describeConfiguration(configuration: Configuration): string {
   if (learners.length > 0) parts.push(`learners ${learners.join(' ')}`);
   if (learnersNext.length > 0) parts.push(`future learners ${learnersNext.join(' ')}`);
   for (const { id, directoryId } of details)
-    if (directoryId !== 0 && directoryId !== DIRECTORY_UNKNOWN) parts.push(`${id} is directory ${directoryId}`);
+    if (directoryId !== 0 && directoryId !== DIRECTORY_UNKNOWN)
+      parts.push(`${id} has ${describeDirectory(directoryId)}`);
   return parts.join(', ');
 }
 
@@ -117,7 +123,7 @@ export function describeInput(input: Input): string {
     case 'begin':
       return `bootstrap with voters ${input.first.voters.join(' ')}`;
     case 'lifecycle':
-      return `lifecycle ${input.lifecycle}${input.directoryId === 0 ? '' : `, directory ${input.directoryId}`}`;
+      return `lifecycle ${input.lifecycle}${input.directoryId === 0 ? '' : `, ${describeDirectory(input.directoryId)}`}`;
     case 'diskFull':
       return input.full ? 'diskFull' : 'diskFull cleared';
     case 'tick':

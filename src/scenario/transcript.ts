@@ -1,31 +1,53 @@
 import type { CoreSummary } from '../raft/invariants.ts';
-import type { Core } from '../raft/state/core.ts';
+import { type Core, hardStateIsPending } from '../raft/state/core.ts';
 import { sealEntry } from '../raft/state/entry.ts';
-import { type Effects, type MemberChange, type Message, NO_NODE, type NodeId } from '../raft/state/types.ts';
+import {
+  type Effects,
+  type Input,
+  type MemberChange,
+  type Message,
+  NO_NODE,
+  type NodeId,
+} from '../raft/state/types.ts';
+import { CLOCK_MS_MAX, ClusterClock } from './cluster-clock.ts';
 import { type ClusterNode, createProposal } from './cluster-node.ts';
 import { configurationWith, detailWith } from './configurations.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { describeConfiguration, describeEntries, describeEntry, describeMessage } from './describe.ts';
+import { applyPayloads, describeSession } from './register.ts';
+import { seededRandom } from './seeded-random.ts';
 import { configurationOfSize, ELECTION_TIMEOUT_TICKS, smallCluster, stabilize, tick } from './small-cluster.ts';
 import { findTruncationIndex } from './truncation.ts';
+import { formatViolation } from './violations.ts';
 
 const NEW_MEMBER_ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
 
 /** Commands that print only state changes, rather than every message. */
-const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
+const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect', 'run'];
+
+/** One step of one node's core. */
+export interface CoreStep {
+  readonly core: Core;
+  readonly before: CoreSummary;
+  readonly effects: Effects;
+  readonly input: Input;
+}
 
 /**
- * Runs the commands of a transcript (see `blocks.ts`) and returns their output. Nothing happens automatically: messages
- * stay in flight until delivered, and writes stay pending until persisted.
+ * Runs the commands of a transcript (see `blocks.ts`) and returns their output. Except during `run`, nothing happens
+ * automatically: messages stay in flight until delivered, and writes stay pending until persisted.
  *
  *   cluster N [learner=N] [newcomer=N]       create N voters with empty logs
  *             [replaces=N]                   name the voter that the learner replaces when it is promoted
  *             [append-bytes=N]               limit the size of appends; with 1, each carries one entry
+ *             [seed=N]                       randomize election timeouts, which are otherwise equal until `run`
+ *   prevote off     prevote on               skip the pre-vote, as in the paper; use it again
+ *   run MS                                   let simulated time pass (`cluster-clock.ts`)
  *   start N terms 1 1 2 [term=T]             start a node with a log whose entries have these terms
- *   campaign N                               expire the node's election timer
+ *   campaign N                               expire the node's election timer; `*` for all but the leader
  *   elect N                                  campaign, then deliver votes and finish writes until the election ends
  *   tick N TIMES                             advance the node's clock; `*` for all running nodes
- *   propose N TEXT                           propose a write
+ *   propose N TEXT                           propose a write (`register.ts`)
  *   read N          transfer N [TO]          start a read; transfer leadership
  *   deliver [FROM->TO] [KIND] [NTH]          deliver in-flight messages, but not their responses; `*` for any node
  *   drop [FROM->TO] [KIND] [NTH]             drop in-flight messages
@@ -33,7 +55,7 @@ const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
  *   late                                     deliver the saved duplicates
  *   ask-vote FROM->TO term=T                 inject a vote request for term T
  *   partition A B | C D   partition A->B     drop all future messages between two groups, or in one direction
- *   heal                                     remove all partitions
+ *   heal [A B | C D]                         remove all partitions, or the one between two groups
  *   persist N     complete N      disk N     make writes durable; notify the core; both
  *   stall N       unstall N                  stall the node's disk, even during `stabilize`; resume it
  *   crash N       restart N                  crash, losing pending writes; restart a node or start a newcomer
@@ -47,24 +69,32 @@ const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
  *   stalled N PEER                           report that the snapshot transfer to PEER has stalled
  *   stabilize [N...]                         run these nodes, or all, until idle, printing only state changes
  *   state         log N           wire       print all nodes; one node's log; the messages in flight
+ *   values                                   print each node's state machine
  *
- * An output line that starts with `!!` reports a violated Raft invariant, which only happens if the code is modified.
+ * A line that starts with `!` reports a failed check (`violations.ts`), which only happens if the code is modified.
  */
 export class Transcript {
   /** The simulated cluster, exposed for display. Only commands should modify it. */
   cluster: CoreCluster;
+  clock: ClusterClock;
+  private hasRandomTimeouts = false;
+  private readonly observeStep: (step: CoreStep) => void;
   private lines: string[] = [];
   /** Whether the current command prints every input and message, or only state changes. */
   private isVerbose = true;
-  private duplicatedMessages: Message[] = [];
+  duplicatedMessages: Message[] = [];
   readonly stalled = new Set<NodeId>();
   /** The reads started so far, each with the core that received it. A restarted node has a new core. */
   readonly reads: { readonly id: number; readonly core: Core | null }[] = [];
   /** Violations already printed, so that a persistent one is not repeated on every step. */
   private readonly reportedViolations = new Set<string>();
 
-  constructor() {
-    this.cluster = this.build(['1']);
+  /** How many committed entries have been checked for requests that were executed twice. */
+  private checkedEntryCount = 0;
+
+  constructor(observeStep: (step: CoreStep) => void = () => {}) {
+    this.observeStep = observeStep;
+    [this.cluster, this.clock] = this.build(['1']);
   }
 
   /** Runs one command and returns its output lines. */
@@ -72,18 +102,33 @@ export class Transcript {
     this.lines = [];
     const [command = '', ...args] = line.trim().split(/\s+/);
     this.isVerbose = !SUMMARIZED_COMMANDS.includes(command);
-    const show = this.commands[command];
+    const show = Object.hasOwn(this.commands, command) ? this.commands[command] : undefined;
     if (show === undefined) throw new Error(`unknown command: ${command}`);
     show(args);
+    if (this.clock.nowMs > 0) this.clock.schedule();
+    this.checkExecutedOnce();
     return this.lines;
   }
 
   private readonly commands: Record<string, (args: readonly string[]) => void> = {
     cluster: (args) => {
-      this.cluster = this.build(args);
+      [this.cluster, this.clock] = this.build(args);
+    },
+    prevote: ([state]) => {
+      if (state !== 'on' && state !== 'off') throw new Error('usage: prevote on, or prevote off');
+      this.cluster.skipsPreVote = state === 'off';
+    },
+    run: ([durationMs]) => {
+      const parsedMs = parseNumber(durationMs, CLOCK_MS_MAX);
+      this.hasRandomTimeouts = true;
+      this.clock.run(parsedMs, this.stalled);
     },
     start: (args) => this.start(args),
-    campaign: ([id]) => this.campaign(parseNumber(id)),
+    campaign: ([id]) => {
+      const hasTimer = ({ core }: ClusterNode) => core !== null && core.role !== 'leader' && !hardStateIsPending(core);
+      for (const each of this.parseRunningNodeIds(id))
+        if (id !== '*' || hasTimer(this.cluster.node(each))) this.campaign(each);
+    },
     elect: ([id]) => {
       this.campaign(parseNumber(id));
       this.finishElection();
@@ -124,8 +169,14 @@ export class Transcript {
       const message: Message = { kind: 'vote', from, to, term, lastIndex, lastTerm, transfer: false };
       this.receive([message]);
     },
-    partition: (args) => this.partition(args.join(' ')),
-    heal: () => this.cluster.partitions.clear(),
+    partition: (args) => {
+      for (const direction of this.parseDirections(args.join(' '))) this.cluster.partitions.add(direction);
+    },
+    heal: (args) => {
+      const what = args.join(' ');
+      const directions = /->|\|/.test(what) ? this.parseDirections(what) : [...this.cluster.partitions];
+      for (const direction of directions) this.cluster.partitions.delete(direction);
+    },
     persist: ([id]) => {
       while (this.cluster.persist(parseNumber(id)));
     },
@@ -185,42 +236,79 @@ export class Transcript {
       const entries = indexes.map((index) => this.cluster.entryAt(node, index));
       this.print(node.core === null ? describeNodeState(node) : describeEntries(entries) || 'no entries');
     },
+    values: () => {
+      for (const node of this.cluster.nodes.values()) {
+        const { value, session } = this.cluster.registerAt(node, node.core?.log.commitIndex ?? 0);
+        const state = `has value ${value ?? 'none'}${session === null ? '' : `, ${describeSession(session)}`}`;
+        this.print(`${node.id} ${node.core === null ? 'is down' : state}`);
+      }
+    },
     wire: () => {
       for (const message of this.cluster.wire) this.print(describeMessage(message));
     },
   };
 
-  private build(args: readonly string[]): CoreCluster {
+  private build(args: readonly string[]): [CoreCluster, ClusterClock] {
     const idsOf = (name: string) => [parseNumericOption(args, name, NO_NODE)].filter((id) => id !== NO_NODE);
     const [learners, newcomers] = [idsOf('learner'), idsOf('newcomer')];
     const { voters } = configurationOfSize(parseNumber(args[0]));
     const replaces = parseNumericOption(args, 'replaces', NO_NODE);
     const details = [...voters.map((id) => detailWith({ id })), ...learners.map((id) => detailWith({ id, replaces }))];
     const appendBytesMax = parseNumericOption(args, 'append-bytes', 1000);
+    const seed = parseNumericOption(args, 'seed', 0);
+    const randomOfStream = new Map<number, () => number>();
+    const random = (stream: number): number => {
+      const generate = randomOfStream.get(stream) ?? seededRandom(seed, stream);
+      randomOfStream.set(stream, generate);
+      return generate();
+    };
+    this.hasRandomTimeouts = seed !== 0;
+    this.checkedEntryCount = 0;
     this.stalled.clear();
+    this.reportedViolations.clear();
     this.reads.length = 0;
     this.duplicatedMessages = [];
     this.isVerbose = false;
-    return smallCluster(configurationWith({ voters, learners, details }), {
+    const cluster = smallCluster(configurationWith({ voters, learners, details }), {
       appendBytesMax,
       nonMemberIds: newcomers,
+      randomOf: (id) => () => (this.hasRandomTimeouts ? random(id) : 0),
       trace: (line) => {
         if (this.isVerbose) this.print(line);
       },
-      observe: (core, before, effects) => this.report(core, before, effects),
-      onViolation: (violation) => {
-        // Omit the state dump in a core's invariant error, which is only useful for debugging.
-        const what = violation.replace(/(violated the invariant [^:]+):.*/, '$1');
-        // Ignore node ids when deduplicating, because several nodes can violate the same invariant.
-        const invariant = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
-        if (!this.reportedViolations.has(invariant)) this.print(`!! ${what}`);
-        this.reportedViolations.add(invariant);
+      observe: (core, before, effects, input) => {
+        this.report(core, before, effects);
+        this.observeStep({ core, before, effects, input });
       },
+      observeLoss: (message) => {
+        if (this.clock.nowMs > 0) this.clock.lostMessages.push(message);
+      },
+      onViolation: (violation) => this.reportViolation(violation),
     });
+    return [cluster, new ClusterClock(cluster, () => random(NO_NODE))];
+  }
+
+  private reportViolation(violation: string): void {
+    // Omit the state dump in a core's invariant error, which is only useful for debugging.
+    const what = violation.replace(/(violated the invariant [^:]+):.*/, '$1');
+    // Ignore node ids when deduplicating, because several nodes can violate the same invariant.
+    const invariant = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
+    if (!this.reportedViolations.has(invariant)) this.print(formatViolation(what));
+    this.reportedViolations.add(invariant);
+  }
+
+  private checkExecutedOnce(): void {
+    const { committedPayloads } = this.cluster.checks;
+    if (committedPayloads.length === this.checkedEntryCount) return;
+    this.checkedEntryCount = committedPayloads.length;
+    for (const [index, { kind }] of applyPayloads(committedPayloads).outcomes) {
+      if (kind === 'executedAgain')
+        this.reportViolation(`executed twice: entry ${index} repeats the request ${committedPayloads[index - 1]}`);
+    }
   }
 
   private start([id, , ...rest]: readonly string[]): void {
-    const terms = rest.filter((word) => !word.includes('=')).map(parseNumber);
+    const terms = rest.filter((word) => !word.includes('=')).map((word) => parseNumber(word));
     const term = parseNumericOption(rest, 'term', terms.at(-1) ?? 0);
     const { disk } = this.cluster.node(parseNumber(id));
     this.isVerbose = false;
@@ -300,25 +388,21 @@ export class Transcript {
     return selected;
   }
 
-  private partition(what: string): void {
+  /** Parses `A B | C D` or `A->B` into the directions between the groups. */
+  private parseDirections(what: string): string[] {
     const [left = [], right] = what
       .split(/->|\|/)
       .map((side) => (side.match(/\S+/g) ?? []).map((id) => this.cluster.node(parseNumber(id)).id));
     if (left.length === 0 || !right?.length) throw new Error('usage: partition 1 2 | 3');
-    for (const a of left) {
-      for (const b of right) {
-        this.cluster.partitions.add(`${a}->${b}`);
-        if (what.includes('|')) this.cluster.partitions.add(`${b}->${a}`);
-      }
-    }
+    return left.flatMap((a) => right.flatMap((b) => [`${a}->${b}`, ...(what.includes('|') ? [`${b}->${a}`] : [])]));
   }
 
   /** Prints the state changes made by one step. */
   private report(core: Core, before: CoreSummary, effects: Effects): void {
     const report = (what: string) => this.print(this.isVerbose ? `  ${what}` : `${core.id} ${what}`);
-    if (core.role !== before.role || (core.role !== 'follower' && core.term !== before.term)) {
-      report(`is now ${core.role} of term ${core.term}`);
-    }
+    const isSkipped = core.role === 'preCandidate' && this.cluster.skipsPreVote;
+    const isNewRole = core.role !== before.role || (core.role !== 'follower' && core.term !== before.term);
+    if (isNewRole && !isSkipped) report(`is now ${core.role} of term ${core.term}`);
     const { hardState, append, reads, readsRejected } = effects;
     const truncated = findTruncationIndex(before, effects);
     if (truncated !== 0) report(`truncates its log at ${truncated}`);
@@ -375,11 +459,11 @@ export function describeNodeState({ id, core }: ClusterNode): string {
 /** Limits numbers in user-typed commands. More nodes or ticks than this would freeze the browser for minutes. */
 const NUMERIC_ARGUMENT_MAX = 1000;
 
-function parseNumber(word: string | undefined): number {
+function parseNumber(word: string | undefined, max = NUMERIC_ARGUMENT_MAX): number {
   const number = Number(word);
   if (word === undefined) throw new Error('a number is missing');
-  if (Number.isInteger(number) && number > 0 && number <= NUMERIC_ARGUMENT_MAX) return number;
-  throw new Error(`${word} is not a number from 1 to ${NUMERIC_ARGUMENT_MAX}`);
+  if (Number.isInteger(number) && number > 0 && number <= max) return number;
+  throw new Error(`${word} is not a number from 1 to ${max}`);
 }
 
 /** The value of a `NAME=NUMBER` argument, or `fallback` if there is none. */

@@ -19,10 +19,12 @@ const PLAY_AND_MEASURE = `(() => {
   const rows = () => [...document.querySelectorAll('.node')];
   const textOf = (row) => row.textContent + row.querySelector('.log').ariaLabel;
   const seen = [];
-  for (let before = rows().map(textOf); main.textContent !== 'Delete a line'; ) {
+  for (let before = rows().map(textOf); !/(Delete|Change) a line/.test(main.textContent); ) {
     main.click();
     if (/What happens next|Show the answer/.test(main.textContent)) continue;
-    const changed = rows().filter((row, i) => textOf(row) !== before[i]);
+    const changedRows = rows().filter((row, i) => textOf(row) !== before[i]);
+    // Where time passes, the diagram comes first and shows what changed.
+    const changed = document.body.dataset.timed === 'true' ? [document.getElementById('network')] : changedRows;
     before = rows().map(textOf);
     const ends = [document.getElementById('answer'), ...changed].map((part) => part.getBoundingClientRect().bottom);
     const top = document.getElementById('question').getBoundingClientRect().top;
@@ -56,7 +58,7 @@ const LOW_CONTRAST_TEXTS = `(() => {
     const [low, high] = [light(getComputedStyle(element).color), light(behind(element))].sort((a, b) => a - b);
     return (high + 0.05) / (low + 0.05) < 4.5;
   };
-  return [...document.querySelectorAll('body *:not(.covered, option, script, style)')]
+  return [...document.querySelectorAll('body *:not(.covered, option, script, style, svg *)')]
     .filter((element) => element.checkVisibility() && [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim() !== ''))
     .filter(isWeak)
     .map((element) => element.className + ': ' + element.textContent);
@@ -83,9 +85,9 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     })`);
 
   it('show the question, the answer and the changed nodes together on a phone', async () => {
-    await open('#0', PHONE);
-    for (const [i, { title }] of list.entries()) {
-      await navigate(`#${i + 1}`);
+    await open('#live', PHONE);
+    for (const { id, title } of list) {
+      await navigate(`#${id}`);
       const seen = await page.evaluate<Measurement[]>(PLAY_AND_MEASURE);
       expect(seen.length, title).toBeGreaterThan(3);
       expect(
@@ -98,23 +100,27 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   it('have sufficient contrast in light and dark mode', async () => {
     await open('#1');
     for (const address of [
-      '#1.4',
-      '#3.5.3',
-      '#7.3',
-      '#7.4.7',
-      '#7.5',
-      '#8.2',
-      '#10.1',
-      '#0.0.2;campaign%201;stabilize;crash%202;stall%201',
+      '#election.4',
+      '#commit.4',
+      '#figure-8.5.figure-8',
+      '#no-op.0.no-op',
+      '#reads.3',
+      '#reads.4.reads',
+      '#retries.5',
+      '#membership.2',
+      '#wiped-disk.1',
+      '#live.0.log-repair;run%20100;crash%202;stall%201;propose%203%20a;run%209',
     ]) {
       await navigate(address);
       await page.locator('#lessons [aria-current]').hover();
-      if (!address.startsWith('#0')) await page.locator('#next').press('Enter');
+      if (!address.startsWith('#live')) await page.locator('#next').press('Enter');
+      if (address === '#commit.4') await page.getByRole('button', { name: 'Show the code' }).press('Enter');
       await page.evaluate('for (const part of document.querySelectorAll("details")) part.open = true');
       for (const colorScheme of SCHEMES) {
         await page.emulateMedia({ colorScheme });
         expect(await page.evaluate(LOW_CONTRAST_TEXTS), `${address}, ${colorScheme}`).toEqual([]);
       }
+      await page.keyboard.press('Escape');
     }
   });
 });

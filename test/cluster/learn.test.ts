@@ -12,19 +12,21 @@ import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 const WIDTHS = [360, 1280, 2560];
 const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
-/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, plus others for manual review. */
+/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
-/** For each screenshot, the URL hash to open and the number of steps to advance. */
-const SCREENSHOTS = {
-  'hidden-answer': { address: '#1', steps: 0 },
-  'two-leaders': { address: '#1.2.1', steps: 1 },
-  'pending-read': { address: '#7.3', steps: 1 },
-  'stale-read': { address: '#7.4.7', steps: 1 },
-  'figure-8': { address: '#3.5', steps: 1 },
-  'joint-consensus': { address: '#8.2', steps: 1 },
-  'single-step-change': { address: '#8.3.8', steps: 1 },
-  'wiped-disk': { address: '#10.1', steps: 1 },
-};
+/** The live cluster after its first leader was isolated with a write that it cannot commit. */
+const PARTITIONED_RUN = [
+  'run 110',
+  'propose 3 a',
+  'run 40',
+  'propose 3 b',
+  'run 30',
+  'partition 3 | 1 2 4 5',
+  'propose 3 c',
+  'run 215',
+  'propose 1 d',
+  'run 4',
+];
 
 /** Returns a browser expression that checks that an element is on screen and its center is not covered. */
 const isInView = (selector: string): string => `(() => {
@@ -47,65 +49,69 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
   it('can be played with the keyboard alone', async () => {
-    await open('#1');
+    await open('#commit');
     const next = page.getByRole('button', { name: 'What happens next?' });
     await next.press('Enter');
-    await page.getByText('1 persisted term 1').first().waitFor();
+    await page.getByText('Nodes 1 and 3 wrote the term and vote to disk.').waitFor();
     expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual([
-      '1 ▸ vote request',
-      '3 ▸ vote request',
+      '1 ▸ RequestVote',
+      '3 ▸ RequestVote',
     ]);
     await page.keyboard.press('ArrowLeft');
     await next.waitFor();
-    expect(await page.locator('#board .chip').allTextContents()).toEqual(['disk: term 1', 'disk: term 1']);
+    expect(await page.locator('#board .chip').allTextContents()).toEqual(
+      Array(2).fill('not on disk yet: term 1, vote'),
+    );
     expect(tab.faults).toEqual([]);
   });
 
   it('label the hidden answer, and reveal it on a click', async () => {
-    await open('#7');
+    await open('#reads');
     const label = () => page.evaluate('getComputedStyle(document.getElementById("answer"), "::after").content');
     expect(await label()).toContain('Answer hidden');
-    expect(await page.locator('#steps').textContent()).toBe('');
+    expect(await page.locator('#feed, #rule').allTextContents()).toEqual(['', '']);
     await page.locator('#answer').click();
     expect(await label()).toBe('none');
     expect(await page.locator('#board .read').textContent()).toBe('read #1: waiting');
   });
 
   it('draw a partition between two nodes', async () => {
-    await open('#1');
+    await open('#commit');
+    expect(await page.locator('.link[data-cut="true"]').getAttribute('data-link')).toBe('1-3');
     expect(await page.locator('#board .partition').allTextContents()).toEqual(['× cannot reach 3', '× cannot reach 1']);
   });
 
   it('give each term of Figure 7 its own color', async () => {
-    await open('#2.2');
+    await open('#log-repair.2');
     const colors = await page.evaluate<Record<string, string>>(`Object.fromEntries(
       [...document.querySelectorAll('.log .entry')].map((box) => [box.firstChild.data, getComputedStyle(box).borderColor]))`);
     expect(Object.keys(colors)).toEqual(expect.arrayContaining(['2', '8']));
     expect(new Set(Object.values(colors)).size).toBe(Object.keys(colors).length);
   });
 
-  it('keep their position when the reader skips to the question', async () => {
-    await open('#2');
-    await page.getByRole('link', { name: 'Skip to the question' }).press('Enter');
+  it('keep their position when the reader skips to the controls', async () => {
+    await open('#log-repair');
+    await page.getByRole('link', { name: 'Skip to the controls' }).press('Enter');
     await page.locator('#next:focus').waitFor();
-    await expect.poll(() => page.evaluate('location.hash')).toBe('#2');
-    expect(await page.locator('#place').textContent()).toContain('Lesson 2: Log repair');
+    await expect.poll(() => page.evaluate('location.hash')).toBe('#log-repair');
+    expect(await page.locator('#place').textContent()).toContain('Lesson 3: Log repair');
   });
 
-  it('let the reader delete a line and violate a Raft safety property', async () => {
-    await open('#0');
-    await page.getByRole('combobox').selectOption('1');
-    await page.getByRole('button', { name: 'Time out' }).first().press('Enter');
-    await page.getByRole('button', { name: 'Run until idle' }).click();
-    await page.locator('#steps [data-is="broken"]', { hasText: 'a vote that is not persisted' }).first().waitFor();
+  it('let the reader delete a line in free play, and take back what it broke', async () => {
+    await open('#live');
+    await page.getByLabel('Try deleting a line').selectOption('Lesson 2: Votes and commits');
+    await page.getByRole('button', { name: 'Time out', exact: true }).press('Enter');
+    const step = page.getByRole('button', { name: 'Step' });
+    for (let i = 0; i < 3; i++) await step.click();
+    await page.locator('#violations [data-kind="invariant"]', { hasText: 'a vote that is not persisted' }).waitFor();
     const field = page.getByLabel('Enter a command');
     await field.fill('hello');
     await page.keyboard.press('Enter');
     await page.getByText('The network is partitioned: 1 | 2 3.').waitFor();
     expect(await field.inputValue()).toBe('hello');
     expect(await page.evaluate(isInView('#command'))).toBe(true);
-    await page.getByRole('button', { name: 'Undo' }).click();
-    expect(await page.locator('[data-is="broken"]').count()).toBe(0);
+    for (let i = 0; i < 3; i++) await page.getByRole('button', { name: 'Back', exact: true }).click();
+    expect(await page.locator('#violations li').count()).toBe(0);
     expect(tab.faults).toEqual([]);
   });
 
@@ -113,35 +119,64 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await open('#0');
     await page.getByLabel('Enter a command').fill('crash 7');
     await page.keyboard.press('Enter');
-    expect(await page.locator('#steps li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
+    expect(await page.locator('#output li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
   });
 
   it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
     await open('#0;campaign%201');
     const focused = () => page.evaluate<string>('document.activeElement.textContent');
-    await page.getByRole('button', { name: '1 ▸ preVote', exact: true }).first().press('Enter');
-    expect(await focused()).toBe('1 ▸ preVote');
+    await page.getByRole('button', { name: '1 ▸ pre-vote request', exact: true }).first().press('Enter');
+    expect(await focused()).toBe('1 ▸ pre-vote request');
     await page.keyboard.press('Enter');
-    expect(await focused()).toBe('2 ▸ preVote: yes');
-    await page.getByRole('button', { name: 'Run until idle' }).press('Enter');
-    const cut = page.getByRole('button', { name: 'Isolate' }).last();
-    await cut.press('Enter');
-    expect(await focused()).toBe('Reconnect');
+    expect(await focused()).toBe('2 ▸ pre-vote: yes');
   });
 
-  it('show the output of a button on a phone without moving the board', async () => {
-    await open('#0', PHONE);
-    const read = page.getByRole('button', { name: 'Read' }).last();
-    await read.scrollIntoViewIfNeeded();
-    const before = await read.boundingBox();
-    await read.click();
-    expect(await page.locator('#steps li').last().textContent()).toBe('rejects read #1');
-    expect(await page.evaluate(isInView('#steps li:last-child'))).toBe(true);
-    expect(await read.boundingBox()).toEqual(before);
+  it('show a rule beside the whole function that implements it', async () => {
+    await open('#figure-8.4');
+    await page.locator('#next').click();
+    expect(await page.locator('#rule small').textContent()).toMatch(/^Figure 2, Leaders/);
+    await page.getByRole('button', { name: 'Show the code' }).press('Enter');
+    const dialog = page.getByRole('dialog', { name: 'Commit by counting replicas' });
+    expect(await dialog.locator('pre').first().textContent()).toMatch(
+      /export function advanceCommit\(.*sendCommit.*}$/,
+    );
+    expect(await dialog.locator('mark').first().textContent()).toContain('if (log.termAt(held) !== core.term) return;');
+    await page.keyboard.press('Escape');
+    await page.getByRole('button', { name: 'Node 3 acknowledged entry 2.' }).click();
+    await page.getByRole('dialog', { name: 'Record a success' }).waitFor();
+    expect(tab.faults).toEqual([]);
+  });
+
+  it.each([
+    ['#no-op.0.no-op', 'progress', 'Raft is still safe'],
+    ['#figure-8.5.figure-8', 'safety', 'A safety property of Raft is violated'],
+  ])('tell a loss of progress from a loss of safety: %s', async (address, kind, heading) => {
+    await open(address);
+    await page.locator('#next').click();
+    expect(await page.locator('#violations li').getAttribute('data-kind')).toBe(kind);
+    expect(await page.locator('#violations strong').textContent()).toContain(heading);
+  });
+
+  it('explain a mangled link, and show its text as text', async () => {
+    await open('#lesson-3');
+    expect(await page.getByRole('alert').textContent()).toContain('There is no lesson "lesson-3"');
+    await open(`#live;${encodeURIComponent('<b>crash</b> 1')}`);
+    expect(await page.getByRole('alert').textContent()).toContain('command "<b>crash</b> 1" was skipped: unknown');
+    expect(tab.faults).toEqual([]);
+  });
+
+  it('show the result of a button on a phone without moving the buttons', async () => {
+    await open('#live;run%20100', PHONE);
+    const crash = page.getByRole('button', { name: 'Crash the leader' });
+    const before = await crash.boundingBox();
+    await crash.click();
+    expect(await page.locator('#status').textContent()).toContain('No leader');
+    expect(await page.evaluate(isInView('.peer[data-role="down"]'))).toBe(true);
+    expect(await crash.boundingBox()).toEqual(before);
   });
 
   it('keep the focus and the button positions while a line is deleted and restored', async () => {
-    await open('#1.6');
+    await open('#commit.6');
     const focused = () => page.evaluate('document.activeElement.id');
     const main = page.locator('#next');
     const before = await main.boundingBox();
@@ -152,34 +187,27 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect([await focused(), await main.boundingBox()]).toEqual(['next', before]);
     await page.getByRole('button', { name: 'Restore it' }).press('Enter');
     await page.locator('#deletion').waitFor({ state: 'hidden' });
-    await page.evaluate('location.hash = "#0"');
-    const choice = page.getByRole('combobox');
+    await page.evaluate('location.hash = "#live"');
+    const choice = page.locator('#choice');
     await choice.press('ArrowDown');
     await choice.press('ArrowLeft');
     expect(await focused()).toBe('choice');
   });
 
   describe.runIf(wantsScreenshots)('screenshots', () => {
-    const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
-      [1280, 375].flatMap((width) => SCHEMES.map((colorScheme) => ({ name, width, colorScheme, ...picture }))),
-    );
-    it.each(pictures)('$name, $width, $colorScheme', async ({ name, width, colorScheme, address, steps }) => {
-      await page.emulateMedia({ colorScheme });
-      await open(address, { width, height: width < 1280 ? 667 : 860 });
-      for (let i = 0; i < steps; i++) await page.locator('#next').press('Enter');
-      await page.screenshot({ path: packageFile(`build/pictures/lesson-${name}-${width}-${colorScheme}.png`) });
-    });
-
-    it.each(SCHEMES)('with a safety violation, %s', async (colorScheme) => {
-      await page.emulateMedia({ colorScheme });
-      await open('#3.5.3', { width: 1280, height: 860 });
-      await page.locator('#next').press('Enter');
+    it.each(SCHEMES)('of the live cluster and of a violation, %s', async (colorScheme) => {
+      await page.emulateMedia({ colorScheme, reducedMotion: 'no-preference' });
+      await open(`#live;${PARTITIONED_RUN.map(encodeURIComponent).join(';')}`, { width: 1280, height: 740 });
       await page.screenshot({ path: packageFile(`docs/images/lesson-${colorScheme}.png`) });
+      await page.emulateMedia({ reducedMotion: 'reduce' });
+      await open('#figure-8.5.figure-8', { width: 1280, height: 740 });
+      await page.locator('#next').press('Enter');
+      await page.screenshot({ path: packageFile(`docs/images/lesson-violation-${colorScheme}.png`) });
     });
   });
 
   it('need no horizontal scrolling, from a phone to a large screen', async () => {
-    await open('#2');
+    await open('#log-repair');
     for (const width of WIDTHS) {
       await page.setViewportSize({ width, height: 800 });
       await page.getByRole('button', { name: /What happens next|Continue/ }).click();

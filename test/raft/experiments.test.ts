@@ -26,7 +26,7 @@ const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
 /** Plays a transcript, and returns each command with its output. */
 function stepsOf(player: Player, transcript: string, without = 0): { command: string; lines: string[] }[] {
   const commands = parseBlocks(transcriptText(transcript)).flatMap((block) => block.commands);
-  return player.play(commands, without).steps.map(({ command, lines }) => {
+  return player.play(commands, without).map(({ command, lines }) => {
     return { command, lines: lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])) };
   });
 }

@@ -82,9 +82,9 @@ describe('the Raft lessons and reference', () => {
     expect(text.split('\n').filter((line) => line.split('`').length % 2 === 0)).toEqual([]);
   });
 
-  it('mention all ten numbered transcripts', () => {
+  it('mention the numbered transcript of every lesson', () => {
     const numbered = readdirSync(join(root, TRANSCRIPTS)).filter((name) => /^\d\d-/.test(name));
-    expect(numbered.map((name) => Number(name.slice(0, 2)))).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+    expect(numbered.map((name) => Number(name.slice(0, 2)))).toEqual(lessons.map((_, i) => i + 1));
     for (const name of numbered) expect(transcripts).toContain(name);
   });
 

@@ -1,11 +1,15 @@
 import { isIneligible } from '../../raft/eligibility.ts';
-import { isMember, isVoter } from '../../raft/state/configuration.ts';
+import { decodeConfiguration, isJoint, isMember, isVoter } from '../../raft/state/configuration.ts';
 import type { Core } from '../../raft/state/core.ts';
-import { type Entry, type Message, NO_NODE } from '../../raft/state/types.ts';
+import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
+import { type Configuration, type Entry, NO_NODE } from '../../raft/state/types.ts';
 import type { ClusterNode } from '../../scenario/cluster-node.ts';
-import { describeMessage, describePayload } from '../../scenario/describe.ts';
+import type { CoreCluster } from '../../scenario/core-cluster.ts';
+import { describeDirectory, describePayload } from '../../scenario/describe.ts';
+import { describeSession, type Register } from '../../scenario/register.ts';
 import type { DiskWrite } from '../../scenario/simulated-disk.ts';
 import { describeNodeState, type Transcript } from '../../scenario/transcript.ts';
+import { formatEntryRange, type LabeledMessage, labelMessage } from './messages.ts';
 
 /** Converts the state of a simulated cluster into the data that the lesson board displays. */
 
@@ -29,25 +33,27 @@ interface CommittedEntry {
 export interface NodeRow {
   readonly id: number;
   readonly role: 'down' | 'follower' | 'preCandidate' | 'candidate' | 'leader';
-  /**
-   * Lines shown under the node's name: its role or leader, its term and vote, and any special status such as learner.
-   */
-  readonly details: readonly string[];
+  readonly term: number;
+  /** The node's term and vote, and any special status such as learner. */
+  readonly details: string;
   /** The node's full state in transcript notation. */
   readonly state: string;
   readonly entryBoxes: readonly EntryBox[];
   readonly isStalled: boolean;
-  /** Whether the node is partitioned from all other nodes in both directions. */
-  readonly isCutOff: boolean;
-  readonly otherNodeIds: readonly number[];
+  /** What the node's leader knows about its log; null if no leader tracks it. */
+  readonly progress: { readonly nextIndex: number; readonly matchIndex: number } | null;
+  /** The node's voters, data directory and state machine, as far as they play a part in this run. */
+  readonly facts: readonly string[];
   /** The nodes that a partition keeps this node's messages from reaching. */
   readonly unreachableIds: readonly number[];
-  /** Labels for the snapshot on the node's disk and the one that it is fetching. */
+  /** The contents of the snapshot on the node's disk, and the snapshot that it is fetching. */
   readonly snapshots: readonly string[];
   /** A summary of the node's pending disk writes; null if there are none. */
   readonly pendingWrites: string | null;
   /** Messages in flight to this node, oldest first. */
-  readonly inbox: readonly InFlightMessage[];
+  readonly inbox: readonly LabeledMessage[];
+  /** Copies of messages to this node that the network is holding back. */
+  readonly duplicates: readonly LabeledMessage[];
   /** The node's pending client reads, and its latest read even if that has finished, oldest first. */
   readonly reads: readonly ClientRead[];
 }
@@ -63,47 +69,24 @@ export interface EntryBox {
   readonly payload: string;
   readonly isOnDisk: boolean;
   readonly isCommitted: boolean;
+  /** Whether the state machine skipped the entry as a repeated request. */
+  readonly isSkipped: boolean;
 }
 
-export interface InFlightMessage {
-  readonly from: number;
-  readonly label: string;
-  readonly term: number;
-  readonly text: string;
-  /** The argument that selects this message in the `deliver` and `drop` commands. */
-  readonly name: string;
-}
-
-const COLUMNS_MIN = 5;
-const COLUMNS_MAX = 12;
+const COLUMNS_MIN = 6;
+/** Enough for the lesson on Figure 7, and as many as fit on a phone. */
+const COLUMNS_MAX = 15;
+/** A running cluster scrolls its logs anyway, so it has fewer columns, which are wide enough for their payloads. */
+const RUNNING_COLUMNS_MAX = 12;
 
 export function buildBoardState(transcript: Transcript): BoardState {
-  const { cluster, stalled } = transcript;
+  const { cluster, clock } = transcript;
   const nodes = [...cluster.nodes.values()];
-  const to = Math.max(COLUMNS_MIN, ...nodes.map(({ core, disk }) => core?.log.lastIndex ?? disk.lastIndex));
-  const from = Math.max(1, to - COLUMNS_MAX + 1);
-  const messages = inFlightMessages(cluster.wire);
-  const othersOf = (id: number) => nodes.flatMap((other) => (other.id === id ? [] : [other.id]));
-  const isPartitioned = (one: number, other: number) =>
-    cluster.partitions.has(`${one}->${other}`) && cluster.partitions.has(`${other}->${one}`);
-  const rows = nodes.map((node): NodeRow => {
-    const isCutOff = othersOf(node.id).every((other) => isPartitioned(node.id, other));
-    return {
-      id: node.id,
-      otherNodeIds: othersOf(node.id),
-      isCutOff,
-      role: node.core?.role ?? 'down',
-      unreachableIds: othersOf(node.id).filter((other) => cluster.partitions.has(`${node.id}->${other}`)),
-      snapshots: describeSnapshots(node),
-      details: nodeDetailLines(node).filter((text) => text !== ''),
-      state: describeNodeState(node),
-      entryBoxes: buildEntryBoxes(node, from),
-      isStalled: stalled.has(node.id),
-      pendingWrites: describePendingWrites([...node.disk.completed, ...node.disk.pending]),
-      inbox: messages.filter(({ to }) => to === node.id),
-      reads: buildClientReads(node, transcript),
-    };
-  });
+  // One column past the longest log, where nextIndex points.
+  const to = Math.max(COLUMNS_MIN, ...nodes.map(({ core, disk }) => (core?.log.lastIndex ?? disk.lastIndex) + 1));
+  const from = Math.max(1, to - (clock.nowMs > 0 ? RUNNING_COLUMNS_MAX : COLUMNS_MAX) + 1);
+  const topics = findTopics(cluster);
+  const rows = nodes.map((node) => buildNodeRow(node, transcript, from, topics));
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
     const term = cluster.checks.committed[from + i - 1] ?? -1;
     const conflicts = (box?: EntryBox) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
@@ -112,22 +95,85 @@ export function buildBoardState(transcript: Transcript): BoardState {
   return { from, to, committed, nodes: rows };
 }
 
-function nodeDetailLines({ id, core, disk }: ClusterNode): string[] {
-  const { term, vote } = core ?? disk.hardState;
-  const follows = core?.role === 'follower' && core.leader !== NO_NODE;
-  return [
-    follows ? `follows node ${core.leader}` : (core?.role ?? 'down'),
-    `term ${term}${vote === NO_NODE ? '' : `, vote ${vote}`}`,
-    [disk.lifecycle === 'normal' ? '' : disk.lifecycle, core === null ? '' : describeMembership(core, id)]
-      .filter((text) => text !== '')
-      .join(', '),
-  ];
+function buildNodeRow(node: ClusterNode, transcript: Transcript, from: number, topics: Topics): NodeRow {
+  const { cluster, stalled, duplicatedMessages } = transcript;
+  const { id, core, disk } = node;
+  const register = cluster.registerAt(node, core?.log.commitIndex ?? 0);
+  const ownLeader = cluster.nodes.get(core?.leader ?? NO_NODE)?.core;
+  const progress = (ownLeader?.leading ?? cluster.leader()?.leading)?.progress.get(id);
+  return {
+    id,
+    role: core?.role ?? 'down',
+    term: (core ?? disk.hardState).term,
+    details: describeDetails(node),
+    state: describeNodeState(node),
+    entryBoxes: buildEntryBoxes(node, from, register),
+    isStalled: stalled.has(id),
+    progress: progress === undefined ? null : { nextIndex: progress.nextIndex, matchIndex: progress.matchIndex },
+    facts: describeFacts(node, topics, register),
+    unreachableIds: [...cluster.nodes.keys()].filter((other) => cluster.partitions.has(`${id}->${other}`)),
+    snapshots: describeSnapshots(node, cluster),
+    pendingWrites: describePendingWrites([...disk.completed, ...disk.pending]),
+    inbox: cluster.wire.filter(({ to }) => to === id).map((message) => labelMessage(message, cluster.wire)),
+    duplicates: duplicatedMessages.filter(({ to }) => to === id).map((message) => labelMessage(message, [])),
+    reads: buildClientReads(node, transcript),
+  };
 }
 
-function describeSnapshots({ disk: { snapshot }, transfer }: ClusterNode): string[] {
-  const stored = snapshot === null ? [] : [`snapshot ${snapshot.index}@${snapshot.term}`];
-  if (transfer === null || transfer.index === snapshot?.index) return stored;
-  return [...stored, `fetching snapshot ${transfer.index}@${transfer.term}`];
+function describeDetails({ id, core, disk }: ClusterNode): string {
+  const { term, vote } = core ?? disk.hardState;
+  const parts = [`term ${term}`, vote === NO_NODE ? '' : `voted for ${vote}`, core ? describeMembership(core, id) : ''];
+  return parts.filter((text) => text !== '').join(', ');
+}
+
+/** What plays a part in this run. Showing the rest would only distract from a lesson's subject. */
+interface Topics {
+  readonly directories: boolean;
+  readonly voters: boolean;
+  readonly counter: boolean;
+  readonly value: boolean;
+}
+
+function findTopics(cluster: CoreCluster): Topics {
+  const nodes = [...cluster.nodes.values()];
+  const { committedPayloads } = cluster.checks;
+  const hasOtherVoters = ({ core, initialConfiguration }: ClusterNode): boolean =>
+    core !== null && describeVoters(core.configurations.current) !== describeVoters(initialConfiguration);
+  return {
+    directories: nodes.some(({ disk }) => disk.directoryId !== 0),
+    voters:
+      committedPayloads.some((payload) => payload.startsWith('(')) ||
+      nodes.some((node) => node.initialConfiguration.learners.length > 0 || hasOtherVoters(node)),
+    counter: committedPayloads.some((payload) => payload.startsWith('+1')),
+    value: nodes.some(({ disk }) => disk.snapshot !== null),
+  };
+}
+
+function describeFacts({ core, disk }: ClusterNode, topics: Topics, { value, session }: Register): string[] {
+  const facts = topics.directories ? [describeDirectory(disk.directoryId)] : [];
+  if (core === null) return facts;
+  if (topics.voters) facts.push(describeVoters(core.configurations.current));
+  if (topics.counter) facts.push(`counter ${value ?? 0}`);
+  else if (topics.value) facts.push(`value ${value ?? 'none'}`);
+  return session === null ? facts : [...facts, describeSession(session)];
+}
+
+function describeVoters(configuration: Configuration): string {
+  const [voters, old] = [configuration.voters.join(' ') || 'unknown', configuration.votersOutgoing.join(' ')];
+  return isJoint(configuration) ? `voters: old ${old}, new ${voters}` : `voters ${voters}`;
+}
+
+function describeSnapshots(node: ClusterNode, cluster: CoreCluster): string[] {
+  const { snapshot } = node.disk;
+  const { transfer } = node;
+  const labels: string[] = [];
+  if (snapshot !== null) {
+    const { value, session } = cluster.registerAt(node, snapshot.index);
+    const state = [`value ${value ?? 'none'}`, ...(session === null ? [] : [describeSession(session)])].join(', ');
+    labels.push(`snapshot to ${snapshot.index}@${snapshot.term}: ${state}, ${describeVoters(snapshot.configuration)}`);
+  }
+  if (transfer === null || transfer.index === snapshot?.index) return labels;
+  return [...labels, `fetching snapshot ${transfer.index}@${transfer.term}`];
 }
 
 function describeMembership(core: Core, id: number): string {
@@ -137,7 +183,8 @@ function describeMembership(core: Core, id: number): string {
   return isMember(current, id) ? 'learner' : 'not a member';
 }
 
-function buildEntryBoxes({ core, disk }: ClusterNode, from: number): EntryBox[] {
+function buildEntryBoxes(node: ClusterNode, from: number, { outcomes }: Register): EntryBox[] {
+  const { core, disk } = node;
   const start = core?.log.snapshotIndex ?? disk.start.index;
   const end = core?.log.lastIndex ?? disk.start.index + disk.entries.length;
   const committed = core?.log.commitIndex ?? disk.hardState.commitIndex;
@@ -146,9 +193,10 @@ function buildEntryBoxes({ core, disk }: ClusterNode, from: number): EntryBox[] 
     const entry = index > start ? (core?.log.cachedEntryAt(index) ?? disk.entryAt(index)) : undefined;
     return {
       term: entry?.term ?? -1,
-      payload: entry === undefined ? '' : payloadText(entry),
+      payload: entry === undefined ? '' : payloadText(entry, node),
       isOnDisk: index <= (core?.log.persistedIndex ?? end),
       isCommitted: index <= committed,
+      isSkipped: outcomes.get(index)?.kind === 'duplicate',
     };
   });
 }
@@ -161,7 +209,7 @@ function buildClientReads(node: ClusterNode, { reads, cluster }: Transcript): Cl
     if (index === undefined) return { status: 'pending', label: `read #${id}: waiting` };
     if (index < 0) return { status: 'rejected', label: `read #${id}: rejected` };
     if (index > core.log.commitIndex) return { status: 'pending', label: `read #${id}: waiting for entry ${index}` };
-    const label = `read #${id}: returns ${lastWrittenValueAt(node, index)}`;
+    const label = `read #${id}: returns ${cluster.registerAt(node, index).value ?? 'nothing'}`;
     return cluster.checks.isStaleRead(id, index)
       ? { status: 'stale', label: `${label} (stale)` }
       : { status: 'served', label };
@@ -170,66 +218,24 @@ function buildClientReads(node: ClusterNode, { reads, cluster }: Transcript): Cl
   return all.filter((read) => read.status === 'pending' || read === all.at(-1));
 }
 
-/** The last write at or before `index`. The lessons treat the store as a single value that each write replaces. */
-function lastWrittenValueAt({ core, disk }: ClusterNode, index: number): string {
-  for (let at = index; at > 0; at--) {
-    const entry = core?.log.cachedEntryAt(at) ?? disk.entryAt(at);
-    if (entry === undefined) return 'a value from the snapshot';
-    if (entry.kind === 'data') return describePayload(entry) || `entry ${at}`;
+/** Names the two entries of joint consensus, which the paper calls C-old,new and C-new. */
+function payloadText(entry: Entry, { core, disk }: ClusterNode): string {
+  if (entry.kind !== 'configuration') return describePayload(entry);
+  const isJointEntry = ({ bytes }: Entry): boolean => isJoint(decodeConfiguration(bytes, ENTRY_HEADER_BYTES));
+  if (isJointEntry(entry)) return 'old,new';
+  for (let index = entry.index - 1; index > disk.start.index; index--) {
+    const earlier = core?.log.cachedEntryAt(index) ?? disk.entryAt(index);
+    if (earlier?.kind === 'configuration') return isJointEntry(earlier) ? 'new' : 'config';
   }
-  return 'nothing';
-}
-
-function payloadText(entry: Entry): string {
-  return entry.kind === 'configuration' ? 'config' : describePayload(entry);
+  return 'config';
 }
 
 function describePendingWrites(writes: readonly DiskWrite[]): string | null {
-  const states = writes.flatMap(({ hardState }) => (hardState === null ? [] : [`term ${hardState.term}`]));
-  const entries = writes.flatMap((write) => write.entries);
   if (writes.length === 0) return null;
-  return [...new Set(states), ...(entries.length === 0 ? [] : [formatEntryRange(entries)])].join(', ') || 'snapshot';
-}
-
-function formatEntryRange(entries: readonly Entry[]): string {
-  const [first, last] = [entries[0], entries.at(-1)];
-  if (first === undefined || last === undefined) return '';
-  return first === last ? `${first.index}@${first.term}` : `${first.index} to ${last.index}@${last.term}`;
-}
-
-function inFlightMessages(wire: readonly Message[]): (InFlightMessage & { readonly to: number })[] {
-  const kindOf = ({ from, to, kind }: Message) => `${from}->${to} ${kind}`;
-  return wire.map((message) => {
-    const { from, to, term } = message;
-    const same = wire.filter((other) => kindOf(other) === kindOf(message));
-    const name = `${kindOf(message)}${same.length > 1 ? ` ${same.indexOf(message) + 1}` : ''}`;
-    return { from, to, term, label: shortLabel(message), text: describeMessage(message), name };
-  });
-}
-
-/** Returns a label for a message that is short enough to fit on the board. */
-function shortLabel(message: Message): string {
-  switch (message.kind) {
-    case 'append':
-      return `append ${formatEntryRange(message.entries)}`.trim();
-    case 'appendReply':
-      return `${message.success ? 'accept' : 'reject'} ${message.index}`;
-    case 'vote':
-      return 'vote request';
-    case 'preVoteReply':
-    case 'voteReply':
-      return `${message.kind === 'voteReply' ? 'vote' : 'preVote'}: ${message.granted ? 'yes' : 'no'}`;
-    case 'commit':
-      return `commit ${message.commitIndex}`;
-    case 'snapshotOffer':
-      return `offer ${message.snapshotIndex}@${message.snapshotTerm}`;
-    case 'heartbeat':
-      return `heartbeat ${message.round}`;
-    case 'heartbeatReply':
-      return `heartbeat ${message.round}: ack`;
-    case 'readIndexReply':
-      return `read at ${message.index}`;
-    default:
-      return message.kind;
-  }
+  const hardState = writes.findLast((write) => write.hardState !== null)?.hardState ?? null;
+  const parts = [
+    hardState === null ? '' : `term ${hardState.term}${hardState.vote === NO_NODE ? '' : ', vote'}`,
+    formatEntryRange(writes.flatMap((write) => write.entries)),
+  ];
+  return parts.filter((text) => text !== '').join(', ') || 'snapshot';
 }

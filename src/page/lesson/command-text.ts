@@ -10,7 +10,9 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
     (node, _, [, , ...terms]) =>
       `Node ${node} has log entries with terms ${terms.filter((word) => !word.includes('=')).join(' ')}.`,
   ],
-  ['campaign 1', (node) => `Node ${node}'s election timer fires.`],
+  ['run 100', (ms) => `${ms} ms pass: timers run, messages arrive and disk writes complete.`],
+  ['prevote off', (state) => (state === 'off' ? 'Elections skip the pre-vote, as in the paper.' : 'PreVote is on.')],
+  ['campaign 1', (node) => (node === '*' ? 'Every election timer fires.' : `Node ${node}'s election timer fires.`)],
   ['elect 1', (node) => `Node ${node}'s election timer fires, and the election runs to completion.`],
   [
     'tick 1 3',
@@ -31,7 +33,8 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
   ],
   ['partition 1 | 2 3', (_, __, args) => `The network is partitioned: ${args.join(' ')}.`],
   ['partition 1->3', (_, __, args) => `The network is partitioned: ${args.join(' ')}.`],
-  ['heal', () => 'The network partition heals.'],
+  ['heal', (_, __, args) => describeHeal(args)],
+  ['heal 1 | 2', (_, __, args) => describeHeal(args)],
   ['disk 1', (node) => `Node ${node}'s pending disk writes complete.`],
   ['persist 1', (node) => `Node ${node}'s writes reach its disk, but the node is not notified yet.`],
   ['complete 1', (node) => `Node ${node} is notified that its disk writes are complete.`],
@@ -54,6 +57,7 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
   ['stabilize', (_, __, nodes) => describeStabilize(nodes)],
   ['stabilize 2 3', (_, __, nodes) => describeStabilize(nodes)],
   ['state', () => 'Show the state of each node.'],
+  ['values', () => "Show each node's state machine."],
   ['wire', () => 'Show the messages in flight.'],
   ['log 1', (node) => `Show node ${node}'s log.`],
 ];
@@ -68,6 +72,9 @@ export function describeCommand(command: string): string {
 }
 
 const describeSubject = (node: string) => (node === '*' ? 'Every other node' : `Node ${node}`);
+
+const describeHeal = (args: readonly string[]): string =>
+  args.length === 0 ? 'The network partition heals.' : `This partition heals: ${args.join(' ')}.`;
 
 const describeStabilize = (nodes: readonly string[]) =>
   nodes.length === 0

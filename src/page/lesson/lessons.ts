@@ -1,5 +1,6 @@
 import { type Block, parseBlocks } from '../../scenario/blocks.ts';
 import list from './lessons.json' with { type: 'json' };
+import { type Rule, ruleNamed } from './rules.ts';
 
 /** Builds the lessons by combining their text (lessons.json) with the scenes of the corresponding Raft transcripts. */
 
@@ -11,6 +12,8 @@ export interface Scene {
   readonly before: string;
   readonly commands: readonly string[];
   readonly after: string;
+  /** The rule that explains the outcome; null for the lesson's final question. */
+  readonly rule: Rule | null;
 }
 
 /** The line that a lesson deletes, in the function named by `within`. `file` is relative to `src/raft`. */
@@ -19,11 +22,15 @@ interface Deletion {
   readonly within: string;
   readonly line: string;
   /** What takes the line's place, if the mistake is a wrong line rather than a missing one. */
-  readonly replacement?: string;
+  readonly replacement?: string | undefined;
 }
 
 /** One lesson. Its text matches docs/internals/raft-lessons.md. */
 export interface Lesson {
+  /** Names the lesson in links, so it must never change. */
+  readonly id: string;
+  /** Where links such as `#3.5` lead (links.ts): the lesson's number in them, and the scene that they count from. */
+  readonly numberedLink?: { readonly lesson: number; readonly firstScene: number } | undefined;
   readonly title: string;
   readonly question: string;
   readonly answer: string;
@@ -38,13 +45,15 @@ export interface Lesson {
   readonly does: string;
   /** Explains what happens when that line is deleted. */
   readonly then: string;
+  /** The number of scenes to play before `then`, if the first difference would be too early to show it. */
+  readonly thenAfterScene?: number | undefined;
 }
 
 const LAST_QUESTION = 'That was the last step. How would you answer the question above?';
 
 export const lessons: readonly Lesson[] = list.map((lesson, i) => {
   const [setup, ...blocks] = parseBlocks(TRANSCRIPTS[i] ?? '');
-  const [first, ...scenes] = groupIntoScenes(blocks);
+  const [first, ...scenes] = groupIntoScenes(blocks, lesson.rules);
   const opening = `${setup?.comment} ${first?.before}`;
   return {
     ...lesson,
@@ -52,17 +61,18 @@ export const lessons: readonly Lesson[] = list.map((lesson, i) => {
     scenes: [
       ...(first === undefined ? [] : [{ ...first, before: opening }]),
       ...scenes,
-      { before: LAST_QUESTION, commands: ['state'], after: lesson.answer },
+      { before: LAST_QUESTION, commands: ['state'], after: lesson.answer, rule: null },
     ],
   };
 });
 
 /** Converts transcript blocks to scenes. A block without commands becomes the explanation of the preceding scene. */
-function groupIntoScenes(blocks: readonly Block[]): Scene[] {
+function groupIntoScenes(blocks: readonly Block[], ruleIds: readonly string[]): Scene[] {
   const scenes: Scene[] = [];
   for (const { comment, commands } of blocks) {
     const last = scenes.at(-1);
-    if (commands.length > 0 || last === undefined) scenes.push({ before: comment, commands, after: '' });
+    if (commands.length > 0 || last === undefined)
+      scenes.push({ before: comment, commands, after: '', rule: ruleNamed(ruleIds[scenes.length] ?? '') });
     else scenes[scenes.length - 1] = { ...last, after: comment };
   }
   return scenes;

@@ -1,17 +1,19 @@
+import { isHarmful } from '../../scenario/violations.ts';
 import { type Lesson, lessons, type Scene, sceneStartIndex } from './lessons.ts';
-import { type CommandResult, hasDiff, hasViolation, play, type SimulationRun } from './play.ts';
+import { type CommandResult, hasDiff, play } from './play.ts';
+import { Simulation } from './simulation.ts';
+import { durationMsOf, undo } from './timeline.ts';
 
-/**
- * Navigation within the lessons: the reader's position, the moves between positions, and their encoding in the URL
- * hash.
- */
+/** Navigation within the lessons: the reader's position, and the moves between positions. */
 
 /** The reader's position in the lessons. Everything on the page is derived from it. */
 export interface LessonPosition {
-  /** The lesson number, from 1 to 10; 0 for free play on a new cluster. */
+  /** The lesson number, from 1; 0 for the live cluster, which is free play without a lesson. */
   readonly lesson: number;
   /** How many of the lesson's commands have been played. */
   readonly commandsPlayed: number;
+  /** How much of the next command has been played, if it is a `run`. */
+  readonly msPlayed: number;
   /** True while the question for the next scene is shown; false while the outcome of the last scene is shown. */
   readonly isAtQuestion: boolean;
   /** Commands entered in free play, which run after the lesson's commands; null while following the lesson. */
@@ -20,12 +22,20 @@ export interface LessonPosition {
   readonly deletedLesson: number;
 }
 
-/** The commands that set up the cluster for free play without a lesson. */
-const FREE_PLAY_SETUP = ['cluster 3'];
+/**
+ * The live cluster holds elections as in the paper, which is all that a new reader knows. It starts shortly before the
+ * first timeout, so that the reader need not wait for something to happen.
+ */
+export const liveSetup = (seed: number): string[] => [`cluster 5 seed=${seed}`, 'prevote off', 'run 90'];
+const LIVE_SETUP = liveSetup(1);
 
-const lessonStart = (lesson: number): LessonPosition => ({
+/** How far one step goes in free play: less than a message's flight, so that no message passes unseen. */
+export const STEP_MS = 5;
+
+export const lessonStart = (lesson: number): LessonPosition => ({
   lesson,
-  commandsPlayed: lessons[lesson - 1]?.setup.length ?? FREE_PLAY_SETUP.length,
+  commandsPlayed: lessons[lesson - 1]?.setup.length ?? LIVE_SETUP.length,
+  msPlayed: 0,
   isAtQuestion: true,
   userCommands: lesson === 0 ? [] : null,
   deletedLesson: 0,
@@ -46,30 +56,46 @@ export function nextScene(position: LessonPosition): Scene | undefined {
   return position.deletedLesson > 0 && scene === scenes?.at(-1) ? undefined : scene;
 }
 
+export const isLessonEnd = (position: LessonPosition): boolean =>
+  position.userCommands === null && !position.isAtQuestion && nextScene(position) === undefined;
+
 function scriptedCommandsOf(position: LessonPosition): readonly string[] {
   const lesson = lessonOf(position);
-  return lesson === undefined
-    ? FREE_PLAY_SETUP
-    : [lesson.setup, ...lesson.scenes.map(({ commands }) => commands)].flat();
+  return lesson === undefined ? LIVE_SETUP : [lesson.setup, ...lesson.scenes.map(({ commands }) => commands)].flat();
 }
 
-export function replay(position: LessonPosition): SimulationRun {
-  return play(
-    [...scriptedCommandsOf(position).slice(0, position.commandsPlayed), ...(position.userCommands ?? [])],
-    position.deletedLesson,
-  );
+/** The commands that lead to this position. The simulation is deterministic, so going back means running fewer. */
+export function commandsOf(position: LessonPosition): string[] {
+  return [
+    ...scriptedCommandsOf(position).slice(0, position.commandsPlayed),
+    ...(position.msPlayed > 0 ? [`run ${position.msPlayed}`] : []),
+    ...(position.userCommands ?? []),
+  ];
 }
 
-/** Returns the steps to display: the last command in free play, otherwise those of the current or most recent scene. */
-export function lastSteps(position: LessonPosition, { steps }: SimulationRun): readonly CommandResult[] {
+export const nextCommandOf = (position: LessonPosition): string | undefined =>
+  scriptedCommandsOf(position)[position.commandsPlayed];
+
+/** Whether simulated time passes in this lesson. In the others, every message waits for a command. */
+export const isTimed = (position: LessonPosition): boolean =>
+  scriptedCommandsOf(position).some((command) => durationMsOf(command) > 0);
+
+const shownSceneIndex = (position: LessonPosition): number =>
+  completedSceneCount(position) - (position.isAtQuestion ? 0 : 1);
+
+/** The scene whose question is shown. */
+export const shownScene = (position: LessonPosition): Scene | undefined =>
+  lessonOf(position)?.scenes[shownSceneIndex(position)];
+
+/** The position of the first command of `shownScene`. */
+export function shownSceneStartIndex(position: LessonPosition): number {
   const lesson = lessonOf(position);
-  if (position.userCommands !== null) return position.userCommands.length === 0 ? [] : steps.slice(-1);
-  if (lesson === undefined) return [];
-  const completed = completedSceneCount(position);
-  return steps.slice(
-    sceneStartIndex(lesson, position.isAtQuestion ? completed : completed - 1),
-    position.commandsPlayed,
-  );
+  return lesson === undefined ? 0 : sceneStartIndex(lesson, shownSceneIndex(position));
+}
+
+/** The played commands of the scene whose question is shown, with their output. */
+export function shownSceneSteps(position: LessonPosition): CommandResult[] {
+  return play(commandsOf(position), position.deletedLesson).slice(shownSceneStartIndex(position));
 }
 
 /** Returns the value that `commandsPlayed` will have at the end of the next scene. */
@@ -83,22 +109,27 @@ export function nextSceneEndIndex(position: LessonPosition): number {
  * next lesson.
  */
 export function stepForward(position: LessonPosition): LessonPosition {
-  if (position.isAtQuestion) return { ...position, commandsPlayed: nextSceneEndIndex(position), isAtQuestion: false };
+  if (position.isAtQuestion)
+    return { ...position, commandsPlayed: nextSceneEndIndex(position), msPlayed: 0, isAtQuestion: false };
   if (nextScene(position) !== undefined) return { ...position, isAtQuestion: true };
   return lessonStart((position.lesson + 1) % (lessons.length + 1));
 }
 
 /**
- * Goes back one step in the lesson, or undoes the last command in free play. Returns the same position if there is
+ * Goes back one step in the lesson, or undoes a command or some time in free play. Returns the same position if there is
  * nothing to go back to.
  */
 export function stepBack(position: LessonPosition): LessonPosition {
   const { userCommands, isAtQuestion } = position;
   const lesson = lessonOf(position);
-  if (userCommands !== null && userCommands.length > 0) return { ...position, userCommands: userCommands.slice(0, -1) };
+  if (userCommands !== null && userCommands.length > 0)
+    return { ...position, userCommands: undo(userCommands, STEP_MS) };
   if (lesson === undefined) return position;
-  if (userCommands !== null) return { ...position, userCommands: null };
+  if (userCommands !== null) return leaveFreePlay(position);
   const completed = completedSceneCount(position);
+  const sceneStart = sceneStartIndex(lesson, completed);
+  if (position.commandsPlayed > sceneStart || position.msPlayed > 0)
+    return { ...position, commandsPlayed: sceneStart, msPlayed: 0 };
   if (isAtQuestion) return completed === 0 ? position : { ...position, isAtQuestion: false };
   return { ...position, commandsPlayed: sceneStartIndex(lesson, completed - 1), isAtQuestion: true };
 }
@@ -114,62 +145,27 @@ export function enterFreePlay(position: LessonPosition): LessonPosition {
   return {
     ...position,
     commandsPlayed: sceneStart,
-    userCommands: scriptedCommandsOf(position).slice(sceneStart, position.commandsPlayed),
+    msPlayed: 0,
+    userCommands: commandsOf(position).slice(sceneStart),
   };
 }
 
-/** A named property, as in `!! leader completeness: …`, is real harm. Other violations may only lead to it. */
-const violatesProperty: typeof hasViolation = ({ lines }) => lines.some(({ text }) => /^!! [a-z -]+:/.test(text));
+export function leaveFreePlay(position: LessonPosition): LessonPosition {
+  return { ...position, userCommands: null, isAtQuestion: position.isAtQuestion && nextScene(position) !== undefined };
+}
 
 /**
  * Returns the position with the lesson's line deleted, at the end of the scene that shows the consequence: the first
- * violated safety property, or else the first other violation, or else the first difference in the output.
+ * real harm, or else the first other violation, or else the first difference in the output.
  */
 export function withLineDeleted(position: LessonPosition): LessonPosition {
   const lesson = lessonOf(position);
   if (lesson === undefined) return position;
-  const changed = {
-    ...position,
-    userCommands: null,
-    isAtQuestion: false,
-    deletedLesson: position.lesson,
-    commandsPlayed: sceneStartIndex(lesson, lesson.scenes.length),
-  };
-  const { steps } = replay(changed);
-  const first = steps.findIndex([violatesProperty, hasViolation].find((has) => steps.some(has)) ?? hasDiff);
+  const changed = { ...lessonStart(position.lesson), isAtQuestion: false, deletedLesson: position.lesson };
+  const commands = scriptedCommandsOf(position);
+  const { violations } = new Simulation(commands, position.lesson);
+  const violation = violations.find(({ kind }) => isHarmful(kind)) ?? violations[0];
+  const first = violation?.commandIndex ?? play(commands, position.lesson).findIndex(hasDiff);
   const scene = lesson.scenes.findIndex((_, i) => sceneStartIndex(lesson, i + 1) > first);
-  return { ...changed, commandsPlayed: sceneStartIndex(lesson, scene + 1) };
-}
-
-/**
- * Encodes a position as a URL hash: lesson, scene, deleted line and user commands, as in `#3.5` or
- * `#0.0.2;campaign%201`. A shared link reproduces the same question and cluster state.
- */
-export function toUrlHash(position: LessonPosition): string {
-  const where = [position.lesson, completedSceneCount(position), position.deletedLesson]
-    .join('.')
-    .replace(/(\.0)+$/, '');
-  return `#${where}${(position.userCommands ?? []).map((command) => `;${encodeURIComponent(command)}`).join('')}`;
-}
-
-/** Parses a URL hash. Falls back to the first lesson if the hash does not name a valid one. */
-export function fromUrlHash(hash: string): LessonPosition {
-  const [where = '', ...userCommands] = hash.split(';');
-  const [number = 1, scene = 0, deletedLesson = 0] = (where.match(/\d+/g) ?? []).map(Number);
-  const start = lessonStart(number === 0 || lessons[number - 1] !== undefined ? number : 1);
-  const lesson = lessonOf(start);
-  return {
-    ...start,
-    ...(lesson?.scenes[scene] === undefined ? {} : { commandsPlayed: sceneStartIndex(lesson, scene) }),
-    ...(userCommands.length === 0 ? {} : { userCommands: userCommands.map(decodeCommand) }),
-    deletedLesson: lessons[deletedLesson - 1] === undefined ? 0 : deletedLesson,
-  };
-}
-
-function decodeCommand(command: string): string {
-  try {
-    return decodeURIComponent(command);
-  } catch {
-    return command;
-  }
+  return { ...changed, commandsPlayed: sceneStartIndex(lesson, lesson.thenAfterScene ?? scene + 1) };
 }

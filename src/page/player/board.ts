@@ -1,175 +1,148 @@
-import type { BoardState, EntryBox, InFlightMessage, NodeRow } from '../lesson/board-state.ts';
-import { createElement, prefersReducedMotion } from '../view/elements.ts';
+import type { BoardState, EntryBox, NodeRow } from '../lesson/board-state.ts';
+import type { LabeledMessage } from '../lesson/messages.ts';
+import { createElement } from '../view/elements.ts';
+import { createButton, type RunCommands } from './button.ts';
+import { colorOf, redraw } from './redraw.ts';
 
 /**
- * Renders the lesson board: one row per node, with its log entries as boxes and, below them, its client reads,
- * pending disk writes and incoming messages. In free play, the writes and messages are clickable.
+ * Renders the logs: one row per node, with its entries as boxes and, below them, its state, pending disk writes and
+ * incoming messages. In free play, the writes and messages are buttons.
  */
 
-/** Duration of the animation for a new message. */
-const MESSAGE_ANIMATION_MS = 450;
+/** @param isMoving whether time is passing, in which case messages and disk writes would flicker and are left out */
+export function renderBoard(
+  container: HTMLElement,
+  board: BoardState,
+  isMoving: boolean,
+  run: RunCommands | null,
+): void {
+  const nodes = board.nodes.map((node) =>
+    isMoving ? { ...node, inbox: [], pendingWrites: node.isStalled ? node.pendingWrites : null } : node,
+  );
+  container.style.setProperty('--columns', String(board.to - board.from + 1));
+  redraw(
+    container,
+    [board.from, board.committed, nodes, run === null],
+    () => [
+      createElement(
+        'small',
+        { class: 'wide' },
+        'Logs by index. Each entry shows its term, and is filled once committed.',
+      ),
+      renderIndexRow(board),
+      ...nodes.map((node) => renderNodeRow(node, board.from, run)),
+    ],
+    nextFocusAfter,
+  );
+}
 
-/** The number of term colors in learn.css: enough to give each term of a lesson its own. */
-const TERM_COLORS = 9;
-
-type RunCommand = (command: string) => void;
-
-export function createBoard(container: HTMLElement): (board: BoardState, runCommand: RunCommand | null) => void {
-  let shownMessages = new Set<string>();
-  return (board, runCommand) => {
-    const focused = document.activeElement instanceof HTMLElement ? document.activeElement.dataset['key'] : undefined;
-    container.style.setProperty('--columns', String(board.to - board.from + 1));
-    container.replaceChildren(renderIndexRow(board), ...board.nodes.map((node) => renderNodeRow(node, runCommand)));
-    animateNewMessages(container, shownMessages);
-    shownMessages = new Set([...container.querySelectorAll<HTMLElement>('[data-from]')].map(({ title }) => title));
-    if (focused !== undefined) restoreFocus(container, focused);
-  };
+/** When a focused message is gone, the focus moves to the next one, preferably of the same node or one below. */
+function nextFocusAfter(key: string): string[] {
+  const row = `[data-id="${Number.parseInt(key, 10)}"]`;
+  return [`${row} button.chip`, `${row} ~ * button.chip`, 'button.chip', row];
 }
 
 /**
- * Restores keyboard focus after rendering. If the focused button is gone, focus moves to the next message or disk
- * write, preferably of the same node or one below. It never moves to an action button, where pressing Enter twice could
- * start an election.
- */
-function restoreFocus(container: HTMLElement, key: string): void {
-  const [node] = key.split(':');
-  const row = `[data-id="${node}"]`;
-  [`[data-key="${key}"]`, `${row} button.chip`, `${row} ~ * button.chip`, 'button.chip', row]
-    .map((selector) => container.querySelector<HTMLElement>(selector))
-    .find((element) => element !== null)
-    ?.focus();
-}
-
-/**
- * Renders the header row of log indexes. Once an entry is committed at an index, its term is shown there permanently.
+ * Renders the header row of log indexes. Once an entry is committed at an index, it stays underlined in that color.
  */
 function renderIndexRow({ from, committed }: BoardState): HTMLElement {
   const cells = committed.map(({ term, isLost }, i) => {
     if (term < 0) return createElement('span', {}, String(from + i));
-    const attributes = { class: 'entry', 'data-is': isLost ? 'lost' : 'committed', 'data-color': term % TERM_COLORS };
-    const text = isLost ? 'committed, then lost' : 'committed';
-    return createElement(
-      'span',
-      { ...attributes, title: text },
-      String(from + i),
-      createElement('small', {}, `@${term}`),
-    );
+    const title = `${from + i}@${term} is committed${isLost ? ', but was lost' : ''}`;
+    const attributes = { 'data-is': isLost ? 'lost' : 'committed', title, ...colorOf(term) };
+    return createElement('span', attributes, String(from + i));
   });
-  return createElement('div', { class: 'indexes' }, createElement('small', {}, 'index'), ...cells);
+  return createElement('div', { class: 'indexes', 'aria-label': 'Log indexes', role: 'group' }, ...cells);
 }
 
-function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const { id, role, details, state, entryBoxes, inbox, reads, pendingWrites, isStalled, unreachableIds, snapshots } =
-    node;
-  const name = createElement('h2', {}, `Node ${id} `, ...details.map((text) => createElement('small', {}, text)));
-  const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...entryBoxes.map(renderEntry));
-  const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
-  const pending = createElement(
-    'div',
-    { class: 'pending' },
-    ...(unreachableIds.length === 0
-      ? []
-      : [createElement('span', { class: 'partition' }, `× cannot reach ${unreachableIds.join(', ')}`)]),
-    ...snapshots.map((label) => createElement('span', { class: 'chip snapshot' }, label)),
-    ...reads.map(({ status, label }) => createElement('span', { class: 'chip read', 'data-status': status }, label)),
-    ...disk,
-    ...inbox.map((message) => messageChip(message, id, runCommand)),
+function renderNodeRow(node: NodeRow, from: number, run: RunCommands | null): HTMLElement {
+  const { id, role, term, details, state, entryBoxes, progress } = node;
+  const heading = createElement(
+    'h2',
+    {},
+    `Node ${id} `,
+    createElement('small', { class: 'role', ...colorOf(term) }, role === 'preCandidate' ? 'pre-candidate' : role),
+    createElement('small', {}, details),
+    ...(progress === null ? [] : [renderProgress(progress)]),
   );
-  const actionBar = runCommand === null ? [] : [renderActions(node, runCommand)];
-  const parts = createElement('div', {}, log, pending, ...actionBar);
-  return createElement('section', { class: 'node', 'data-role': role, 'data-id': id, tabindex: -1 }, name, parts);
+  const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...entryBoxes.map(renderEntry));
+  const attributes = { class: 'node', 'data-role': role, 'data-id': id, 'data-key': `${id}:`, tabindex: -1 };
+  return createElement('section', attributes, heading, log, renderMarkers(progress, from), renderPending(node, run));
 }
 
-function renderEntry({ term, payload, isOnDisk, isCommitted }: EntryBox): HTMLElement {
-  const is = term < 0 ? 'gone' : isCommitted ? 'committed' : 'open';
-  const attributes = {
-    class: 'entry',
-    'data-is': is,
-    'data-disk': String(isOnDisk),
-    'data-color': Math.max(term, 0) % TERM_COLORS,
+function renderProgress({ nextIndex, matchIndex }: NonNullable<NodeRow['progress']>): HTMLElement {
+  const suffix = (): HTMLElement => createElement('span', { class: 'wide' }, 'Index');
+  return createElement(
+    'small',
+    { class: 'progress' },
+    'match',
+    suffix(),
+    ` ${matchIndex} · ▴ next`,
+    suffix(),
+    ` ${nextIndex}`,
+  );
+}
+
+/** A bar under the entries up to matchIndex, and an arrow under nextIndex. */
+function renderMarkers(progress: NodeRow['progress'], from: number): HTMLElement {
+  const markers = createElement('div', { class: 'markers', 'aria-hidden': 'true' });
+  const place = (name: string, first: number, last: number): void => {
+    if (last < from) return;
+    const marker = createElement('span', { class: name });
+    marker.style.gridColumn = `${first - from + 1} / ${last - from + 2}`;
+    markers.append(marker);
   };
+  if (progress !== null) {
+    place('match', from, progress.matchIndex);
+    place('next', progress.nextIndex, progress.nextIndex);
+  }
+  return markers;
+}
+
+function renderEntry({ term, payload, isOnDisk, isCommitted, isSkipped }: EntryBox): HTMLElement {
+  const is = term < 0 ? 'gone' : isCommitted ? 'committed' : 'open';
   return createElement(
     'span',
-    attributes,
+    { class: 'entry', 'data-is': is, 'data-disk': String(isOnDisk), title: payload, ...colorOf(Math.max(term, 0)) },
     term < 0 ? '' : String(term),
-    createElement('small', { class: 'payload' }, payload),
+    createElement(isSkipped ? 's' : 'small', { class: 'payload' }, payload),
   );
 }
 
-function diskChip({ id, pendingWrites, isStalled }: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const text = `disk${isStalled ? ' stalled' : ''}${pendingWrites === null ? '' : `: ${pendingWrites}`}`;
-  return runCommand === null || pendingWrites === null
-    ? createElement('span', { class: 'chip disk' }, text)
-    : createCommandButton(text, `disk ${id}`, id, runCommand, { class: 'chip disk', title: 'Complete the disk write' });
+function renderPending(node: NodeRow, run: RunCommands | null): HTMLElement {
+  const { unreachableIds, facts, snapshots, reads, isStalled, pendingWrites, inbox, duplicates } = node;
+  const chip = (name: string, text: string, attributes = {}): HTMLElement =>
+    createElement('span', { class: name, ...attributes }, text);
+  return createElement(
+    'div',
+    { class: 'pending' },
+    ...(unreachableIds.length === 0 ? [] : [chip('partition', `× cannot reach ${unreachableIds.join(', ')}`)]),
+    ...facts.map((text) => chip('chip fact', text)),
+    ...snapshots.map((text) => chip('chip snapshot', text)),
+    ...reads.map(({ status, label }) => chip('chip read', label, { 'data-status': status })),
+    ...(isStalled || pendingWrites !== null ? [diskChip(node, run)] : []),
+    ...inbox.map((message) => messageChip(message, run)),
+    ...duplicates.map(({ label, term }) => chip('chip duplicate', `delayed duplicate: ${label}`, colorOf(term))),
+  );
 }
 
-function messageChip(
-  { from, label, text, name, term }: InFlightMessage,
-  to: number,
-  runCommand: RunCommand | null,
-): HTMLElement {
-  const attributes = { class: 'chip', title: text, 'data-from': from, 'data-color': term % TERM_COLORS };
+function diskChip({ id, pendingWrites, isStalled }: NodeRow, run: RunCommands | null): HTMLElement {
+  const parts = [isStalled ? 'disk stalled' : '', pendingWrites === null ? '' : `not on disk yet: ${pendingWrites}`];
+  const text = parts.filter((part) => part !== '').join(', ');
+  if (run === null || pendingWrites === null) return createElement('span', { class: 'chip disk' }, text);
+  const attributes = { class: 'chip disk', title: 'Complete the disk write', 'data-key': `${id}:disk` };
+  return createButton(attributes, () => run(`disk ${id}`), text);
+}
+
+function messageChip({ from, to, label, text, name, term }: LabeledMessage, run: RunCommands | null): HTMLElement {
+  const attributes = { class: 'chip message', title: text, ...colorOf(term) };
   const caption = `${from} ▸ ${label}`;
-  if (runCommand === null) return createElement('span', attributes, caption);
-  const dropButton = createCommandButton('×', `drop ${name}`, to, runCommand, {
-    class: 'lose',
-    'aria-label': `Drop ${text}`,
-    title: 'Drop this message',
-  });
+  if (run === null) return createElement('span', attributes, caption);
+  const dropAttributes = { class: 'lose', 'aria-label': `Drop ${text}`, title: 'Drop this message' };
   return createElement(
     'span',
     { class: 'pair' },
-    createCommandButton(caption, `deliver ${name}`, to, runCommand, attributes),
-    dropButton,
+    createButton({ ...attributes, 'data-key': `${to}:deliver ${name}` }, () => run(`deliver ${name}`), caption),
+    createButton({ ...dropAttributes, 'data-key': `${to}:drop ${name}` }, () => run(`drop ${name}`), '×'),
   );
-}
-
-function renderActions(
-  { id, role, isStalled, isCutOff, otherNodeIds: others }: NodeRow,
-  runCommand: RunCommand,
-): HTMLElement {
-  const commands: Record<string, string> =
-    role === 'down'
-      ? { 'Lose disk': `wipe ${id}`, Start: `restart ${id}` }
-      : {
-          ...(role === 'leader' ? { Write: `propose ${id}`, Heartbeat: `tick ${id} 3` } : {}),
-          ...(role === 'leader' ? {} : { 'Time out': `campaign ${id}` }),
-          Read: `read ${id}`,
-          ...(isStalled ? { 'Resume disk': `unstall ${id}` } : { 'Stall disk': `stall ${id}` }),
-          ...(isCutOff ? { Reconnect: 'heal' } : { Isolate: `partition ${id} | ${others.join(' ')}` }),
-          Crash: `crash ${id}`,
-        };
-  // Number the buttons from the end, so that a button and its opposite (crash and start, for example) share a focus
-  // key.
-  const buttons = Object.entries(commands).map(([label, command], i, { length }) =>
-    createCommandButton(label, command, id, runCommand, { class: 'act', 'data-key': `${id}:${length - i}` }),
-  );
-  return createElement('div', { class: 'actions' }, ...buttons);
-}
-
-function createCommandButton(
-  label: string,
-  command: string,
-  node: number,
-  runCommand: RunCommand,
-  attributes = {},
-): HTMLElement {
-  const element = createElement('button', { type: 'button', 'data-key': `${node}:${command}`, ...attributes }, label);
-  element.addEventListener('click', () => runCommand(command));
-  return element;
-}
-
-/** Animates each new message moving in from its sender's row. */
-function animateNewMessages(container: HTMLElement, shownMessages: ReadonlySet<string>): void {
-  if (prefersReducedMotion()) return;
-  for (const message of container.querySelectorAll<HTMLElement>('[data-from]')) {
-    const sender = container.querySelector(`[data-id="${message.dataset['from']}"]`);
-    if (sender === null || shownMessages.has(message.title)) continue;
-    const offsetY = sender.getBoundingClientRect().top - message.getBoundingClientRect().top;
-    const frames = [
-      { transform: `translateY(${offsetY}px)`, opacity: 0 },
-      { transform: 'none', opacity: 1 },
-    ];
-    message.animate(frames, { duration: MESSAGE_ANIMATION_MS, easing: 'ease-out' });
-  }
 }

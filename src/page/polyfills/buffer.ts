@@ -15,8 +15,8 @@ class Bytes extends Uint8Array {
     this.set(encoding === 'utf8' ? new TextEncoder().encode(text) : Uint8Array.from(text, charCode), offset);
   }
 
-  override toString(encoding: 'utf8' | 'latin1' = 'utf8', from = 0): string {
-    const bytes = this.subarray(from);
+  override toString(encoding: 'utf8' | 'latin1' = 'utf8', from = 0, to = this.length): string {
+    const bytes = this.subarray(from, to);
     return encoding === 'utf8' ? new TextDecoder().decode(bytes) : String.fromCharCode(...bytes);
   }
 

@@ -4,13 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { buildLessons } from '../../../scripts/page.js';
+import { quoteFunctions } from '../../../scripts/quoted-source.js';
 import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
-import type { OutputLine } from '../../../src/page/lesson/play.ts';
 import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
+import numberedLinks from './numbered-links.json' with { type: 'json' };
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
-const PAGE_BYTES_MAX = 170_000;
+/** The page holds the Raft core twice: minified to run, and as commented source to read. */
+const PAGE_BYTES_MAX = 320_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
@@ -27,6 +29,10 @@ describe('the lessons', () => {
   beforeAll(async () => {
     player = await loadPlayer();
   });
+  const at = (hash: string) => player.parseUrlHash(hash).position;
+  const simulate = (position: LessonPosition) =>
+    new player.Simulation(player.commandsOf(position), position.deletedLesson);
+  const transcriptAfter = (...commands: string[]) => new player.Simulation(commands, 0).transcript;
 
   it.each(lessons)('produce the same output for $transcript in the browser build as in the tests', ({ transcript }) => {
     const text = transcriptText(transcript);
@@ -38,28 +44,77 @@ describe('the lessons', () => {
     expect(commands.filter((command) => player.describeCommand(command) === '')).toEqual([]);
   });
 
-  it.each(lessons)('can be stepped through forward and backward: lesson $number', ({ number }) => {
+  it.each(lessons)('can be stepped through forward and backward: lesson $number', ({ id, number }) => {
     const trail: LessonPosition[] = [];
-    for (
-      let position = player.fromUrlHash(`#${number}`);
-      position.lesson === number;
-      position = player.stepForward(position)
-    ) {
+    for (let position = at(`#${id}`); position.lesson === number; position = player.stepForward(position)) {
       trail.push(position);
-      if (position.isAtQuestion) expect(player.fromUrlHash(player.toUrlHash(position))).toEqual(position);
+      if (position.isAtQuestion) expect(at(player.toUrlHash(position))).toEqual(position);
     }
     expect(trail.length).toBeGreaterThan(4);
-    const last = trail.at(-1) ?? player.fromUrlHash('#0');
+    const last = trail.at(-1) ?? at('#0');
     const [first] = trail;
     const back = trail
       .slice(1)
       .reduce<LessonPosition[]>((positions) => [player.stepBack(positions[0] ?? last), ...positions], [last]);
     expect(back).toEqual(trail);
-    expect(player.stepBack(player.fromUrlHash(`#${number}`))).toEqual(first);
+    expect(player.stepBack(at(`#${id}`))).toEqual(first);
   });
 
-  it.each(['', '#', '#x', '#11'])('start at lesson 1 for the URL hash "%s"', (address) => {
-    expect(player.fromUrlHash(address)).toEqual(player.fromUrlHash('#1'));
+  it.each(['', '#', '#live'])('open the live cluster for the URL hash "%s"', (hash) => {
+    expect(player.parseUrlHash(hash)).toEqual({ position: player.lessonStart(0), problem: null });
+  });
+
+  it.each([
+    ['#x', '#live', 'There is no lesson "x", so this is the live cluster.'],
+    ['#11', '#live', 'There is no lesson "11", so this is the live cluster.'],
+    ['#reads.99;crash%201', '#reads', 'There is no step "99" here, so this is the start.'],
+    ['#reads.-1', '#reads', 'There is no step "-1" here, so this is the start.'],
+    ['#live.x', '#live', 'There is no step "x" here, so this is the start.'],
+    ['#reads.2.raeds', '#reads.2', 'There is no lesson "raeds", so no line is deleted.'],
+  ])('explain what is wrong with the link %s', (hash, fallback, problem) => {
+    expect(player.parseUrlHash(hash)).toEqual({ position: at(fallback), problem });
+  });
+
+  // The file was recorded with 1.0.0-rc.2's lessons, and must not be regenerated.
+  it.each(Object.entries(numberedLinks))('show the same cluster as ever for the numbered link %s', (hash, expected) => {
+    const { position, problem } = player.parseUrlHash(hash);
+    for (const { transcript } of [position, at(player.toUrlHash(position))].map(simulate))
+      expect([...transcript.run('state'), `${transcript.cluster.wire.length} in flight`]).toEqual(expected);
+    expect(problem).toBeNull();
+  });
+
+  it.each(lessons)('name one rule for each scene of lesson $number', ({ number, rules }) => {
+    expect(player.lessons[number - 1]?.scenes).toHaveLength(rules.length + 1);
+  });
+
+  it('quote each function whole, as it is in the source', () => {
+    const names = [
+      ...Object.values(player.rules).flatMap(({ code }) => code.map(({ name }) => name)),
+      ...player.lessons.flatMap(({ read }) => player.functionNamesIn(read)),
+    ];
+    expect(names.length).toBeGreaterThan(50);
+    for (const name of names) {
+      const { path, firstLine, text } = player.functionNamed(name);
+      const lines = text.split('\n').map((line) => line.trim());
+      const source = readFileSync(join(root, path), 'utf8')
+        .split('\n')
+        .map((line) => line.trim());
+      expect(lines, name).toEqual(source.slice(firstLine - 1, firstLine - 1 + lines.length));
+      expect(text, name).toContain(`${name.split(/[ .]/).at(-1)}(`);
+      expect(text.split('{').length, name).toBe(text.split('}').length);
+    }
+  });
+
+  it.each([
+    ['election.ts: countVotes', '', 'which src/raft/election.ts does not declare'],
+    ['election.ts: canVoteFor', 'core.ballot', 'mark "core.ballot", which is not in'],
+  ])('fail to build if a rule quotes code that is gone: %s %s', (name, mark, error) => {
+    expect(() => quoteFunctions([], { rule: { code: [{ name, mark }] } })).toThrow(error);
+  });
+
+  it.each(lessons)('offer the function whose line lesson $number deletes', ({ read, delete: { within, line } }) => {
+    const name = player.functionNamesIn(read).find((each) => each.split(/[ .]/).at(-1) === within);
+    expect(player.functionNamed(name ?? within).text).toContain(line);
   });
 
   it('have a question and an answer for every scene', () => {
@@ -67,34 +122,104 @@ describe('the lessons', () => {
     expect(scenes.filter(({ before, after }) => !before.includes('?') || after === '')).toEqual([]);
   });
 
-  it.each(lessons)('jump to the consequence when the line of lesson $number is deleted', ({ number }) => {
-    const linesAt = (position: LessonPosition) => player.replay(position).steps.flatMap(({ lines }) => lines);
-    // In lesson 5, an earlier violation loses nothing yet.
-    const isViolation = ({ text }: OutputLine) => text.startsWith(number === 5 ? '!! leader completeness' : '!!');
-    const isDifference = ({ is }: OutputLine) => is !== 'same';
-    const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
-    const isConsequence = linesAt({ ...position, commandsPlayed: Infinity }).some(isViolation)
-      ? isViolation
-      : isDifference;
-    expect([position.deletedLesson, position.isAtQuestion]).toEqual([number, false]);
-    expect(linesAt(position).some(isConsequence)).toBe(true);
-    expect(linesAt(player.stepBack(position)).some(isConsequence)).toBe(false);
+  it.each([
+    ['election', []],
+    ['commit', ['safety']],
+    ['log-repair', ['safety']],
+    ['figure-8', ['safety']],
+    ['no-op', ['progress']],
+    ['stalled-disk', ['safety']],
+    ['prevote', []],
+    ['reads', ['linearizability']],
+    ['retries', ['linearizability']],
+    ['membership', ['safety']],
+    ['snapshots', ['progress']],
+    ['wiped-disk', ['safety']],
+  ])('jump to the consequence of deleting the line of %s, which violates %j', (id, kinds) => {
+    const kindsAt = (position: LessonPosition) => [
+      ...new Set(simulate(position).violations.flatMap(({ kind }) => (kind === 'invariant' ? [] : [kind]))),
+    ];
+    const position = player.withLineDeleted(at(`#${id}`));
+    expect(player.buildNarration(position).answer).toBe(player.lessonOf(position)?.then);
+    expect(kindsAt(position)).toEqual(kinds);
+    expect(kindsAt(player.stepBack(position))).toEqual([]);
+    expect(kindsAt({ ...position, commandsPlayed: Infinity })).toEqual(kinds);
   });
 
-  const nodesAt = (position: LessonPosition) => player.buildBoardState(player.replay(position).transcript).nodes;
+  const nodesAt = (position: LessonPosition) => player.buildBoardState(simulate(position).transcript).nodes;
 
-  it('show two leaders in one term when the line of lesson 1 is deleted', () => {
-    const position = player.withLineDeleted(player.fromUrlHash('#1'));
-    const leadersAt = (at: LessonPosition) =>
-      nodesAt(at).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
+  it('show a split vote that random timeouts resolve, and equal timeouts do not', () => {
+    const statusAt = (hash: string) => player.describeLeadership(simulate(at(hash)).transcript.cluster);
+    expect(statusAt('#election.6')).toContain('Split vote: no one can win term 2');
+    expect(statusAt('#election.7')).toBe('Node 3 leads term 3.');
+    const { events } = simulate(at('#election.7.election;run%202000'));
+    expect(events.filter(({ rule }) => rule === 'timeout').length).toBeGreaterThan(40);
+    expect(events.filter(({ text }) => text.startsWith('won term'))).toEqual([]);
+  });
+
+  it('apply a retried request once, and twice if the session table lets it through', () => {
+    const [, , leader] = nodesAt(at('#retries.6'));
+    expect(leader?.facts).toEqual(['counter 3', 'session 5: #1 returned 3']);
+    const retries = leader?.entryBoxes.filter(({ payload }) => payload === '+1#1');
+    expect(retries?.map(({ isSkipped }) => isSkipped)).toEqual([false, true]);
+    const modified = simulate(at('#retries.6.retries'));
+    // The page simulates the unmodified code too, for comparison, before it draws the board.
+    simulate(at('#retries.6'));
+    expect(player.buildBoardState(modified.transcript).nodes[2]?.facts[0]).toBe('counter 4');
+  });
+
+  it('show nextIndex and matchIndex as the leader repairs a log, with every index and the duplicate', () => {
+    expect([1, 4, 6].map((scene) => nodesAt(at(`#log-repair.${scene}`))[1]?.progress)).toEqual([
+      { nextIndex: 11, matchIndex: 0 },
+      { nextIndex: 4, matchIndex: 0 },
+      { nextIndex: 12, matchIndex: 11 },
+    ]);
+    expect(nodesAt(at('#log-repair.7'))[1]?.duplicates.map(({ label }) => label)).toEqual(['append 12@8 after 11@8']);
+    expect(player.buildBoardState(simulate(at('#log-repair.8')).transcript).from).toBe(1);
+  });
+
+  it("show each node's voters and both majorities during a membership change", () => {
+    const joint = 'voters: old 1 2 3, new 1 2 4';
+    expect(nodesAt(at('#membership.3')).flatMap(({ facts }) => facts)).toEqual([
+      joint,
+      'voters 1 2 3',
+      'voters 1 2 3',
+      joint,
+    ]);
+    const [tally] = player.buildTallies(simulate(at('#membership.3')).transcript.cluster);
+    expect(tally?.groups).toMatchObject([
+      { name: 'old voters', isMajority: false },
+      { name: 'new voters', isMajority: true },
+    ]);
+    expect(
+      nodesAt(at('#membership.7'))[1]
+        ?.entryBoxes.map(({ payload }) => payload)
+        .slice(2),
+    ).toEqual(['old,new', 'new']);
+  });
+
+  it('count only the responses that confirm a pending read', () => {
+    const [tally] = player.buildTallies(simulate(at('#reads.5')).transcript.cluster);
+    expect(tally?.title).toBe('Leader 1 counts these confirmations of read #2');
+    expect(tally?.groups[0]?.voters.map(({ counts }) => counts)).toEqual([true, false, false]);
+  });
+
+  it('show the term of an isolated node rising without PreVote, and not with it', () => {
+    expect([1, 4].map((scene) => nodesAt(at(`#prevote.${scene}`))[2]?.term)).toEqual([4, 1]);
+  });
+
+  it('show two leaders in one term when the line of lesson 2 is deleted', () => {
+    const position = player.withLineDeleted(at('#commit'));
+    const leadersAt = (where: LessonPosition) =>
+      nodesAt(where).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
     expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
     expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);
   });
 
-  it('show two leaders and a lost committed write when the line of lesson 8 is deleted', () => {
-    const position = player.withLineDeleted(player.fromUrlHash('#8'));
-    const committedByLeaders = (at: LessonPosition) =>
-      nodesAt(at)
+  it('show two leaders and a lost committed write when the line of lesson 10 is deleted', () => {
+    const position = player.withLineDeleted(at('#membership'));
+    const committedByLeaders = (where: LessonPosition) =>
+      nodesAt(where)
         .filter(({ role }) => role === 'leader')
         .map(({ entryBoxes }) => entryBoxes.flatMap(({ isCommitted, payload }) => (isCommitted ? [payload] : [])));
     expect(committedByLeaders(position)).toEqual([
@@ -105,42 +230,43 @@ describe('the lessons', () => {
   });
 
   it.each([
-    [2, 'y'],
-    [10, 'x'],
-  ])('show a leader without a committed write when the line of lesson %i is deleted', (number, write) => {
-    const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
-    const logOfLeader = (at: LessonPosition) =>
-      nodesAt(at)
+    ['log-repair', 'y'],
+    ['wiped-disk', 'x'],
+  ])('show a leader without a committed write when the line of %s is deleted', (id, write) => {
+    const position = player.withLineDeleted(at(`#${id}`));
+    const logOfLeader = (where: LessonPosition) =>
+      nodesAt(where)
         .find(({ role }) => role === 'leader')
         ?.entryBoxes.map(({ payload }) => payload);
     expect(logOfLeader(position)).not.toContain(write);
     expect(logOfLeader({ ...position, deletedLesson: 0, commandsPlayed: Infinity })).toContain(write);
   });
 
-  it('show a leader without a write that another node has committed when the line of lesson 5 is changed', () => {
-    const position = player.withLineDeleted(player.fromUrlHash('#5'));
-    const isCommittedByNode = (at: LessonPosition) =>
-      nodesAt(at).map(({ entryBoxes }) => entryBoxes.find(({ payload }) => payload === 'z')?.isCommitted);
+  it('show a leader without a write that another node has committed when the line of lesson 6 is changed', () => {
+    const position = player.withLineDeleted(at('#stalled-disk'));
+    const isCommittedByNode = (where: LessonPosition) =>
+      nodesAt(where).map(({ entryBoxes }) => entryBoxes.find(({ payload }) => payload === 'z')?.isCommitted);
     expect(nodesAt(position)[2]?.role).toBe('leader');
     expect(isCommittedByNode(position)).toEqual([true, undefined, undefined]);
     expect(isCommittedByNode({ ...position, deletedLesson: 0 })).toEqual([false, undefined, undefined]);
   });
 
-  it('do not mention data directories before lesson 10', () => {
-    const texts = lessons.slice(0, 9).map((lesson) => JSON.stringify(lesson) + transcriptText(lesson.transcript));
+  it('do not mention data directories before the last lesson', () => {
+    const texts = lessons.slice(0, -1).map((lesson) => JSON.stringify(lesson) + transcriptText(lesson.transcript));
     expect(texts.flatMap((text) => text.match(/.*director(y|ies).*/g) ?? [])).toEqual([]);
   });
 
-  it('show a second snapshot transfer when the line of lesson 9 is deleted', () => {
-    const snapshotsAt = (hash: string) => nodesAt(player.fromUrlHash(hash)).map(({ snapshots }) => snapshots);
-    expect(snapshotsAt('#9.4')).toEqual([['snapshot 4@1'], [], ['fetching snapshot 4@1']]);
-    expect(snapshotsAt('#9.9')[2]).toEqual(['snapshot 4@1']);
-    expect(snapshotsAt('#9.7.9')[2]).toEqual(['snapshot 4@1']);
-    expect(snapshotsAt('#9.9.9')[2]).toEqual(['snapshot 5@1']);
+  it('show a second snapshot transfer when the line of lesson 11 is deleted', () => {
+    const snapshotsAt = (hash: string) => nodesAt(at(hash)).map(({ snapshots }) => snapshots);
+    const first = 'snapshot to 4@1: value c, voters 1 2 3';
+    expect(snapshotsAt('#snapshots.4')).toEqual([[first], [], ['fetching snapshot 4@1']]);
+    expect(snapshotsAt('#snapshots.9')[2]).toEqual([first]);
+    expect(snapshotsAt('#snapshots.7.snapshots')[2]).toEqual([first]);
+    expect(snapshotsAt('#snapshots.9.snapshots')[2]).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
   });
 
-  it('show a stale read when the line of lesson 7 is deleted', () => {
-    const position = player.withLineDeleted(player.fromUrlHash('#7'));
+  it('show a stale read when the line of lesson 8 is deleted', () => {
+    const position = player.withLineDeleted(at('#reads'));
     expect(nodesAt(position)[0]?.reads).toEqual([{ status: 'stale', label: 'read #2: returns x (stale)' }]);
     expect(nodesAt({ ...position, deletedLesson: 0 })[0]?.reads).toEqual([
       { status: 'pending', label: 'read #2: waiting' },
@@ -167,20 +293,16 @@ describe('the lessons', () => {
     [['link-lost 2 1', 'read 2'], ['read #1: rejected']],
     [['read 2', 'crash 2', 'restart 2'], []],
   ])('draw the reads of a follower after %j', (commands, labels) => {
-    const { transcript } = player.play(['cluster 3', 'elect 1', 'stabilize', ...commands], 0);
+    const transcript = transcriptAfter('cluster 3', 'elect 1', 'stabilize', ...commands);
     expect(player.buildBoardState(transcript).nodes[1]?.reads.map(({ label }) => label)).toEqual(labels);
   });
 
   it.each(lessons)(
     'explain the deleted line of lesson $number once, and keep the other answers',
     { tags: 'long' },
-    ({ number, then }) => {
+    ({ id, number, then }) => {
       const answers = new Map<string, string>();
-      for (
-        let position = player.fromUrlHash(`#${number}.0.${number}`);
-        position.lesson === number;
-        position = player.stepForward(position)
-      ) {
+      for (let position = at(`#${id}.0.${id}`); position.lesson === number; position = player.stepForward(position)) {
         const { question, answer, isAnswerHidden } = player.buildNarration(position);
         expect(isAnswerHidden).toBe(position.isAtQuestion);
         // The answer must be the same while hidden and once revealed, so that the layout does not shift.
@@ -198,19 +320,19 @@ describe('the lessons', () => {
 
   it("store the user's commands in the URL hash", () => {
     const userCommands = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];
-    for (const lesson of ['#0', '#3.5']) {
-      const position = { ...player.fromUrlHash(lesson), userCommands, deletedLesson: 2 };
-      expect(player.fromUrlHash(player.toUrlHash(position))).toEqual(position);
+    for (const lesson of ['#live', '#figure-8.5']) {
+      const position = { ...at(lesson), userCommands, deletedLesson: 2 };
+      expect(at(player.toUrlHash(position))).toEqual(position);
     }
-    expect(player.fromUrlHash('#1;%').userCommands).toEqual(['%']);
+    expect(at('#1;%').userCommands).toEqual(['%']);
   });
 
   it('allow free play in the middle of a scene, and undo it one command at a time', () => {
-    const atQuestion = player.fromUrlHash('#3.5');
+    const atQuestion = at('#figure-8.5');
     const freePlay = player.enterFreePlay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 });
-    expect(freePlay.userCommands).toEqual(player.lessons[2]?.scenes[5]?.commands.slice(0, 2));
-    expect(player.replay(freePlay).steps).toEqual(
-      player.replay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 }).steps,
+    expect(freePlay.userCommands).toEqual(player.lessons[3]?.scenes[5]?.commands.slice(0, 2));
+    expect(player.commandsOf(freePlay)).toEqual(
+      player.commandsOf({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 }),
     );
     expect(player.stepBack(player.stepBack(player.stepBack(freePlay)))).toEqual(atQuestion);
   });
@@ -228,23 +350,26 @@ describe('the lessons', () => {
     ['partition 1 2', 'usage: partition 1 2 | 3'],
     ['partition 1 |', 'usage: partition 1 2 | 3'],
     ['partition 1->7', 'there is no node 7'],
+    ['constructor', 'unknown command: constructor'],
+    ['prevote', 'usage: prevote on, or prevote off'],
+    ['run 0', '0 is not a number from 1 to 60000'],
     ['restart 1', 'node 1 is running'],
     ['wipe 1', 'node 1 is running'],
   ])('reject the command "%s" with an explanation', (command, answer) => {
-    const { steps } = player.play(['cluster 3', command, 'state'], 0);
+    const steps = player.play(['cluster 3', command, 'state'], 0);
     expect(steps.map(({ isRejected }) => isRejected)).toEqual([false, true, false]);
     expect(steps[1]?.lines.map(({ text }) => text)).toEqual([answer]);
     expect(steps[2]?.lines).toHaveLength(3);
   });
 
   it('show the log of a node without entries, and of one that is down', () => {
-    const { steps } = player.play(['cluster 3', 'log 2', 'crash 2', 'log 2'], 0);
+    const steps = player.play(['cluster 3', 'log 2', 'crash 2', 'log 2'], 0);
     expect([1, 3].map((i) => steps[i]?.lines.map(({ text }) => text))).toEqual([['no entries'], ['2 is down']]);
   });
 
   it('partition the network in one direction or between two groups', () => {
     const cut = ['partition 1->2', 'partition 1 2 | 3'].map((command) => {
-      return [...player.play(['cluster 3', command], 0).transcript.cluster.partitions].sort();
+      return [...transcriptAfter('cluster 3', command).cluster.partitions].sort();
     });
     expect(cut).toEqual([['1->2'], ['1->3', '2->3', '3->1', '3->2']]);
   });
@@ -255,7 +380,7 @@ describe('the lessons', () => {
       return [`deliver ${from}->${to} ${kind}`, 'disk 2'];
     });
     const both = ['campaign 1', 'campaign 3', 'deliver *->2 preVote', 'deliver 2->* preVoteReply', 'disk 1', 'disk 3'];
-    const { steps } = player.play(['cluster 3', ...both, ...votes, 'deliver *->2 heartbeat', 'stabilize', 'state'], 1);
+    const steps = player.play(['cluster 3', ...both, ...votes, 'deliver *->2 heartbeat', 'stabilize', 'state'], 2);
     const output = steps.flatMap(({ lines }) => lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])));
     expect(output).toContain('!! election safety: 1 and 3 lead in term 1');
     expect(output).toContain('  rejects it, because node 1 leads in term 1');
@@ -275,7 +400,7 @@ describe('the lessons', () => {
 
   it('explain what to do if the dependencies are not installed', async () => {
     await withTempDirectory((directory) => {
-      for (const file of ['package.json', 'scripts/learn.js', 'scripts/page.js']) {
+      for (const file of ['package.json', 'scripts/learn.js', 'scripts/page.js', 'scripts/quoted-source.js']) {
         cpSync(join(root, file), join(directory, file));
       }
       const { status, stderr } = spawnSync(process.execPath, ['scripts/learn.js'], {

@@ -1,0 +1,65 @@
+import { isJoint, NO_DIRECTORY } from '../../raft/state/configuration.ts';
+import { type Core, isQuorumOf } from '../../raft/state/core.ts';
+import type { Progress } from '../../raft/state/progress.ts';
+import type { NodeId } from '../../raft/state/types.ts';
+import type { CoreCluster } from '../../scenario/core-cluster.ts';
+
+/** What each leader and candidate is counting toward a majority, as far as it knows. */
+
+export interface Tally {
+  readonly title: string;
+  readonly term: number;
+  /** Two in a joint configuration, otherwise one. */
+  readonly groups: readonly VoterGroup[];
+}
+
+interface VoterGroup {
+  readonly name: string;
+  readonly voters: readonly { readonly id: NodeId; readonly counts: boolean }[];
+  readonly isMajority: boolean;
+}
+
+export function buildTallies(cluster: CoreCluster): Tally[] {
+  return [...cluster.nodes.values()].flatMap(({ core }) =>
+    core === null || core.role === 'follower' ? [] : [tallyOf(core)],
+  );
+}
+
+/** What a node is waiting for, and whether a voter has contributed to it. */
+function goalOf(core: Core): { readonly what: string; readonly counts: (voter: NodeId) => boolean } {
+  const { id, term, role, log, leading, votes } = core;
+  if (leading === null) {
+    const what = role === 'candidate' ? `votes in term ${term}` : 'pre-votes';
+    return { what, counts: (voter) => (votes.get(voter) ?? NO_DIRECTORY) !== NO_DIRECTORY };
+  }
+  const progressOf = (voter: NodeId): Progress | undefined => {
+    const progress = leading.progress.get(voter);
+    return progress?.canVote === true ? progress : undefined;
+  };
+  const read = leading.reads.find(({ round }) => round > 0);
+  if (read !== undefined) {
+    return {
+      what: `confirmations of read #${read.id}`,
+      counts: (voter) => voter === id || voter === read.from || (progressOf(voter)?.ackedRound ?? 0) >= read.round,
+    };
+  }
+  return {
+    what: `copies of entry ${log.lastIndex} on disk`,
+    counts: (voter) => (voter === id ? log.persistedIndex : progressOf(voter)?.matchIndex) === log.lastIndex,
+  };
+}
+
+function tallyOf(core: Core): Tally {
+  const { current } = core.configurations;
+  const { what, counts } = goalOf(core);
+  const groupOf = (name: string, voters: readonly NodeId[]): VoterGroup => ({
+    name,
+    voters: voters.map((voter) => ({ id: voter, counts: counts(voter) })),
+    isMajority: isQuorumOf({ ...current, voters, votersOutgoing: [] }, counts),
+  });
+  const groups = isJoint(current)
+    ? [groupOf('old voters', current.votersOutgoing), groupOf('new voters', current.voters)]
+    : [groupOf('voters', current.voters)];
+  const title = `${core.role === 'leader' ? 'Leader' : 'Node'} ${core.id} counts these ${what}`;
+  return { title, term: core.term, groups };
+}

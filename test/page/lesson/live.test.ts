@@ -1,0 +1,124 @@
+import { beforeAll, describe, expect, it } from 'vitest';
+import type { Simulation } from '../../../src/page/lesson/simulation.ts';
+import { Random } from '../../support/random.ts';
+import { loadPlayer, type Player } from './player.ts';
+
+describe('the live cluster', () => {
+  let player: Player;
+  beforeAll(async () => {
+    player = await loadPlayer();
+  });
+
+  const live = (...commands: string[]) => new player.Simulation([...player.liveSetup(1), ...commands], 0);
+  const feedOf = ({ events }: Simulation) => player.feedOfFreePlay(events).map(({ text }) => text);
+  const pictureOf = ({ transcript, events, outputs }: Simulation) => ({
+    board: player.buildBoardState(transcript),
+    network: player.buildNetworkState(transcript),
+    events,
+    outputs,
+  });
+
+  it.each([1, 2, 3, 4, 5, 6])('stays safe under random buttons, recovers, and replays the same: seed %i', (seed) => {
+    const random = new Random(seed);
+    let commands = [...player.liveSetup(seed), `prevote ${seed % 2 === 0 ? 'on' : 'off'}`];
+    let simulation = new player.Simulation(commands, 0);
+    for (let i = 0; i < 60; i++) {
+      const id = random.pick([1, 2, 3, 4, 5]);
+      const actions = [...player.clusterActions(simulation), ...player.nodeActions(simulation, id)];
+      const action = random.pick(actions.filter(({ label }) => label !== 'Wipe disk'));
+      commands = player.withTimePassed([...commands, ...action.commands], 1 + random.below(60));
+      simulation = simulation.advancedTo(commands, 0);
+    }
+    const repair = player.clusterActions(simulation).find(({ key }) => key === 'repair');
+    commands = [...commands, ...(repair?.commands ?? []), 'run 1500'];
+    simulation = simulation.advancedTo(commands, 0);
+    expect(simulation.violations).toEqual([]);
+    expect(player.describeLeadership(simulation.transcript.cluster)).toMatch(/^Node \d leads term \d+\.$/);
+    const logs = player
+      .buildBoardState(simulation.transcript)
+      .nodes.map(({ entryBoxes }) => JSON.stringify(entryBoxes));
+    expect(new Set(logs).size).toBe(1);
+    expect(pictureOf(simulation)).toEqual(pictureOf(new player.Simulation(commands, 0)));
+  });
+
+  it('gives each node a random election timeout from 100 to 190 ms', () => {
+    const timers = [1, 2, 3, 4, 5, 6, 7, 8].flatMap((seed) => {
+      const { transcript } = new player.Simulation([`cluster 5 seed=${seed}`], 0);
+      return player.buildNetworkState(transcript).nodes.map(({ timerMs }) => timerMs ?? 0);
+    });
+    expect([Math.min(...timers), Math.max(...timers)]).toEqual([100, 190]);
+  });
+
+  // Saved links depend on the random numbers, the latencies and the order of events within a millisecond.
+  it('replays a saved link as it was saved', () => {
+    const { position } = player.parseUrlHash('#live;run%20100;crash%203;run%20300');
+    const { events } = new player.Simulation(player.commandsOf(position), 0);
+    expect(events.flatMap(({ atMs, node, rule }) => (rule === 'win' ? [[atMs, node]] : []))).toEqual([
+      [139, 3],
+      [368, 1],
+    ]);
+  });
+
+  it("elects a new leader in a lesson's cluster too, once time runs", () => {
+    const { position } = player.parseUrlHash('#0;elect%201;stabilize;crash%201;run%20600');
+    const { transcript } = new player.Simulation(player.commandsOf(position), 0);
+    expect(player.describeLeadership(transcript.cluster)).toMatch(/^Node [23] leads/);
+  });
+
+  it('loses a message whose link is cut while it is in flight', () => {
+    const { transcript } = live('run 100', 'propose 3 a', 'run 2', 'partition 3 | 1', 'run 10');
+    const lengths = player.buildBoardState(transcript).nodes.map(({ entryBoxes }) => entryBoxes.length);
+    expect(lengths).toEqual([1, 2, 2, 2, 2]);
+  });
+
+  it('heals one link and leaves the others cut', () => {
+    const { transcript } = live('partition 1 | 2 3', 'heal 1 | 2');
+    expect([...transcript.cluster.partitions].sort()).toEqual(['1->3', '3->1']);
+  });
+
+  it('describes an election and a write in order, with one sentence for nodes that do the same', () => {
+    expect(
+      feedOf(live('run 100', 'propose 3 a', 'run 30'))
+        .toReversed()
+        .slice(1),
+    ).toEqual([
+      'Node 3 timed out and became candidate in term 1.',
+      'Nodes 1, 2, 4 and 5 voted for node 3 in term 1.',
+      expect.stringMatching(/^Node 3 won term 1 with the votes of \d, \d and \d\.$/),
+      'Node 3 appended a no-op at index 1.',
+      'Nodes 1, 2, 4 and 5 appended entry 1.',
+      'Nodes 1, 2, 4 and 5 acknowledged entry 1.',
+      'Node 3 committed up to entry 1.',
+      'Node 3 appended entry 2 (a) for a client.',
+      'Nodes 1, 2, 4 and 5 appended entry 2 (a).',
+      'Nodes 1, 2, 4 and 5 acknowledged entry 2.',
+      'Node 3 committed up to entry 2.',
+    ]);
+  });
+
+  it('says why a candidate is ignored while the leader is active', () => {
+    expect(feedOf(live('run 100', 'campaign 1', 'run 11'))).toContain(
+      'Nodes 2, 3, 4 and 5 ignored candidate 1, because a leader is active.',
+    );
+  });
+
+  it.each([
+    [['run 59990'], 'a cluster runs for at most 60000 ms'],
+    [['cluster 10', 'run 1'], 'time runs for at most 9 nodes'],
+  ])('refuses to run beyond its limits: %j', (commands, reason) => {
+    expect(live(...commands).outputs.at(-1)).toMatchObject({ isRejected: true, lines: [reason] });
+  });
+
+  it('goes back to any moment, and undoes commands one at a time', () => {
+    const commands = ['run 20', 'crash 1', 'run 7'];
+    expect([0, 5, 20, 23, 99].map((ms) => player.cutAt(commands, ms))).toEqual([
+      [],
+      ['run 5'],
+      ['run 20', 'crash 1'],
+      ['run 20', 'crash 1', 'run 3'],
+      commands,
+    ]);
+    expect(player.undo(commands, 5)).toEqual(['run 20', 'crash 1', 'run 2']);
+    expect(player.undo(['run 20', 'crash 1'], 5)).toEqual(['run 20']);
+  });
+});
