@@ -1,6 +1,16 @@
 import { describe, expect, it } from 'vitest';
 import { configurationWith } from '../../src/scenario/configurations.ts';
-import { configurationOfSize, ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick } from './small-cluster.ts';
+import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
+import {
+  configurationOfSize,
+  coreOf,
+  crash,
+  ELECTION_TIMEOUT_TICKS,
+  elect,
+  smallCluster,
+  stabilize,
+  tick,
+} from './small-cluster.ts';
 
 describe('election', () => {
   it('completes even if disk writes take longer than the election timeout', () => {
@@ -58,5 +68,67 @@ describe('election', () => {
     expect(cluster.node(2).core?.role).toBe('preCandidate');
     cluster.step(2, { kind: 'receive', message: vote });
     expect(cluster.node(2).core).toMatchObject({ role: 'follower', vote: 1 });
+  });
+});
+
+/** See docs/internals/raft-reference.md, "Election timer resets". */
+describe('a rejected vote request with a higher term', () => {
+  /** Node 1 leads, and only the `lagging` nodes lack its last entry. */
+  function clusterWithLaggingNodes(size: number, lagging: readonly number[]): CoreCluster {
+    const cluster = smallCluster(configurationOfSize(size));
+    elect(cluster, 1);
+    cluster.propose(1, 'x');
+    stabilize(cluster, ({ to }) => lagging.includes(to));
+    return cluster;
+  }
+
+  /** Node 3, which cannot win, times out twice per timeout of node 2. Returns the ticks until node 2 leads. */
+  function ticksUntilNode2Leads(cluster: CoreCluster): number {
+    for (let ticks = 1; ticks <= 20 * ELECTION_TIMEOUT_TICKS; ticks++) {
+      tick(cluster, 2);
+      stabilize(cluster);
+      if (coreOf(cluster, 2).role === 'leader') return ticks;
+      tick(cluster, 3, 2);
+      stabilize(cluster);
+    }
+    return Infinity;
+  }
+
+  it('is never sent by a node that cannot win, however often it times out', () => {
+    const cluster = clusterWithLaggingNodes(3, [3]);
+    cluster.crash(1);
+    expect(ticksUntilNode2Leads(cluster)).toBe(ELECTION_TIMEOUT_TICKS);
+  });
+
+  it('would postpone the election forever without PreVote', () => {
+    const cluster = clusterWithLaggingNodes(3, [3]);
+    cluster.crash(1);
+    // Node 3 requests votes just before node 2 would, and again before each new timeout ends.
+    cluster.step(2, { kind: 'linkLost', peer: 1 });
+    cluster.skipsPreVote = true;
+    tick(cluster, 3, ELECTION_TIMEOUT_TICKS);
+    stabilize(cluster);
+    expect(ticksUntilNode2Leads(cluster)).toBe(Infinity);
+  });
+
+  it('resets the timer, but comes from a candidate that can win without this node', () => {
+    const cluster = clusterWithLaggingNodes(5, [3, 4, 5]);
+    crash(cluster, 1);
+    const rejecting = coreOf(cluster, 2);
+    const timeoutBefore = rejecting.electionTimeout;
+    tick(cluster, 3);
+    stabilize(cluster, ({ kind, to }) => to === 2 && kind !== 'vote');
+    expect(rejecting).toMatchObject({ term: 2, vote: 0, electionTimeout: ELECTION_TIMEOUT_TICKS });
+    expect(timeoutBefore).toBeLessThan(ELECTION_TIMEOUT_TICKS);
+    expect(coreOf(cluster, 3)).toMatchObject({ role: 'leader', term: 2 });
+  });
+
+  it('costs one timeout after a forced transfer to a node that cannot win', () => {
+    const cluster = clusterWithLaggingNodes(3, [3]);
+    cluster.step(1, { kind: 'transferLeadership', to: 3, reason: 'requested', force: true });
+    tick(cluster, 2, ELECTION_TIMEOUT_TICKS - 1);
+    stabilize(cluster, ({ kind }) => kind === 'append');
+    expect(coreOf(cluster, 2)).toMatchObject({ term: 2, vote: 0 });
+    expect(ticksUntilNode2Leads(cluster)).toBe(ELECTION_TIMEOUT_TICKS);
   });
 });

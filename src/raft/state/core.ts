@@ -29,16 +29,20 @@ export interface Core {
   vote: NodeId;
   /** The leader of `term`, if known. */
   leader: NodeId;
+  /** The paper's log[]. */
   readonly log: RaftLog;
   /** The current and committed cluster configurations (§4.1). */
   readonly configurations: ConfigurationTracker;
-  /** Leader-only state; null in any other role. */
+  /** Leader-only state, with the paper's nextIndex[] and matchIndex[]; null in any other role. */
   leading: Leadership | null;
   /** This node's latest durable snapshot. The log contains every entry after it. */
   snapshot: SnapshotPosition | null;
   /** The logical clock: ticks since startup. All deadlines in the core use this clock. */
   now: number;
-  /** The tick at which the election timer was last reset: by a leader's message, a granted vote or a new campaign. */
+  /**
+   * The tick at which the election timer was last reset: by a leader's message, a granted vote, or the start or end of
+   * a campaign. Unlike in Figure 2, adopting a higher term resets it too; see `becomeFollower`.
+   */
   timerStartedAt: number;
   /** Ticks after `timerStartedAt` at which this node campaigns. Randomized for each wait (§3.4). */
   electionTimeout: number;
@@ -199,6 +203,10 @@ export function resetElectionTimer(core: Core): void {
  * Becomes a follower of `leader` (NO_NODE if unknown) in `term`. The vote is cleared only when the term changes.
  * Clearing it on every step-down would allow two leaders (CCF 5891): node 3 votes for node 1 in term 5, loses its
  * connection to node 1, abandons its own pre-vote, and votes for node 2 in term 5.
+ *
+ * The election timer restarts even if the new term comes from a vote request that this node then rejects. In Figure 2
+ * it would keep running, or a node that cannot win could postpone the campaigns of those that can. Here PreVote keeps
+ * such a node from requesting votes (docs/internals/raft-reference.md, "Election timer resets").
  */
 export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   const wasLeading = core.leading;
