@@ -116,8 +116,8 @@ export function stepForward(position: LessonPosition): LessonPosition {
 }
 
 /**
- * Goes back one step in the lesson, or undoes a command or some time in free play. Returns the same position if there is
- * nothing to go back to.
+ * Goes back one step in the lesson, or undoes a command or some time in free play. Returns the same position if there
+ * is nothing to go back to.
  */
 export function stepBack(position: LessonPosition): LessonPosition {
   const { userCommands, isAtQuestion } = position;
