@@ -15,8 +15,6 @@ export interface Context {
   readonly handovers: RecentKeys<number>;
   /** The locks that `tryLock` took, and that were just released. */
   readonly releases: RecentKeys<true>;
-  /** The last deletion of each key that is being retried or waits for that. */
-  readonly deletionRetries: Map<string, Promise<unknown>>;
 }
 
 export function createContext(client: Client, clock: Clock): Context {
@@ -27,6 +25,5 @@ export function createContext(client: Client, clock: Clock): Context {
     heldItems: new HeldItems(client, clock),
     handovers: new RecentKeys(clock),
     releases: new RecentKeys(clock),
-    deletionRetries: new Map(),
   };
 }

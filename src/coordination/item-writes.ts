@@ -31,6 +31,8 @@ export type Creation =
 /** A `delete` with this matches no item, but keeps the read after it from overtaking a write that has timed out. */
 const NO_UNIQUE = `${Number.MAX_SAFE_INTEGER}`;
 
+type Deleter = Pick<Client, 'getItem' | 'delete'>;
+
 const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
 
 /** @param beforePlainWrite called if the write is no transaction, after any read that has to come first */
@@ -76,14 +78,17 @@ export async function createItem(
  * The first attempt waits in the backlog, so that it does not overtake the writes that the holder has not awaited. Once
  * it has failed, those have been sent or have failed too, and the next attempt can skip the queue.
  */
-export async function deleteItem(context: Context, key: string, item: OwnItem): Promise<boolean> {
-  const { client, clock, closeSignal } = context;
+export async function deleteItem(
+  { client, clock, closeSignal }: Context,
+  key: string,
+  item: OwnItem,
+): Promise<boolean> {
   const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
   let mayHaveDeleted = false;
-  for (let attempt = () => deleteOnce(client, key, item); ; attempt = () => retryDeletion(context, key, item)) {
+  for (let deleter: Deleter = client; ; deleter = internalsOf(client)?.urgent ?? client) {
     const nextAttemptMs = clock.monotonicMs() + RETRY_DELAY_MS;
     try {
-      return (await attempt()) || mayHaveDeleted;
+      return (await deleteOnce(deleter, key, item)) || mayHaveDeleted;
     } catch (error) {
       if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);
@@ -92,17 +97,7 @@ export async function deleteItem(context: Context, key: string, item: OwnItem): 
   }
 }
 
-/** One at a time for each key. Every call that times out adds a deletion, and together they would fill the link. */
-function retryDeletion({ client, deletionRetries }: Context, key: string, item: OwnItem): Promise<boolean> {
-  const start = () => deleteOnce(internalsOf(client)?.urgent ?? client, key, item);
-  const retry = (deletionRetries.get(key)?.then(start, start) ?? start()).finally(() => {
-    if (deletionRetries.get(key) === retry) deletionRetries.delete(key);
-  });
-  deletionRetries.set(key, retry);
-  return retry;
-}
-
-async function deleteOnce(client: Pick<Client, 'getItem' | 'delete'>, key: string, item: OwnItem): Promise<boolean> {
+async function deleteOnce(client: Deleter, key: string, item: OwnItem): Promise<boolean> {
   if (await client.delete(key, item.unique)) return true;
   const unique = item.value === undefined ? null : await readUniqueOf(client, key, item.value);
   return unique !== null && deleteOnce(client, key, { ...item, unique });

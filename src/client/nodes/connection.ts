@@ -267,6 +267,11 @@ export class Connection<Request> {
     this.#slowResponseTimer.pause();
   }
 
+  /** Call from `onTimeout`, to be called again if the silence lasts as long once more. */
+  extendTimeout(): void {
+    this.#responseTimer.restart();
+  }
+
   /** Closes the connection when all responses have arrived, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
     if (this.#closeInfo !== null || !this.#isReady() || !this.#isAwaitingResponse()) {

@@ -117,6 +117,8 @@ class FailoverSender implements GracefulSender {
   #shutdown: Shutdown | null = null;
   /** Until when silence on each channel is no sign of an outage. On a full link, responses are slow and far apart. */
   readonly #servedUntilMs = { reads: Number.NEGATIVE_INFINITY, writes: Number.NEGATIVE_INFINITY };
+  /** Until when a silent node is given more time, unless a write succeeds first. */
+  #patientUntilMs = Number.NEGATIVE_INFINITY;
   #hasFailedSinceServed = false;
 
   constructor(settings: SenderSettings, pool: NodePool) {
@@ -270,12 +272,8 @@ class FailoverSender implements GracefulSender {
       else if (this.#window.has(call)) this.#handleHalt(channel, call);
     }
     const kind = classifyReply(reply.line);
-    // A write that is out of sequence was committed too, so the cluster is working through this client's calls.
-    if (kind === 'success' || kind === 'out-of-sequence') {
-      const { receivedAtMs } = channel.connection;
-      this.#servedUntilMs[channel.name] =
-        receivedAtMs + Math.max(this.#settings.timeoutMs / 2, receivedAtMs - call.sentAtMs);
-    }
+    if (kind === 'out-of-sequence' && channel.state === 'retired' && call.isPending)
+      this.#recordNeedlessFailover(channel, call);
     if (kind === 'success') {
       this.#handleSuccess(channel, call, reply);
       return;
@@ -318,6 +316,8 @@ class FailoverSender implements GracefulSender {
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
+    this.#recordService(channel, call);
+    if (channel === this.#channels.writes) this.#patientUntilMs = Number.NEGATIVE_INFINITY;
     this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
@@ -325,6 +325,24 @@ class FailoverSender implements GracefulSender {
       this.#calls.resolve(call, reply);
     }
     if (call.isNumbered) this.#window.markSettled(call);
+  }
+
+  /**
+   * The node that the client has left was working, and the link is probably full. Each further failover would resend
+   * all pending writes over that link, so that none would ever arrive in time. The next node gets as long as this one took.
+   */
+  #recordNeedlessFailover(channel: Channel<Call>, call: Call): void {
+    this.#recordService(channel, call);
+    const { receivedAtMs } = channel.connection;
+    this.#patientUntilMs = receivedAtMs + (receivedAtMs - call.sentAtMs);
+  }
+
+  get #isPatient(): boolean {
+    return this.#settings.clock.monotonicMs() < this.#patientUntilMs;
+  }
+
+  #recordService({ name, connection: { receivedAtMs } }: Channel<Call>, { sentAtMs }: Call): void {
+    this.#servedUntilMs[name] = receivedAtMs + Math.max(this.#settings.timeoutMs / 2, receivedAtMs - sentAtMs);
   }
 
   /** Handles an error that every other node would also return. */
@@ -410,6 +428,10 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
+    if (channel.state !== 'retired' && this.#isPatient) {
+      channel.connection.extendTimeout();
+      return;
+    }
     this.#failOver(channel, reason);
     for (const call of this.#calls.inFlightOn(channel)) this.#calls.recover(call, 'node-timed-out', reason);
     this.#dispatchAll();
