@@ -329,7 +329,8 @@ class FailoverSender implements GracefulSender {
 
   /**
    * The node that the client has left was working, and the link is probably full. Each further failover would resend
-   * all pending writes over that link, so that none would ever arrive in time. The next node gets as long as this one took.
+   * all pending writes over that link, so that none would ever arrive in time. The next node therefore gets as long as
+   * this one took.
    */
   #recordNeedlessFailover(channel: Channel<Call>, call: Call): void {
     this.#recordService(channel, call);
