@@ -329,13 +329,12 @@ class FailoverSender implements GracefulSender {
 
   /**
    * The node that the client has left was working, and the link is probably full. Each further failover would resend
-   * all pending writes over that link, so that none would ever arrive in time. The next node therefore gets as long as
-   * this one took.
+   * all pending writes over that link, so that none would ever arrive in time. The next node therefore gets a second
+   * timeout.
    */
   #recordNeedlessFailover(channel: Channel<Call>, call: Call): void {
     this.#recordService(channel, call);
-    const { receivedAtMs } = channel.connection;
-    this.#patientUntilMs = receivedAtMs + (receivedAtMs - call.sentAtMs);
+    this.#patientUntilMs = channel.connection.receivedAtMs + this.#settings.nodeTimeoutMs;
   }
 
   get #isPatient(): boolean {

@@ -25,7 +25,7 @@ async function createTickets(waitingCount: number) {
     const { served, issued } = parseTickets((await store.get('job.waiting')) ?? '');
     return issued - served;
   };
-  return { store, tickets, countWaiting };
+  return { store, replica, tickets, countWaiting };
 }
 
 it.each([
@@ -47,6 +47,20 @@ it('a barrier is removed although a client has served some of it', async () => {
   await store.incr('job.waiting', encodeTickets({ served: 4, issued: 0 }));
   tickets.lowerBarrier();
   expect(await countWaiting()).toBe(0);
+});
+
+it('a ticket that is taken while such a barrier is being removed is the next one', async () => {
+  const { store, replica, tickets, countWaiting } = await createTickets(0);
+  tickets.raiseBarrier(TURN_MS);
+  await countWaiting();
+  await store.incr('job.waiting', encodeTickets({ served: 4, issued: 0 }));
+  replica.hold = true;
+  const taking = store.incr('job.waiting');
+  await expect.poll(() => replica.pendingWrites, { timeout: 60_000 }).toBe(1);
+  tickets.lowerBarrier();
+  replica.release();
+  await taking;
+  expect(await countWaiting()).toBe(1);
 });
 
 it('a missed open turn costs only the first ticket its place, and a second one all of them', async () => {
