@@ -217,7 +217,8 @@ describe('the queue of a lock', () => {
   ])('keeps the longest request for time if a client that has not seen it makes a %s one', async (_, first, second) => {
     const store = await newLibraryClient();
     const withdrawals = new Map<number, () => Promise<unknown>>();
-    for (const ms of [first, second]) withdrawals.set(ms, await requestTicketTimeout(store, 'job', { ms, known: null, takesOver: false }));
+    for (const ms of [first, second])
+      withdrawals.set(ms, await requestTicketTimeout(store, 'job', { ms, known: null, takesOver: false }));
     await withdrawals.get(200)?.();
     expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
     await withdrawals.get(1_000)?.();
