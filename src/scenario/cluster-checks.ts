@@ -34,6 +34,7 @@ export class ClusterChecks {
   /** The term in which each entry was first committed, indexed like `committed`. */
   private readonly firstCommittedInTerm: number[] = [];
   private readonly leadersByTerm = new Map<number, NodeId>();
+  private readonly termsWithTwoLeaders = new Set<number>();
   private readonly votes = new Map<string, NodeId>();
   private readonly entries = new Map<string, { readonly prevTerm: number; readonly payload: string }>();
   /** The decoded configuration entries, keyed by "index@term". */
@@ -129,7 +130,8 @@ export class ClusterChecks {
 
   private checkEligibility(message: Message, disk: SimulatedDisk): void {
     if (disk.lifecycle === 'normal') return;
-    if ('cannotVote' in message) check(message.cannotVote, message, 'hides that its sender is ineligible');
+    if ('cannotVote' in message)
+      check(message.cannotVote, message, 'is from a node that may not vote, but does not say so');
     const isOfVoters = message.kind === 'vote' || message.kind === 'preVote' || message.kind === 'timeoutNow';
     check(!isOfVoters && !('granted' in message && message.granted), message, 'is from an ineligible directory');
   }
@@ -180,8 +182,10 @@ export class ClusterChecks {
 
   private checkLeader(core: Core, isNew: boolean): void {
     const known = this.leadersByTerm.get(core.term);
-    if (known !== undefined && known !== core.id)
+    if (known !== undefined && known !== core.id) {
+      this.termsWithTwoLeaders.add(core.term);
       fail(`election safety: ${known} and ${core.id} lead in term ${core.term}`);
+    }
     this.leadersByTerm.set(core.term, core.id);
     if (!isNew) return;
     this.checkLeaderCompleteness(core, 0);
@@ -205,11 +209,14 @@ export class ClusterChecks {
     // Compacted entries are covered by a snapshot, so it is enough to check the snapshot's last entry.
     for (let position = Math.max(from, log.snapshotIndex - 1); position < this.committed.length; position++) {
       // A node can win a delayed election for an old term, and need not have entries committed in later terms.
-      if ((this.firstCommittedInTerm[position] ?? 0) > core.term) continue;
+      const committedInTerm = this.firstCommittedInTerm[position] ?? 0;
+      if (committedInTerm > core.term) continue;
       if (log.termAt(position + 1) === this.committed[position]) continue;
-      fail(
-        `leader completeness: ${core.id} leads in term ${core.term} without ${position + 1}@${this.committed[position]}`,
-      );
+      const what = `${core.id} leads in term ${core.term} without ${position + 1}@${this.committed[position]}`;
+      if (committedInTerm < core.term) fail(`leader completeness: ${what}`);
+      // Leader Completeness covers only later terms. Within the term, either a second leader committed the entry, which
+      // has been reported, or the only leader has lost it.
+      if (!this.termsWithTwoLeaders.has(core.term)) fail(`leader append-only: ${what}`);
     }
   }
 

@@ -6,7 +6,7 @@ export type ViolationKind = 'safety' | 'linearizability' | 'progress' | 'invaria
 
 /** The checks of `ClusterChecks` for Figure 3, and those of a single node that amount to the same properties. */
 const SAFETY =
-  /^(election safety|log matching|leader completeness|state-machine safety):|sees one leader per term|never changes a committed entry|its log while it leads/;
+  /^(election safety|leader append-only|log matching|leader completeness|state-machine safety):|sees one leader per term|never changes a committed entry|its log while it leads/;
 const LINEARIZABILITY = /^(stale read|executed twice):/;
 /** Raft is safe without these invariants. */
 const PROGRESS = /starts its term with a no-op|needs after its snapshot/;
