@@ -65,8 +65,9 @@ export class CoreCluster {
   /** Whether the connection between two nodes is down, which also drops messages. */
   isDisconnected: (from: NodeId, to: NodeId) => boolean = () => false;
   /**
-   * Gives elections as in the paper, from the unmodified core: a pre-vote is granted at once instead of being sent, so
-   * a node that times out becomes a candidate in the same step.
+   * Leaves out PreVote and CheckQuorum, which the paper does not have, without modifying the core. A pre-vote is
+   * granted at once instead of being sent, so a node that times out becomes a candidate in the same step. The quorum
+   * check never falls due, so an isolated leader leads until it sees a higher term.
    */
   skipsPreVote = false;
   private readonly options: ClusterOptions;
@@ -168,6 +169,8 @@ export class CoreCluster {
   }
 
   private runStep(node: ClusterNode, raft: Raft, input: Input): Effects | null {
+    const { leading, now, options } = raft.core;
+    if (this.skipsPreVote && leading !== null) leading.quorumCheckDueAt = now + options.electionTimeoutTicks;
     const before = summarize(raft.core);
     const effects = this.verify(() => raft.step(input), `node ${node.id} exits: `);
     if (effects === undefined) {

@@ -11,7 +11,7 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
       `Node ${node} has log entries with terms ${terms.filter((word) => !word.includes('=')).join(' ')}.`,
   ],
   ['run 100', (ms) => `${ms} ms pass: timers run, messages arrive and disk writes complete.`],
-  ['prevote off', (state) => (state === 'off' ? 'Elections skip the pre-vote, as in the paper.' : 'PreVote is on.')],
+  ['prevote off', (state) => `PreVote and CheckQuorum, which the paper does not have, are ${state}.`],
   ['campaign 1', (node) => (node === '*' ? 'Every election timer fires.' : `Node ${node}'s election timer fires.`)],
   ['elect 1', (node) => `Node ${node}'s election timer fires, and the election runs to completion.`],
   [
