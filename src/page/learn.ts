@@ -18,6 +18,7 @@ import { Simulation } from './lesson/simulation.ts';
 import { cutAt, durationMsOf, totalMsOf, withTimePassed } from './lesson/timeline.ts';
 import { isCodeShown, renderRuleList } from './player/code-view.ts';
 import { showLineInContext } from './player/deletion.ts';
+import { moveFocusInFeed } from './player/events.ts';
 import { type Playback, playFreely, playScene } from './player/playback.ts';
 import { Screen } from './player/screen.ts';
 import { renderCommandList } from './player/steps.ts';
@@ -68,6 +69,7 @@ function navigateTo(to: LessonPosition, nextPlayback: Playback | null = null, re
   playback = nextPlayback;
   recording = recorded ?? [];
   setText(requireElement('notice'), '');
+  showCommandError('');
   show(to);
   if (location.hash !== toUrlHash(position)) history.replaceState(null, '', toUrlHash(position));
   cancelAnimationFrame(frameRequest);
@@ -173,6 +175,12 @@ function openLink(): void {
   dropRejectedRuns();
 }
 
+/** The error takes the place of the previous command's output, which could be mistaken for the result. */
+function showCommandError(text: string): void {
+  setText(requireElement('command-error'), text);
+  requireElement('output').hidden = text !== '';
+}
+
 function submitCommand(event: Event): void {
   event.preventDefault();
   const line = commandInput.value.trim();
@@ -182,6 +190,7 @@ function submitCommand(event: Event): void {
     return;
   }
   // For an unknown command, such as "help", show the list of commands below the input.
+  if (line !== '') showCommandError(`Unknown command: ${line.split(/\s+/)[0]}. The commands are listed below.`);
   requireElement('commands').setAttribute('open', '');
   requireElement('form').scrollIntoView();
 }
@@ -234,6 +243,7 @@ on('skip', 'click', (event) => {
   event.preventDefault();
   requireElement('next').focus();
 });
+requireElement('feed').addEventListener('keydown', (event) => moveFocusInFeed(requireElement('feed'), event));
 addEventListener('hashchange', openLink);
 addEventListener('resize', () => show(position));
 addEventListener('keydown', handleKey);

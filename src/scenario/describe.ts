@@ -18,7 +18,7 @@ function details(message: Message): string {
     case 'voteReply':
       return `${message.granted ? ', granted' : ', rejected'}${describeSender(message)}`;
     case 'append':
-      return `, after ${message.prevIndex}@${message.prevTerm} [${describeEntries(message.entries)}] commit ${message.commitIndex}`;
+      return `, after ${describePosition(message.prevIndex, message.prevTerm)} [${describeEntries(message.entries)}] commit ${message.commitIndex}`;
     case 'appendReply':
       if (message.success) return `, accept ${message.index}${describeSender(message)}`;
       return `, reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}${describeSender(message)}`;
@@ -27,7 +27,7 @@ function details(message: Message): string {
     case 'heartbeatReply':
       return `, round ${message.round}${describeSender(message)}`;
     case 'commit':
-      return `, commit ${message.commitIndex} if ${message.index}@${message.indexTerm} matches`;
+      return `, commit ${message.commitIndex} if ${describePosition(message.index, message.indexTerm)} matches`;
     case 'timeoutNow':
       return '';
     case 'snapshotOffer':
@@ -40,6 +40,9 @@ function details(message: Message): string {
       return message.index < 0 ? `, read #${message.id} rejected` : `, read #${message.id} at ${message.index}`;
   }
 }
+
+/** Modified code can refer to an entry that it does not have, whose term is then -1. */
+export const describePosition = (index: number, term: number): string => `${index}@${term < 0 ? '?' : term}`;
 
 /** Names a data directory by a letter, so that it cannot be mistaken for a node. Every founding member has A. */
 export function describeDirectory(directoryId: number): string {

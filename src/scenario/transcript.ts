@@ -3,6 +3,7 @@ import { type Core, hardStateIsPending } from '../raft/state/core.ts';
 import { sealEntry } from '../raft/state/entry.ts';
 import {
   type Effects,
+  type HardState,
   type Input,
   type MemberChange,
   type Message,
@@ -31,6 +32,8 @@ export interface CoreStep {
   readonly before: CoreSummary;
   readonly effects: Effects;
   readonly input: Input;
+  /** Whether the input completes the disk write that followed the installation of a snapshot. */
+  readonly completesInstall: boolean;
 }
 
 /**
@@ -41,7 +44,7 @@ export interface CoreStep {
  *             [replaces=N]                   name the voter that the learner replaces when it is promoted
  *             [append-bytes=N]               limit the size of appends; with 1, each carries one entry
  *             [seed=N]                       randomize election timeouts, which are otherwise equal until `run`
- *   prevote off     prevote on               skip the pre-vote, as in the paper; use it again
+ *   prevote off     prevote on               skip PreVote and CheckQuorum, which the paper lacks; use them again
  *   run MS                                   let simulated time pass (`cluster-clock.ts`)
  *   start N terms 1 1 2 [term=T]             start a node with a log whose entries have these terms
  *   campaign N                               expire the node's election timer; `*` for all but the leader
@@ -83,7 +86,11 @@ export class Transcript {
   /** Whether the current command prints every input and message, or only state changes. */
   private isVerbose = true;
   duplicatedMessages: Message[] = [];
+  /** Whether the `values` command has run, after which a display includes the state machines. */
+  showsValues = false;
   readonly stalled = new Set<NodeId>();
+  /** What each node knew to be committed when it last crashed, which may be more than its disk records. */
+  readonly commitIndexesAtCrash = new Map<NodeId, number>();
   /** The reads started so far, each with the core that received it. A restarted node has a new core. */
   readonly reads: { readonly id: number; readonly core: Core | null }[] = [];
   /** Violations already printed, so that a persistent one is not repeated on every step. */
@@ -186,7 +193,11 @@ export class Transcript {
     disk: ([id]) => void this.cluster.flushDisk(parseNumber(id)),
     stall: ([id]) => void this.stalled.add(parseNumber(id)),
     unstall: ([id]) => void this.stalled.delete(parseNumber(id)),
-    crash: ([id]) => this.cluster.crash(this.requireNode('is running', id)),
+    crash: ([id]) => {
+      const node = this.cluster.node(this.requireNode('is running', id));
+      this.commitIndexesAtCrash.set(node.id, node.core?.log.commitIndex ?? 0);
+      this.cluster.crash(node.id);
+    },
     restart: ([id]) => this.cluster.start(this.requireNode('is down', id)),
     wipe: ([id]) => this.cluster.wipe(this.requireNode('is down', id)),
     add: ([leader, id, ...rest]) => {
@@ -237,6 +248,7 @@ export class Transcript {
       this.print(node.core === null ? describeNodeState(node) : describeEntries(entries) || 'no entries');
     },
     values: () => {
+      this.showsValues = true;
       for (const node of this.cluster.nodes.values()) {
         const { value, session } = this.cluster.registerAt(node, node.core?.log.commitIndex ?? 0);
         const state = `has value ${value ?? 'none'}${session === null ? '' : `, ${describeSession(session)}`}`;
@@ -262,9 +274,12 @@ export class Transcript {
       randomOfStream.set(stream, generate);
       return generate();
     };
+    const installWrites = new WeakSet<HardState>();
     this.hasRandomTimeouts = seed !== 0;
+    this.showsValues = false;
     this.checkedEntryCount = 0;
     this.stalled.clear();
+    this.commitIndexesAtCrash.clear();
     this.reportedViolations.clear();
     this.reads.length = 0;
     this.duplicatedMessages = [];
@@ -278,7 +293,10 @@ export class Transcript {
       },
       observe: (core, before, effects, input) => {
         this.report(core, before, effects);
-        this.observeStep({ core, before, effects, input });
+        if (effects.install !== null && effects.hardState !== null) installWrites.add(effects.hardState);
+        const completesInstall =
+          input.kind === 'persisted' && input.hardState !== null && installWrites.has(input.hardState);
+        this.observeStep({ core, before, effects, input, completesInstall });
       },
       observeLoss: (message) => {
         if (this.clock.nowMs > 0) this.clock.lostMessages.push(message);

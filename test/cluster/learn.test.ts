@@ -122,6 +122,27 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await page.locator('#output li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
   });
 
+  it('report an unknown command in place of the previous output', async () => {
+    await open('#0;state');
+    const field = page.getByLabel('Enter a command');
+    const error = page.getByText('Unknown command: blah.');
+    await field.fill('blah');
+    await field.press('Enter');
+    expect([await error.isVisible(), await page.locator('#output').isVisible()]).toEqual([true, false]);
+    await field.fill('state');
+    await field.press('Enter');
+    expect([await error.isVisible(), await page.locator('#output').isVisible()]).toEqual([false, true]);
+  });
+
+  it('make the list of events a single tab stop, with arrow keys inside', async () => {
+    await open('#live;run%20100;propose%203%20a;run%2030');
+    const lines = page.locator('#feed button');
+    await lines.first().press('ArrowDown');
+    expect(await page.locator('#feed :focus').textContent()).toBe(await lines.nth(1).textContent());
+    await page.keyboard.press('Tab');
+    expect(await page.locator('#feed :focus').count()).toBe(0);
+  });
+
   it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
     await open('#0;campaign%201');
     const focused = () => page.evaluate<string>('document.activeElement.textContent');
@@ -180,7 +201,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     const focused = () => page.evaluate('document.activeElement.id');
     const main = page.locator('#next');
     const before = await main.boundingBox();
-    for (const text of ['Continue', 'Show the answer', 'Delete a line', 'Continue']) {
+    for (const text of ['Continue', 'Show the answer', 'Delete a line', 'What happens next?']) {
       await main.press('Enter');
       await expect.poll(() => main.textContent()).toBe(text);
     }

@@ -85,7 +85,7 @@ export function buildBoardState(transcript: Transcript): BoardState {
   // One column past the longest log, where nextIndex points.
   const to = Math.max(COLUMNS_MIN, ...nodes.map(({ core, disk }) => (core?.log.lastIndex ?? disk.lastIndex) + 1));
   const from = Math.max(1, to - (clock.nowMs > 0 ? RUNNING_COLUMNS_MAX : COLUMNS_MAX) + 1);
-  const topics = findTopics(cluster);
+  const topics = findTopics(transcript);
   const rows = nodes.map((node) => buildNodeRow(node, transcript, from, topics));
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
     const term = cluster.checks.committed[from + i - 1] ?? -1;
@@ -110,7 +110,7 @@ function buildNodeRow(node: ClusterNode, transcript: Transcript, from: number, t
     entryBoxes: buildEntryBoxes(node, from, register),
     isStalled: stalled.has(id),
     progress: progress === undefined ? null : { nextIndex: progress.nextIndex, matchIndex: progress.matchIndex },
-    facts: describeFacts(node, topics, register),
+    facts: [...describeFacts(node, topics, register), ...describeLostCommitIndex(node, transcript)],
     unreachableIds: [...cluster.nodes.keys()].filter((other) => cluster.partitions.has(`${id}->${other}`)),
     snapshots: describeSnapshots(node, cluster),
     pendingWrites: describePendingWrites([...disk.completed, ...disk.pending]),
@@ -134,7 +134,7 @@ interface Topics {
   readonly value: boolean;
 }
 
-function findTopics(cluster: CoreCluster): Topics {
+function findTopics({ cluster, showsValues }: Transcript): Topics {
   const nodes = [...cluster.nodes.values()];
   const { committedPayloads } = cluster.checks;
   const hasOtherVoters = ({ core, initialConfiguration }: ClusterNode): boolean =>
@@ -145,7 +145,7 @@ function findTopics(cluster: CoreCluster): Topics {
       committedPayloads.some((payload) => payload.startsWith('(')) ||
       nodes.some((node) => node.initialConfiguration.learners.length > 0 || hasOtherVoters(node)),
     counter: committedPayloads.some((payload) => payload.startsWith('+1')),
-    value: nodes.some(({ disk }) => disk.snapshot !== null),
+    value: showsValues || nodes.some(({ disk }) => disk.snapshot !== null),
   };
 }
 
@@ -156,6 +156,12 @@ function describeFacts({ core, disk }: ClusterNode, topics: Topics, { value, ses
   if (topics.counter) facts.push(`counter ${value ?? 0}`);
   else if (topics.value) facts.push(`value ${value ?? 'none'}`);
   return session === null ? facts : [...facts, describeSession(session)];
+}
+
+/** Explains why the committed entries of a crashed node are no longer filled. */
+function describeLostCommitIndex({ id, core, disk }: ClusterNode, { commitIndexesAtCrash }: Transcript): string[] {
+  const isLost = core === null && (commitIndexesAtCrash.get(id) ?? 0) > disk.hardState.commitIndex;
+  return isLost && disk.entries.length > 0 ? ['commitIndex is volatile: lost in the crash'] : [];
 }
 
 function describeVoters(configuration: Configuration): string {

@@ -11,7 +11,7 @@ import {
   type Vote,
 } from '../../raft/state/types.ts';
 import type { CoreCluster } from '../../scenario/core-cluster.ts';
-import { describeConfiguration, describePayload } from '../../scenario/describe.ts';
+import { describeConfiguration, describePayload, describePosition } from '../../scenario/describe.ts';
 import type { CoreStep } from '../../scenario/transcript.ts';
 import { findTruncationIndex } from '../../scenario/truncation.ts';
 import type { RuleId } from './rules.ts';
@@ -34,7 +34,9 @@ export function eventsOfStep(step: CoreStep, cluster: CoreCluster): ClusterEvent
   const findings = [
     ...findRoleChange(step, cluster.skipsPreVote),
     ...findResponseToInput(step),
+    ...findTimerReset(step, cluster.skipsPreVote),
     ...findCommit(step, cluster),
+    ...findClientResponses(step, cluster),
     ...findOtherEffects(step),
   ];
   const events = findings.map(([text, rule, frequency]): ClusterEvent => {
@@ -81,9 +83,9 @@ function findResponseToInput(step: CoreStep): Finding[] {
     case 'read':
       return [[`received read #${input.id}`, core.role === 'leader' ? 'read' : 'follower-read']];
     case 'persisted':
-      return [
-        [`wrote ${input.index > 0 ? `entry ${input.index}` : 'the term and vote'} to disk`, 'persist', 'routine'],
-      ];
+      if (step.completesInstall) return [['recorded the installed snapshot on disk', 'install-snapshot', 'routine']];
+      if (input.index > 0) return [[`wrote entry ${input.index} to disk`, 'persist', 'routine']];
+      return [[`wrote the term${input.hardState?.vote === NO_NODE ? '' : ' and vote'} to disk`, 'persist', 'routine']];
     case 'snapshotStored':
       return [[`took a snapshot up to entry ${input.index}`, 'snapshot']];
     case 'changeMembers':
@@ -118,9 +120,17 @@ function findVote({ core, effects }: CoreStep, request: Vote | PreVote): Finding
   return [`${rejected}, because a leader is active`, kind === 'vote' ? 'vote-once' : 'pre-vote'];
 }
 
+/** Without PreVote, this difference from the paper can delay an election, so the reader is told when it applies. */
+function findTimerReset({ core, before, input }: CoreStep, skipsPreVote: boolean): Finding[] {
+  const isVoteRequest = input.kind === 'receive' && input.message.kind === 'vote';
+  const isRejectedInNewTerm = isVoteRequest && core.term > before.term && core.vote === NO_NODE;
+  if (!skipsPreVote || !isRejectedInNewTerm || before.role === 'leader') return [];
+  return [[`restarted the election timer on adopting term ${core.term}, unlike in Figure 2`, 'higher-term']];
+}
+
 function findAppend({ before, effects }: CoreStep, { prevIndex, prevTerm, entries }: Append): Finding[] {
   if (effects.sendNow.concat(effects.sendAfterPersist).some((reply) => reply.kind === 'appendReply' && !reply.success))
-    return [[`rejected AppendEntries, lacking ${prevIndex}@${prevTerm}`, 'consistency']];
+    return [[`rejected AppendEntries, lacking ${describePosition(prevIndex, prevTerm)}`, 'consistency']];
   if (effects.append.length === 0)
     return entries.length === 0 ? [] : [[`already had ${nameEntries(entries)}`, 'append-new', 'routine']];
   const appended: Finding = [`appended ${nameEntries(effects.append)}`, 'append-new'];
@@ -160,6 +170,18 @@ function findCommit({ core, before, effects }: CoreStep, cluster: CoreCluster): 
   ];
 }
 
+/** Leaves out increments, which `findCommit` reports, and whose responses the lesson on retries loses on purpose. */
+function findClientResponses({ core, before }: CoreStep, cluster: CoreCluster): Finding[] {
+  if (before.role !== 'leader' || core.term !== before.term) return [];
+  const findings: Finding[] = [];
+  for (let index = before.commitIndex + 1; index <= core.log.commitIndex; index++) {
+    const entry = cluster.entryAt(cluster.node(core.id), index);
+    if (entry.kind === 'data' && entry.term === core.term && !describePayload(entry).startsWith('+1'))
+      findings.push([`applied ${nameEntries([entry])} and responded to the client`, 'apply']);
+  }
+  return findings;
+}
+
 function findOtherEffects({ core, before, effects }: CoreStep): Finding[] {
   const { configuration, wantSnapshot, install, reads, readsRejected, recovered } = effects;
   const findings: Finding[] = [];
@@ -173,7 +195,8 @@ function findOtherEffects({ core, before, effects }: CoreStep): Finding[] {
     ]);
   }
   if (wantSnapshot !== null) findings.push(["received the leader's offer of a snapshot", 'install-snapshot']);
-  if (install !== null) findings.push([`installed the snapshot up to entry ${install.index}`, 'install-snapshot']);
+  if (install !== null)
+    findings.push([`stored and installed the snapshot up to entry ${install.index}`, 'install-snapshot']);
   else if (core.log.snapshotIndex > before.snapshotIndex)
     findings.push([`discarded the log up to entry ${core.log.snapshotIndex}`, 'snapshot']);
   for (const { id, index } of reads) findings.push([`could serve read #${id} as of entry ${index}`, 'read']);

@@ -43,27 +43,34 @@ export interface Lesson {
   readonly delete: Deletion;
   /** Explains what the line in `delete` does. */
   readonly does: string;
-  /** Explains what happens when that line is deleted. */
+  /** The steps that are played once that line is deleted, from the first scene that differs. */
+  readonly experiment: readonly ExperimentStep[];
+  /** The result of the experiment, which answers its last step. */
   readonly then: string;
-  /** The number of scenes to play before `then`, if the first difference would be too early to show it. */
-  readonly thenAfterScene?: number | undefined;
+  /** The scenes to step through: from index `start` up to, but not including, `end`. */
+  readonly range: { readonly start: number; readonly end: number };
+}
+
+/** Replays the commands of one or more consecutive scenes, with a text that describes the modified run. */
+export interface ExperimentStep {
+  readonly firstScene: number;
+  readonly lastScene: number;
+  readonly question: string;
+  readonly answer?: string | undefined;
 }
 
 const LAST_QUESTION = 'That was the last step. How would you answer the question above?';
 
 export const lessons: readonly Lesson[] = list.map((lesson, i) => {
   const [setup, ...blocks] = parseBlocks(TRANSCRIPTS[i] ?? '');
-  const [first, ...scenes] = groupIntoScenes(blocks, lesson.rules);
+  const [first, ...rest] = groupIntoScenes(blocks, lesson.rules);
   const opening = `${setup?.comment} ${first?.before}`;
-  return {
-    ...lesson,
-    setup: setup?.commands ?? [],
-    scenes: [
-      ...(first === undefined ? [] : [{ ...first, before: opening }]),
-      ...scenes,
-      { before: LAST_QUESTION, commands: ['state'], after: lesson.answer, rule: null },
-    ],
-  };
+  const scenes = [
+    ...(first === undefined ? [] : [{ ...first, before: opening }]),
+    ...rest,
+    { before: LAST_QUESTION, commands: ['state'], after: lesson.answer, rule: null },
+  ];
+  return { ...lesson, setup: setup?.commands ?? [], scenes, range: { start: 0, end: scenes.length } };
 });
 
 /** Converts transcript blocks to scenes. A block without commands becomes the explanation of the preceding scene. */

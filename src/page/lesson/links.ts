@@ -1,5 +1,5 @@
 import { type Lesson, lessons, sceneStartIndex } from './lessons.ts';
-import { completedSceneCount, type LessonPosition, lessonStart } from './position.ts';
+import { completedSceneCount, type LessonPosition, lessonStart, nextScene } from './position.ts';
 
 /**
  * Encodes a position as a URL hash, so that a link reproduces the same question and cluster: the lesson, the scene, the
@@ -20,7 +20,9 @@ export interface ParsedLink {
 
 export function toUrlHash(position: LessonPosition): string {
   const idOf = (number: number): string | undefined => lessons[number - 1]?.id;
-  const where = [idOf(position.lesson) ?? LIVE_ID, completedSceneCount(position), idOf(position.deletedLesson) ?? 0]
+  // A link counts the scenes of the unmodified lesson, several of which may form one step of its experiment.
+  const scene = completedSceneCount({ ...position, deletedLesson: 0 });
+  const where = [idOf(position.lesson) ?? LIVE_ID, scene, idOf(position.deletedLesson) ?? 0]
     .join('.')
     .replace(/(\.0)+$/, '');
   return `#${where}${(position.userCommands ?? []).map((command) => `;${encodeURIComponent(command)}`).join('')}`;
@@ -40,14 +42,15 @@ export function parseUrlHash(hash: string): ParsedLink {
     return { position: start, problem: `There is no step "${scene}" here, so this is the start.` };
   const deletedLesson = numberOf(deleted);
   const userCommands = [...(name === '0' ? [NUMBERED_FREE_PLAY_SETUP] : []), ...commands.map(decodeCommand)];
-  const isAtEnd = sceneIndex === lesson?.scenes.length && userCommands.length === 0;
+  const position = {
+    ...start,
+    ...(lesson === undefined ? {} : { commandsPlayed: sceneStartIndex(lesson, sceneIndex) }),
+    ...(userCommands.length === 0 ? {} : { userCommands }),
+    deletedLesson,
+  };
+  const isAtEnd = position.userCommands === null && nextScene(position) === undefined;
   return {
-    position: {
-      ...start,
-      ...(lesson === undefined ? {} : { commandsPlayed: sceneStartIndex(lesson, sceneIndex), isAtQuestion: !isAtEnd }),
-      ...(userCommands.length === 0 ? {} : { userCommands }),
-      deletedLesson,
-    },
+    position: { ...position, isAtQuestion: !isAtEnd },
     problem: deleted !== '0' && deletedLesson === 0 ? `There is no lesson "${deleted}", so no line is deleted.` : null,
   };
 }

@@ -1,5 +1,5 @@
 import { isJoint, NO_DIRECTORY } from '../../raft/state/configuration.ts';
-import { type Core, isQuorumOf } from '../../raft/state/core.ts';
+import { type Core, isQuorum, isQuorumOf } from '../../raft/state/core.ts';
 import type { Progress } from '../../raft/state/progress.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { CoreCluster } from '../../scenario/core-cluster.ts';
@@ -11,6 +11,8 @@ export interface Tally {
   readonly term: number;
   /** Two in a joint configuration, otherwise one. */
   readonly groups: readonly VoterGroup[];
+  /** Whether a majority is not enough, because the entry is from before the leader's term (section 5.4.2). */
+  readonly isFromOldTerm: boolean;
 }
 
 interface VoterGroup {
@@ -19,18 +21,24 @@ interface VoterGroup {
   readonly isMajority: boolean;
 }
 
+/** What a node is waiting for, and whether a voter has contributed to it. */
+interface Goal {
+  readonly what: string;
+  readonly counts: (voter: NodeId) => boolean;
+  readonly isFromOldTerm?: boolean;
+}
+
 export function buildTallies(cluster: CoreCluster): Tally[] {
   return [...cluster.nodes.values()].flatMap(({ core }) =>
-    core === null || core.role === 'follower' ? [] : [tallyOf(core)],
+    core === null || core.role === 'follower' ? [] : goalsOf(core).map((goal) => tallyOf(core, goal)),
   );
 }
 
-/** What a node is waiting for, and whether a voter has contributed to it. */
-function goalOf(core: Core): { readonly what: string; readonly counts: (voter: NodeId) => boolean } {
+function goalsOf(core: Core): Goal[] {
   const { id, term, role, log, leading, votes } = core;
   if (leading === null) {
     const what = role === 'candidate' ? `votes in term ${term}` : 'pre-votes';
-    return { what, counts: (voter) => (votes.get(voter) ?? NO_DIRECTORY) !== NO_DIRECTORY };
+    return [{ what, counts: (voter) => (votes.get(voter) ?? NO_DIRECTORY) !== NO_DIRECTORY }];
   }
   const progressOf = (voter: NodeId): Progress | undefined => {
     const progress = leading.progress.get(voter);
@@ -38,20 +46,24 @@ function goalOf(core: Core): { readonly what: string; readonly counts: (voter: N
   };
   const read = leading.reads.find(({ round }) => round > 0);
   if (read !== undefined) {
-    return {
-      what: `confirmations of read #${read.id}`,
-      counts: (voter) => voter === id || voter === read.from || (progressOf(voter)?.ackedRound ?? 0) >= read.round,
-    };
+    const counts = (voter: NodeId): boolean =>
+      voter === id || voter === read.from || (progressOf(voter)?.ackedRound ?? 0) >= read.round;
+    return [{ what: `confirmations of read #${read.id}`, counts }];
   }
-  return {
-    what: `copies of entry ${log.lastIndex} on disk`,
-    counts: (voter) => (voter === id ? log.persistedIndex : progressOf(voter)?.matchIndex) === log.lastIndex,
-  };
+  const copiesOf = (index: number): Goal => ({
+    what: `copies of entry ${index} on disk`,
+    counts: (voter) => (voter === id ? log.persistedIndex : (progressOf(voter)?.matchIndex ?? -1)) >= index,
+    isFromOldTerm: index > log.commitIndex && log.termAt(index) < term,
+  });
+  let heldIndex = log.lastIndex;
+  while (heldIndex > 0 && !isQuorum(core, copiesOf(heldIndex).counts)) heldIndex--;
+  // The case of Figure 8: the last entry that a majority has is from an old term.
+  const showsHeld = heldIndex > log.snapshotIndex && heldIndex < log.lastIndex && log.termAt(heldIndex) < term;
+  return [...(showsHeld ? [copiesOf(heldIndex)] : []), copiesOf(log.lastIndex)];
 }
 
-function tallyOf(core: Core): Tally {
+function tallyOf(core: Core, { what, counts, isFromOldTerm = false }: Goal): Tally {
   const { current } = core.configurations;
-  const { what, counts } = goalOf(core);
   const groupOf = (name: string, voters: readonly NodeId[]): VoterGroup => ({
     name,
     voters: voters.map((voter) => ({ id: voter, counts: counts(voter) })),
@@ -61,5 +73,5 @@ function tallyOf(core: Core): Tally {
     ? [groupOf('old voters', current.votersOutgoing), groupOf('new voters', current.voters)]
     : [groupOf('voters', current.voters)];
   const title = `${core.role === 'leader' ? 'Leader' : 'Node'} ${core.id} counts these ${what}`;
-  return { title, term: core.term, groups };
+  return { title, term: core.term, groups, isFromOldTerm };
 }

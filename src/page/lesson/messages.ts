@@ -1,5 +1,5 @@
 import type { Entry, Message } from '../../raft/state/types.ts';
-import { describeMessage, describePayload } from '../../scenario/describe.ts';
+import { describeMessage, describePayload, describePosition } from '../../scenario/describe.ts';
 
 /** Labels messages for display, with the paper's names where it has them. */
 
@@ -39,7 +39,7 @@ function labelsOf(message: Message): readonly [label: string, shortLabel: string
     }
     case 'append': {
       const { entries, prevIndex, prevTerm } = message;
-      const label = `append ${formatEntryRange(entries) || 'nothing'} after ${prevIndex}@${prevTerm}`;
+      const label = `append ${formatEntryRange(entries) || 'nothing'} after ${describePosition(prevIndex, prevTerm)}`;
       const [only] = entries.length === 1 ? entries : [];
       return [label, (only?.kind === 'data' && describePayload(only).slice(0, PAYLOAD_CHARS_MAX)) || 'append'];
     }
@@ -71,5 +71,5 @@ const PAYLOAD_CHARS_MAX = 8;
 export function formatEntryRange(entries: readonly Entry[]): string {
   const [first, last] = [entries[0], entries.at(-1)];
   if (first === undefined || last === undefined) return '';
-  return first === last ? `${first.index}@${first.term}` : `${first.index} to ${last.index}@${last.term}`;
+  return first === last ? `${first.index}@${first.term}` : `${first.index}@${first.term} … ${last.index}@${last.term}`;
 }

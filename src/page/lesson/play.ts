@@ -19,9 +19,6 @@ export interface OutputLine {
   readonly is: 'new' | 'gone' | 'same';
 }
 
-/** Whether a step's output differs from that of the unmodified code. */
-export const hasDiff = ({ lines }: CommandResult): boolean => lines.some(({ is }) => is !== 'same');
-
 /** @param deletedLesson the lesson whose line is deleted; 0 for none */
 export function play(commands: readonly string[], deletedLesson: number): CommandResult[] {
   const { outputs } = new Simulation(commands, deletedLesson);

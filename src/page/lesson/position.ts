@@ -1,7 +1,6 @@
-import { isHarmful } from '../../scenario/violations.ts';
+import { experiments, uncaptionedLessons } from './experiments.ts';
 import { type Lesson, lessons, type Scene, sceneStartIndex } from './lessons.ts';
-import { type CommandResult, hasDiff, play } from './play.ts';
-import { Simulation } from './simulation.ts';
+import { type CommandResult, play } from './play.ts';
 import { durationMsOf, undo } from './timeline.ts';
 
 /** Navigation within the lessons: the reader's position, and the moves between positions. */
@@ -23,8 +22,8 @@ export interface LessonPosition {
 }
 
 /**
- * The live cluster holds elections as in the paper, which is all that a new reader knows. It starts shortly before the
- * first timeout, so that the reader need not wait for something to happen.
+ * The live cluster starts without PreVote and CheckQuorum, which a reader of the paper does not know. It starts shortly
+ * before the first timeout, so that the reader need not wait for something to happen.
  */
 export const liveSetup = (seed: number): string[] => [`cluster 5 seed=${seed}`, 'prevote off', 'run 90'];
 const LIVE_SETUP = liveSetup(1);
@@ -41,7 +40,10 @@ export const lessonStart = (lesson: number): LessonPosition => ({
   deletedLesson: 0,
 });
 
-export const lessonOf = ({ lesson }: LessonPosition): Lesson | undefined => lessons[lesson - 1];
+export function lessonOf({ lesson, deletedLesson }: LessonPosition): Lesson | undefined {
+  if (deletedLesson === 0) return lessons[lesson - 1];
+  return (deletedLesson === lesson ? experiments : uncaptionedLessons)[lesson - 1];
+}
 
 export function completedSceneCount(position: LessonPosition): number {
   const lesson = lessonOf(position);
@@ -50,10 +52,9 @@ export function completedSceneCount(position: LessonPosition): number {
 }
 
 export function nextScene(position: LessonPosition): Scene | undefined {
-  const scenes = lessonOf(position)?.scenes;
-  const scene = scenes?.[completedSceneCount(position)];
-  // Skip the final scene when a line is deleted, because the lesson's question has already been answered.
-  return position.deletedLesson > 0 && scene === scenes?.at(-1) ? undefined : scene;
+  const lesson = lessonOf(position);
+  const index = completedSceneCount(position);
+  return lesson !== undefined && index < lesson.range.end ? lesson.scenes[index] : undefined;
 }
 
 export const isLessonEnd = (position: LessonPosition): boolean =>
@@ -130,7 +131,8 @@ export function stepBack(position: LessonPosition): LessonPosition {
   const sceneStart = sceneStartIndex(lesson, completed);
   if (position.commandsPlayed > sceneStart || position.msPlayed > 0)
     return { ...position, commandsPlayed: sceneStart, msPlayed: 0 };
-  if (isAtQuestion) return completed === 0 ? position : { ...position, isAtQuestion: false };
+  const isAtStart = completed === 0 || completed === lesson.range.start;
+  if (isAtQuestion) return isAtStart ? position : { ...position, isAtQuestion: false };
   return { ...position, commandsPlayed: sceneStartIndex(lesson, completed - 1), isAtQuestion: true };
 }
 
@@ -154,18 +156,9 @@ export function leaveFreePlay(position: LessonPosition): LessonPosition {
   return { ...position, userCommands: null, isAtQuestion: position.isAtQuestion && nextScene(position) !== undefined };
 }
 
-/**
- * Returns the position with the lesson's line deleted, at the end of the scene that shows the consequence: the first
- * real harm, or else the first other violation, or else the first difference in the output.
- */
+/** Returns the position with the lesson's line deleted, at the first question of its experiment. */
 export function withLineDeleted(position: LessonPosition): LessonPosition {
-  const lesson = lessonOf(position);
-  if (lesson === undefined) return position;
-  const changed = { ...lessonStart(position.lesson), isAtQuestion: false, deletedLesson: position.lesson };
-  const commands = scriptedCommandsOf(position);
-  const { violations } = new Simulation(commands, position.lesson);
-  const violation = violations.find(({ kind }) => isHarmful(kind)) ?? violations[0];
-  const first = violation?.commandIndex ?? play(commands, position.lesson).findIndex(hasDiff);
-  const scene = lesson.scenes.findIndex((_, i) => sceneStartIndex(lesson, i + 1) > first);
-  return { ...changed, commandsPlayed: sceneStartIndex(lesson, lesson.thenAfterScene ?? scene + 1) };
+  const changed = { ...lessonStart(position.lesson), deletedLesson: position.lesson };
+  const lesson = lessonOf(changed);
+  return lesson === undefined ? position : { ...changed, commandsPlayed: sceneStartIndex(lesson, lesson.range.start) };
 }

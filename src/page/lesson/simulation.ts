@@ -1,5 +1,5 @@
 import { Transcript } from '../../scenario/transcript.ts';
-import { parseViolation, type ViolationKind } from '../../scenario/violations.ts';
+import { isHarmful, parseViolation, type ViolationKind } from '../../scenario/violations.ts';
 import { deletedLine } from './deleted-line.ts';
 import { type ClusterEvent, eventsOfCommand, eventsOfStep } from './events.ts';
 import { durationMsOf } from './timeline.ts';
@@ -69,6 +69,12 @@ export class Simulation {
     }
     for (const command of commands.slice(count)) this.#run(command, command, []);
     return this;
+  }
+
+  /** The violations to show from a command on. Once real harm is done, mere warnings are left to the transcript. */
+  violationsSince(commandIndex: number): Violation[] {
+    const isHarmed = this.violations.some(({ kind }) => isHarmful(kind));
+    return this.violations.filter((each) => each.commandIndex >= commandIndex && (!isHarmed || isHarmful(each.kind)));
   }
 
   /** Runs `part`, the remainder of `command`, whose beginning has already printed `earlierLines`. */

@@ -149,8 +149,7 @@ function renderSceneRecord({ position, simulation }: ScreenState): void {
   const items = feedOfScene(simulation.events, start, shownScene(position)?.rule ?? null);
   requireElement('happened').hidden = items.length === 0;
   renderFeed(requireElement('feed'), items, isTimed(position));
-  const violations = simulation.violations.filter(({ commandIndex }) => commandIndex >= start);
-  renderViolations(requireElement('violations'), violations);
+  renderViolations(requireElement('violations'), simulation.violationsSince(start));
 }
 
 function renderFreePlayRecord({ position, simulation }: ScreenState): void {
@@ -160,7 +159,7 @@ function renderFreePlayRecord({ position, simulation }: ScreenState): void {
   (requireElement('prevote') as HTMLInputElement).checked = !cluster.skipsPreVote;
   requireElement('happened').hidden = false;
   renderFeed(requireElement('feed'), feedOfFreePlay(simulation.events), true);
-  renderViolations(requireElement('violations'), simulation.violations);
+  renderViolations(requireElement('violations'), simulation.violationsSince(0));
   const entered = simulation.outputs.slice(position.commandsPlayed);
   const last = entered.findLast(({ command, isRejected }) => isRejected || durationMsOf(command) === 0);
   redraw(requireElement('output'), last ?? null, () =>

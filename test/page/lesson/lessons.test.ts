@@ -9,7 +9,7 @@ import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
 import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import numberedLinks from './numbered-links.json' with { type: 'json' };
-import { loadPlayer, type Player, transcriptText } from './player.ts';
+import { experimentOf, loadPlayer, type Player, transcriptText } from './player.ts';
 
 /** The page holds the Raft core twice: minified to run, and as commented source to read. */
 const PAGE_BYTES_MAX = 320_000;
@@ -135,14 +135,14 @@ describe('the lessons', () => {
     ['membership', ['safety']],
     ['snapshots', ['progress']],
     ['wiped-disk', ['safety']],
-  ])('jump to the consequence of deleting the line of %s, which violates %j', (id, kinds) => {
+  ])('end at the consequence of deleting the line of %s, which violates %j', (id, kinds) => {
     const kindsAt = (position: LessonPosition) => [
       ...new Set(simulate(position).violations.flatMap(({ kind }) => (kind === 'invariant' ? [] : [kind]))),
     ];
-    const position = player.withLineDeleted(at(`#${id}`));
+    const position = experimentOf(player, id).result;
     expect(player.buildNarration(position).answer).toBe(player.lessonOf(position)?.then);
     expect(kindsAt(position)).toEqual(kinds);
-    expect(kindsAt(player.stepBack(position))).toEqual([]);
+    expect(kindsAt(player.withLineDeleted(position))).toEqual([]);
     expect(kindsAt({ ...position, commandsPlayed: Infinity })).toEqual(kinds);
   });
 
@@ -198,6 +198,39 @@ describe('the lessons', () => {
     ).toEqual(['old,new', 'new']);
   });
 
+  it('tally the entry of Figure 8 that a majority has, and say why that is not enough', () => {
+    expect(player.buildTallies(simulate(at('#figure-8.5')).transcript.cluster)).toMatchObject([
+      { title: 'Leader 1 counts these copies of entry 2 on disk', isFromOldTerm: true, groups: [{ isMajority: true }] },
+      {
+        title: 'Leader 1 counts these copies of entry 3 on disk',
+        isFromOldTerm: false,
+        groups: [{ isMajority: false }],
+      },
+    ]);
+  });
+
+  it('show a write being applied, and the response to its client', () => {
+    const position = at('#commit.7');
+    expect(nodesAt(position).map(({ facts }) => facts)).toEqual([['value x'], ['value x'], ['value x']]);
+    expect(simulate(position).events.map(({ text }) => text)).toContain(
+      'applied entry 2 (x) and responded to the client',
+    );
+  });
+
+  it('give the terms at both ends of a range of entries', () => {
+    expect(nodesAt(at('#log-repair.5'))[1]?.pendingWrites).toBe('4@4 … 11@8');
+  });
+
+  it("explain why a crashed node's committed entries turn hollow", () => {
+    expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex is volatile: lost in the crash']);
+    // This node crashed before it knew of any commit.
+    expect(nodesAt(at('#no-op.1'))[4]?.facts).toEqual([]);
+  });
+
+  it('do not report the disk write that follows a snapshot as a vote', () => {
+    expect(simulate(at('#snapshots.6')).events.at(-1)?.text).toBe('recorded the installed snapshot on disk');
+  });
+
   it('count only the responses that confirm a pending read', () => {
     const [tally] = player.buildTallies(simulate(at('#reads.5')).transcript.cluster);
     expect(tally?.title).toBe('Leader 1 counts these confirmations of read #2');
@@ -209,7 +242,7 @@ describe('the lessons', () => {
   });
 
   it('show two leaders in one term when the line of lesson 2 is deleted', () => {
-    const position = player.withLineDeleted(at('#commit'));
+    const position = experimentOf(player, 'commit').result;
     const leadersAt = (where: LessonPosition) =>
       nodesAt(where).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
     expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
@@ -217,7 +250,7 @@ describe('the lessons', () => {
   });
 
   it('show two leaders and a lost committed write when the line of lesson 10 is deleted', () => {
-    const position = player.withLineDeleted(at('#membership'));
+    const position = experimentOf(player, 'membership').result;
     const committedByLeaders = (where: LessonPosition) =>
       nodesAt(where)
         .filter(({ role }) => role === 'leader')
@@ -233,7 +266,7 @@ describe('the lessons', () => {
     ['log-repair', 'y'],
     ['wiped-disk', 'x'],
   ])('show a leader without a committed write when the line of %s is deleted', (id, write) => {
-    const position = player.withLineDeleted(at(`#${id}`));
+    const position = experimentOf(player, id).result;
     const logOfLeader = (where: LessonPosition) =>
       nodesAt(where)
         .find(({ role }) => role === 'leader')
@@ -243,7 +276,7 @@ describe('the lessons', () => {
   });
 
   it('show a leader without a write that another node has committed when the line of lesson 6 is changed', () => {
-    const position = player.withLineDeleted(at('#stalled-disk'));
+    const position = experimentOf(player, 'stalled-disk').result;
     const isCommittedByNode = (where: LessonPosition) =>
       nodesAt(where).map(({ entryBoxes }) => entryBoxes.find(({ payload }) => payload === 'z')?.isCommitted);
     expect(nodesAt(position)[2]?.role).toBe('leader');
@@ -266,7 +299,7 @@ describe('the lessons', () => {
   });
 
   it('show a stale read when the line of lesson 8 is deleted', () => {
-    const position = player.withLineDeleted(at('#reads'));
+    const position = experimentOf(player, 'reads').result;
     expect(nodesAt(position)[0]?.reads).toEqual([{ status: 'stale', label: 'read #2: returns x (stale)' }]);
     expect(nodesAt({ ...position, deletedLesson: 0 })[0]?.reads).toEqual([
       { status: 'pending', label: 'read #2: waiting' },
@@ -296,27 +329,6 @@ describe('the lessons', () => {
     const transcript = transcriptAfter('cluster 3', 'elect 1', 'stabilize', ...commands);
     expect(player.buildBoardState(transcript).nodes[1]?.reads.map(({ label }) => label)).toEqual(labels);
   });
-
-  it.each(lessons)(
-    'explain the deleted line of lesson $number once, and keep the other answers',
-    { tags: 'long' },
-    ({ id, number, then }) => {
-      const answers = new Map<string, string>();
-      for (let position = at(`#${id}.0.${id}`); position.lesson === number; position = player.stepForward(position)) {
-        const { question, answer, isAnswerHidden } = player.buildNarration(position);
-        expect(isAnswerHidden).toBe(position.isAtQuestion);
-        // The answer must be the same while hidden and once revealed, so that the layout does not shift.
-        if (isAnswerHidden) answers.set(question, answer);
-        else expect(answers.get(question)).toBe(answer);
-      }
-      const lesson = player.lessons[number - 1];
-      const others = [...answers.values()].filter((answer) => answer !== then);
-      expect(others).toHaveLength(answers.size - 1);
-      for (const answer of others) {
-        expect(lesson?.scenes.map(({ after }) => after)).toContain(answer.replace('With the line: ', ''));
-      }
-    },
-  );
 
   it("store the user's commands in the URL hash", () => {
     const userCommands = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];

@@ -93,7 +93,21 @@ describe('the live cluster', () => {
       'Nodes 1, 2, 4 and 5 appended entry 2 (a).',
       'Nodes 1, 2, 4 and 5 acknowledged entry 2.',
       'Node 3 committed up to entry 2.',
+      'Node 3 applied entry 2 (a) and responded to the client.',
     ]);
+  });
+
+  it('lets an isolated leader keep leading and appending, until CheckQuorum is switched on', () => {
+    const isolated = ['run 100', 'partition 3 | 1 2 4 5', 'run 3000', 'propose 3 a'];
+    const statusOf = ({ transcript }: Simulation) => player.describeLeadership(transcript.cluster);
+    expect(statusOf(live(...isolated))).toContain('Node 3 still thinks that it leads term 1.');
+    expect(feedOf(live(...isolated))[0]).toBe('Node 3 appended entry 2 (a) for a client.');
+    expect(statusOf(live(...isolated, 'prevote on', 'run 200'))).toMatch(/^Node \d leads term \d\.$/);
+  });
+
+  it('says so when a rejected candidate restarts election timers, unlike in the paper', () => {
+    const run = live('run 200', 'partition 4 | 1 2 3 5', 'propose 3 a', 'run 30', 'crash 3', 'heal', 'run 140');
+    expect(feedOf(run).join(' ')).toMatch(/restarted the election timer on adopting term \d, unlike in Figure 2/);
   });
 
   it('says why a candidate is ignored while the leader is active', () => {

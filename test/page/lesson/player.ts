@@ -84,3 +84,17 @@ function withoutLine({ file, within, line, replacement = '' }: Deletion): Plugin
 
 export const transcriptText = (name: string): string =>
   readFileSync(join(root, 'test/raft/transcripts', `${name}.txt`), 'utf8');
+
+/** Steps through a lesson's experiment. Returns every position, and the last one, which shows the result. */
+export function experimentOf(
+  player: Player,
+  id: string,
+): { trail: position.LessonPosition[]; result: position.LessonPosition } {
+  let result = player.withLineDeleted(player.parseUrlHash(`#${id}`).position);
+  const trail = [result];
+  while (!player.isLessonEnd(result)) {
+    result = player.stepForward(result);
+    trail.push(result);
+  }
+  return { trail, result };
+}
