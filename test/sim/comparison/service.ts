@@ -71,8 +71,9 @@ class DelayedReplica extends FakeReplica {
   }
 
   override propose(command: WriteCommand, completion: WriteCompletion): void {
+    // Checked first, because a write can make a lock queue propose further ones.
+    if (this.pendingWrites === 0) this.#afterQuorum(this.#syncMs, () => this.deliverWrites());
     super.propose(command, completion);
-    if (this.pendingWrites === 1) this.#afterQuorum(this.#syncMs, () => this.deliverWrites());
   }
 
   override read(completion: ReadCompletion): void {
