@@ -45,7 +45,8 @@ export class TicketWait {
   #neededMs: number;
   #waiting: Promise<'due' | 'held'> | null = null;
   #isDue = false;
-  #hasLeft = false;
+  /** When the client stopped waiting; Infinity until then. */
+  #leftAtMs = Number.POSITIVE_INFINITY;
   #hasChanged = false;
   #wake = () => {};
 
@@ -65,11 +66,12 @@ export class TicketWait {
   }
 
   /**
-   * Call when the client has the lock, or no longer wants it. While the lock is free, the wait continues in the
-   * background. Otherwise, callers that abort before an abandoned ticket times out would never get past it.
+   * Call when the client has the lock, or no longer wants it. The wait continues in the background for a while, to
+   * serve the ticket when it is the next, so that nobody has to skip it. It also continues while the lock is free.
+   * Otherwise, callers that abort before an abandoned ticket times out would never get past it.
    */
   leave(): void {
-    this.#hasLeft = true;
+    this.#leftAtMs = this.#context.clock.monotonicMs();
     this.#wake();
     void this.#serve()
       .catch(() => {})
@@ -84,17 +86,22 @@ export class TicketWait {
       const { served } = this.#hasTicket(view.tickets) ? ticketsOf(view.tickets) : await this.#join(view);
       const isRead = view.request !== undefined;
       if (isRead) timeoutMs = parseTicketTimeoutMs(view.request?.value.toString());
-      if (view.isHeld && this.#hasLeft) return 'held';
       if (view.isHeld) stall = NO_STALL;
       else if (stall.served !== served) stall = { served, sinceMs: clock.monotonicMs() };
       const ahead = (this.#ticket ?? 0) - served - 1;
+      const lingerMs = view.isHeld ? this.#leftAtMs + TURN_MS_MAX - clock.monotonicMs() : Number.POSITIVE_INFINITY;
+      if (view.isHeld && this.#hasLeft && (ahead <= 0 || lingerMs <= 0)) return 'held';
       // A client that was ahead may have withdrawn the request that this one relied on.
       if (ahead === 0 && wasBehind) this.#requestTime(view, false);
       wasBehind = ahead > 0;
       const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
       if (leftMs <= 0 && (ahead <= 0 || isRead)) return 'due';
-      view = (await this.#awaitChange(leftMs)) ?? (await this.#read());
+      view = (await this.#awaitChange(Math.min(leftMs, lingerMs))) ?? (await this.#read());
     }
+  }
+
+  get #hasLeft(): boolean {
+    return Number.isFinite(this.#leftAtMs);
   }
 
   #hasTicket(item: Item | null | undefined): item is Item {

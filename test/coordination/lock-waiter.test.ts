@@ -5,7 +5,7 @@ import type { Client } from '../../src/client/api.ts';
 import type { Context } from '../../src/coordination/context.ts';
 import { lead, lock, tryLock } from '../../src/coordination/main.ts';
 import { TicketWait } from '../../src/coordination/ticket-wait.ts';
-import { requestTicketTimeout } from '../../src/coordination/tickets.ts';
+import { requestTicketTimeout, ticketsOf } from '../../src/coordination/tickets.ts';
 import { newStore } from '../client/support.ts';
 import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -233,6 +233,25 @@ describe('the queue of a lock', () => {
     expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
     await withdraw();
     expect(await store.get('job.waiting.slow')).toBeNull();
+  });
+
+  it('serves the ticket of a client that has stopped waiting when it is the next, so that nobody has to skip it', async () => {
+    const store = await newLibraryClient();
+    await store.set('job', 'held', TTL);
+    // The clock stands still, so no ticket times out.
+    const context = { client: store, clock: createManualClock().clock } as unknown as Context;
+    const countTickets = async () => {
+      const { served, issued } = ticketsOf(await store.getItem('job.waiting'));
+      return issued - served;
+    };
+    const waits = [];
+    for (const count of [1, 2, 3]) {
+      waits.push(new TicketWait(context, 'job', 100));
+      waits.at(-1)?.next();
+      await expect.poll(countTickets, { timeout: 60_000 }).toBe(count);
+    }
+    for (const wait of waits.toReversed()) wait.leave();
+    await expect.poll(countTickets, { timeout: 60_000 }).toBe(0);
   });
 
   it('works for the longest key', async () => {
