@@ -161,7 +161,7 @@ function describeFacts({ core, disk }: ClusterNode, topics: Topics, { value, ses
 /** Explains why the committed entries of a crashed node are no longer filled. */
 function describeLostCommitIndex({ id, core, disk }: ClusterNode, { commitIndexesAtCrash }: Transcript): string[] {
   const isLost = core === null && (commitIndexesAtCrash.get(id) ?? 0) > disk.hardState.commitIndex;
-  return isLost && disk.entries.length > 0 ? ['commitIndex is volatile: lost in the crash'] : [];
+  return isLost && disk.entries.length > 0 ? ['commitIndex falls back to its last saved value'] : [];
 }
 
 function describeVoters(configuration: Configuration): string {

@@ -222,7 +222,7 @@ describe('the lessons', () => {
   });
 
   it("explain why a crashed node's committed entries turn hollow", () => {
-    expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex is volatile: lost in the crash']);
+    expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex falls back to its last saved value']);
     // This node crashed before it knew of any commit.
     expect(nodesAt(at('#no-op.1'))[4]?.facts).toEqual([]);
   });
