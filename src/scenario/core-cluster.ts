@@ -127,7 +127,9 @@ export class CoreCluster {
     node.disk.wipe(++this.lastDirectoryId, lifecycle);
     // Real connections never deliver messages across incarnations of a node.
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} loses its disk and creates ${describeDirectory(node.disk.directoryId)}, ${lifecycle}`);
+    this.options.trace?.(
+      `${id} loses its disk and creates ${describeDirectory(id, node.disk.directoryId)}, ${lifecycle}`,
+    );
   }
 
   /** Replaces the disk of a stopped node with one that it lost earlier. */
@@ -135,7 +137,7 @@ export class CoreCluster {
     const node = this.node(id);
     node.disk.restore(lostDisk);
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} gets its old disk back, with ${describeDirectory(node.disk.directoryId)}`);
+    this.options.trace?.(`${id} gets its old disk back, with ${describeDirectory(id, node.disk.directoryId)}`);
   }
 
   /** Requests a membership change on node `id`. Returns the rejection, if any, or undefined if the node is down. */
@@ -160,7 +162,7 @@ export class CoreCluster {
   step(id: NodeId, input: Input): Effects | null {
     const node = this.node(id);
     if (node.raft === null) return null;
-    this.options.trace?.(`${id} ${describeInput(input)}`);
+    this.options.trace?.(`${id} ${describeInput(id, input)}`);
     if (input.kind === 'receive' && isFromSecondLeader(node.raft.core, input.message)) {
       this.options.trace?.(`  rejects it, because node ${node.raft.core.leader} leads in term ${input.message.term}`);
       return null;
@@ -258,7 +260,7 @@ export class CoreCluster {
     const { hardState } = write;
     const input: Input = { kind: 'persisted', term: last?.term ?? 0, index: last?.index ?? 0, hardState };
     // Traced first, because the completion is what causes the messages to be sent.
-    this.options.trace?.(`${id} ${describeInput(input)}`);
+    this.options.trace?.(`${id} ${describeInput(id, input)}`);
     for (const message of write.messages) this.send(node, message);
     if (node.raft !== null) this.runStep(node, node.raft, input);
     return true;

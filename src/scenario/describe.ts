@@ -1,6 +1,6 @@
 import { DIRECTORY_UNKNOWN, decodeConfiguration, isJoint } from '../raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, readClusterLevel } from '../raft/state/entry.ts';
-import type { Configuration, Entry, Input, MemberChange, Message } from '../raft/state/types.ts';
+import type { Configuration, Entry, Input, MemberChange, Message, NodeId } from '../raft/state/types.ts';
 
 /** Formats messages, entries and inputs for transcripts and traces. `5@2` means the entry at index 5, from term 2. */
 export function describeMessage(message: Message): string {
@@ -35,7 +35,7 @@ function details(message: Message): string {
     case 'readIndex':
       return `, read #${message.id}${describeSender(message)}`;
     case 'recovering':
-      return `, ${describeDirectory(message.directoryId)}`;
+      return `, ${describeDirectory(message.from, message.directoryId)}`;
     case 'readIndexReply':
       return message.index < 0 ? `, read #${message.id} rejected` : `, read #${message.id} at ${message.index}`;
   }
@@ -44,13 +44,13 @@ function details(message: Message): string {
 /** Modified code can refer to an entry that it does not have, whose term is then -1. */
 export const describePosition = (index: number, term: number): string => `${index}@${term < 0 ? '?' : term}`;
 
-/** Names a data directory by a letter, so that it cannot be mistaken for a node. Every founding member has A. */
-export function describeDirectory(directoryId: number): string {
-  return `directory ${'ABCDEFGHIJKLMNOPQRSTUVWXYZ'[directoryId] ?? directoryId}`;
+/** Names a data directory by its node and a letter, such as 3B. Every founding member starts with the letter A. */
+export function describeDirectory(node: NodeId, directoryId: number): string {
+  return `directory ${node}${'ABCDEFGHIJKLMNOPQRSTUVWXYZ'[directoryId] ?? `#${directoryId}`}`;
 }
 
 function describeSender(message: Extract<Message, { readonly cannotVote: boolean }>): string {
-  const directoryId = message.directoryId === 0 ? '' : `, ${describeDirectory(message.directoryId)}`;
+  const directoryId = message.directoryId === 0 ? '' : `, ${describeDirectory(message.from, message.directoryId)}`;
   const diskFull = 'diskFull' in message && message.diskFull ? ', disk full' : '';
   return `${directoryId}${message.cannotVote ? ', ineligible' : ''}${diskFull}`;
 }
@@ -65,7 +65,7 @@ export function describeConfiguration(configuration: Configuration): string {
   if (learnersNext.length > 0) parts.push(`future learners ${learnersNext.join(' ')}`);
   for (const { id, directoryId } of details)
     if (directoryId !== 0 && directoryId !== DIRECTORY_UNKNOWN)
-      parts.push(`${id} has ${describeDirectory(directoryId)}`);
+      parts.push(`${id} has ${describeDirectory(id, directoryId)}`);
   return parts.join(', ');
 }
 
@@ -91,7 +91,7 @@ export function describePayload(entry: Entry): string {
   }
 }
 
-export function describeInput(input: Input): string {
+export function describeInput(node: NodeId, input: Input): string {
   switch (input.kind) {
     case 'receive':
       return `receive ${describeMessage(input.message)}`;
@@ -126,7 +126,7 @@ export function describeInput(input: Input): string {
     case 'begin':
       return `bootstrap with voters ${input.first.voters.join(' ')}`;
     case 'lifecycle':
-      return `lifecycle ${input.lifecycle}${input.directoryId === 0 ? '' : `, ${describeDirectory(input.directoryId)}`}`;
+      return `lifecycle ${input.lifecycle}${input.directoryId === 0 ? '' : `, ${describeDirectory(node, input.directoryId)}`}`;
     case 'diskFull':
       return input.full ? 'diskFull' : 'diskFull cleared';
     case 'tick':

@@ -149,8 +149,8 @@ function findTopics({ cluster, showsValues }: Transcript): Topics {
   };
 }
 
-function describeFacts({ core, disk }: ClusterNode, topics: Topics, { value, session }: Register): string[] {
-  const facts = topics.directories ? [describeDirectory(disk.directoryId)] : [];
+function describeFacts({ id, core, disk }: ClusterNode, topics: Topics, { value, session }: Register): string[] {
+  const facts = topics.directories ? [describeDirectory(id, disk.directoryId)] : [];
   if (core === null) return facts;
   if (topics.voters) facts.push(describeVoters(core.configurations.current));
   if (topics.counter) facts.push(`counter ${value ?? 0}`);
