@@ -54,8 +54,8 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await next.press('Enter');
     await page.getByText('Nodes 1 and 3 wrote the term and vote to disk.').waitFor();
     expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual([
-      '1 ▸ RequestVote',
-      '3 ▸ RequestVote',
+      '1 ▸ RequestVote term 1, last 0@0',
+      '3 ▸ RequestVote term 1, last 0@0',
     ]);
     await page.keyboard.press('ArrowLeft');
     await next.waitFor();
@@ -146,10 +146,13 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
     await open('#0;campaign%201');
     const focused = () => page.evaluate<string>('document.activeElement.textContent');
-    await page.getByRole('button', { name: '1 ▸ pre-vote request', exact: true }).first().press('Enter');
-    expect(await focused()).toBe('1 ▸ pre-vote request');
+    await page
+      .getByRole('button', { name: '1 ▸ pre-vote request term 1, last 0@0', exact: true })
+      .first()
+      .press('Enter');
+    expect(await focused()).toBe('1 ▸ pre-vote request term 1, last 0@0');
     await page.keyboard.press('Enter');
-    expect(await focused()).toBe('2 ▸ pre-vote: yes');
+    expect(await focused()).toBe('2 ▸ pre-vote: yes, term 1');
   });
 
   it('show a rule beside the whole function that implements it', async () => {

@@ -13,6 +13,8 @@ export interface LabeledMessage {
   readonly shortLabel: string;
   /** In transcript notation, with every field. */
   readonly text: string;
+  /** `text`, preceded by the fields under the paper's names if the paper has this message. */
+  readonly tooltip: string;
   /** The argument that selects this message in the `deliver` and `drop` commands. */
   readonly name: string;
 }
@@ -23,23 +25,42 @@ export function labelMessage(message: Message, wire: readonly Message[]): Labele
   const same = wire.filter((other) => other.from === from && other.to === to && other.kind === kind);
   const name = `${from}->${to} ${kind}${same.length > 1 ? ` ${same.indexOf(message) + 1}` : ''}`;
   const [label, shortLabel] = labelsOf(message);
-  return { from, to, term, label, shortLabel, text: describeMessage(message), name };
+  const text = describeMessage(message);
+  const fields = describePaperFields(message);
+  return { from, to, term, label, shortLabel, text, tooltip: fields === null ? text : `${fields}\n${text}`, name };
+}
+
+function describePaperFields(message: Message): string | null {
+  const term = `term ${message.term}`;
+  if (message.kind === 'vote')
+    return `RequestVote: ${term}, lastLogIndex ${message.lastIndex}, lastLogTerm ${message.lastTerm}`;
+  if (message.kind === 'voteReply') return `RequestVote response: ${term}, voteGranted ${message.granted}`;
+  if (message.kind === 'append') {
+    const previous = `prevLogIndex ${message.prevIndex}, prevLogTerm ${message.prevTerm}`;
+    const entries = `entries [${formatEntryRange(message.entries)}]`;
+    return `AppendEntries: ${term}, ${previous}, ${entries}, leaderCommit ${message.commitIndex}`;
+  }
+  if (message.kind === 'appendReply') return `AppendEntries response: ${term}, success ${message.success}`;
+  if (message.kind !== 'snapshotOffer') return null;
+  return `InstallSnapshot: ${term}, lastIncludedIndex ${message.snapshotIndex}, lastIncludedTerm ${message.snapshotTerm}`;
 }
 
 function labelsOf(message: Message): readonly [label: string, shortLabel: string] {
   switch (message.kind) {
     case 'preVote':
-      return ['pre-vote request', 'pre-vote?'];
+      return [`pre-vote request term ${message.term}, last ${message.lastIndex}@${message.lastTerm}`, 'pre-vote?'];
     case 'vote':
-      return ['RequestVote', 'vote?'];
+      return [`RequestVote term ${message.term}, last ${message.lastIndex}@${message.lastTerm}`, 'vote?'];
     case 'preVoteReply':
     case 'voteReply': {
       const answer = message.granted ? 'yes' : 'no';
-      return [`${message.kind === 'voteReply' ? 'vote' : 'pre-vote'}: ${answer}`, answer];
+      return [`${message.kind === 'voteReply' ? 'vote' : 'pre-vote'}: ${answer}, term ${message.term}`, answer];
     }
     case 'append': {
       const { entries, prevIndex, prevTerm } = message;
-      const label = `append ${formatEntryRange(entries) || 'nothing'} after ${describePosition(prevIndex, prevTerm)}`;
+      const previous = describePosition(prevIndex, prevTerm);
+      if (entries.length === 0) return [`empty append after ${previous}`, 'empty'];
+      const label = `append ${formatEntryRange(entries)} after ${previous}`;
       const [only] = entries.length === 1 ? entries : [];
       return [label, (only?.kind === 'data' && describePayload(only).slice(0, PAYLOAD_CHARS_MAX)) || 'append'];
     }
@@ -47,11 +68,11 @@ function labelsOf(message: Message): readonly [label: string, shortLabel: string
       if (message.success) return [`accept ${message.index}`, 'ok'];
       return [`reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}`, 'no'];
     case 'commit':
-      return [`commit ${message.commitIndex}`, ''];
+      return [`leaderCommit is ${message.commitIndex}`, ''];
     case 'heartbeat':
-      return [`heartbeat ${message.round}`, ''];
+      return [`heartbeat round ${message.round}`, ''];
     case 'heartbeatReply':
-      return [`heartbeat ${message.round}: ack`, ''];
+      return [`heartbeat round ${message.round}: ack`, ''];
     case 'snapshotOffer':
       return [`InstallSnapshot ${message.snapshotIndex}@${message.snapshotTerm}`, 'snapshot'];
     case 'readIndex':

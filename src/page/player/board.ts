@@ -134,8 +134,11 @@ function diskChip({ id, pendingWrites, isStalled }: NodeRow, run: RunCommands | 
   return createButton(attributes, () => run(`disk ${id}`), text);
 }
 
-function messageChip({ from, to, label, text, name, term }: LabeledMessage, run: RunCommands | null): HTMLElement {
-  const attributes = { class: 'chip message', title: text, ...colorOf(term) };
+function messageChip(
+  { from, to, label, text, tooltip, name, term }: LabeledMessage,
+  run: RunCommands | null,
+): HTMLElement {
+  const attributes = { class: 'chip message', title: tooltip, ...colorOf(term) };
   const caption = `${from} ▸ ${label}`;
   if (run === null) return createElement('span', attributes, caption);
   const dropAttributes = { class: 'lose', 'aria-label': `Drop ${text}`, title: 'Drop this message' };

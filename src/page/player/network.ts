@@ -149,12 +149,12 @@ export class NetworkDiagram {
   }
 
   #addMessage(message: TravelingMessage): void {
-    const { key, shortLabel, text, term, isResponse, isLost, flight } = message;
+    const { key, shortLabel, tooltip, term, isResponse, isLost, flight } = message;
     const [width, height] = shortLabel === '' ? [9, 9] : [shortLabel.length * LABEL_CHAR_WIDTH + 10, 16];
     const element = createSvg(
       'g',
       { class: 'packet', 'data-response': String(isResponse), 'data-lost': String(isLost), ...colorOf(term) },
-      createSvg('title', {}, text),
+      createSvg('title', {}, tooltip),
       createSvg('circle', { class: 'target', r: 13 }),
       createSvg('rect', { x: -width / 2, y: -height / 2, width, height, rx: height / 2 }),
       createSvg('text', {}, shortLabel),
