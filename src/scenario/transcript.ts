@@ -1,6 +1,7 @@
 import type { CoreSummary } from '../raft/invariants.ts';
 import { type Core, hardStateIsPending } from '../raft/state/core.ts';
 import { sealEntry } from '../raft/state/entry.ts';
+import type { Progress } from '../raft/state/progress.ts';
 import {
   type Effects,
   type HardState,
@@ -34,6 +35,8 @@ export interface CoreStep {
   readonly input: Input;
   /** Whether the input completes the disk write that followed the installation of a snapshot. */
   readonly completesInstall: boolean;
+  /** Whether the input is an acknowledgement that raised its sender's matchIndex. */
+  readonly raisesMatchIndex: boolean;
 }
 
 /**
@@ -275,6 +278,7 @@ export class Transcript {
       return generate();
     };
     const installWrites = new WeakSet<HardState>();
+    const matchIndexes = new WeakMap<Progress, number>();
     this.hasRandomTimeouts = seed !== 0;
     this.showsValues = false;
     this.checkedEntryCount = 0;
@@ -296,7 +300,8 @@ export class Transcript {
         if (effects.install !== null && effects.hardState !== null) installWrites.add(effects.hardState);
         const completesInstall =
           input.kind === 'persisted' && input.hardState !== null && installWrites.has(input.hardState);
-        this.observeStep({ core, before, effects, input, completesInstall });
+        const raisesMatchIndex = trackMatchIndex(matchIndexes, core, input);
+        this.observeStep({ core, before, effects, input, completesInstall, raisesMatchIndex });
       },
       observeLoss: (message) => {
         if (this.clock.nowMs > 0) this.clock.lostMessages.push(message);
@@ -448,6 +453,16 @@ export class Transcript {
   private print(line: string): void {
     this.lines.push(line);
   }
+}
+
+/** Records the matchIndex that an acknowledgement leaves behind, and returns whether it rose. */
+function trackMatchIndex(matchIndexes: WeakMap<Progress, number>, core: Core, input: Input): boolean {
+  if (input.kind !== 'receive' || input.message.kind !== 'appendReply') return false;
+  const progress = core.leading?.progress.get(input.message.from);
+  if (progress === undefined) return false;
+  const previous = matchIndexes.get(progress) ?? 0;
+  matchIndexes.set(progress, progress.matchIndex);
+  return progress.matchIndex > previous;
 }
 
 /** Describes a step's vote rejections, so that a failed election is visible in summarized output. */

@@ -89,6 +89,9 @@ const MESSAGE_NAMES = new Map([
   ['preVoteReply', 'pre-vote response'],
 ]);
 
+const ordinal = (digits: string): string =>
+  `${digits}${/(^|[^1])[123]$/.test(digits) ? ['st', 'nd', 'rd'][(Number(digits) % 10) - 1] : 'th'}`;
+
 function describeMessages(args: readonly string[]): string {
   const direction = args.find((arg) => arg.includes('->'));
   const word = args.find((arg) => /^[a-z]/i.test(arg)) ?? 'all';
@@ -98,5 +101,5 @@ function describeMessages(args: readonly string[]): string {
   const [from = '*', to = '*'] = direction.split('->');
   const [sender, receiver] = [from === '*' ? '' : ` node ${from}`, to === '*' ? '' : ` to node ${to}`];
   if (kind === 'all') return `Every message ${sender === '' ? 'in flight' : `from${sender}`}${receiver}`;
-  return `The ${kind}${nth === undefined ? '' : ` number ${nth}`}${sender === '' ? '' : ` from${sender}`}${receiver}`;
+  return `The ${nth === undefined ? '' : `${ordinal(nth)} `}${kind}${sender === '' ? '' : ` from${sender}`}${receiver}`;
 }

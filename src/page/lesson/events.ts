@@ -138,9 +138,11 @@ function findAppend({ before, effects }: CoreStep, { prevIndex, prevTerm, entrie
   return truncatedAt === 0 ? [appended] : [[`deleted the log from index ${truncatedAt} on`, 'conflict'], appended];
 }
 
-function eventsOfAppendReply({ core, effects }: CoreStep, { from, term, success, index }: AppendReply): ClusterEvent[] {
+function eventsOfAppendReply(step: CoreStep, { from, term, success, index }: AppendReply): ClusterEvent[] {
+  const { core, effects, raisesMatchIndex } = step;
   const progress = core.leading?.progress.get(from);
   if (progress === undefined || term !== core.term) return [];
+  if (success && !raisesMatchIndex) return [];
   if (success) return [{ node: from, text: `acknowledged entry ${index}`, rule: 'match-index', isRoutine: false }];
   // The leader ignores a rejection that is out of date.
   if (!effects.sendNow.some(({ to }) => to === from)) return [];
@@ -205,8 +207,11 @@ function findOtherEffects({ core, before, effects }: CoreStep): Finding[] {
   return findings;
 }
 
-/** The faults that a command injects, which no step of a core reports. */
-export function eventsOfCommand(command: string): ClusterEvent[] {
+/**
+ * The faults that a command injects, which no step of a core reports.
+ * @param removed the messages that were in flight before the command, and no longer are
+ */
+export function eventsOfCommand(command: string, removed: readonly Message[]): ClusterEvent[] {
   const [name = '', ...args] = command.trim().split(/\s+/);
   const event = (node: NodeId, text: string, rule: RuleId | null = null): ClusterEvent[] => [
     { node, text, rule, isRoutine: false },
@@ -224,19 +229,56 @@ export function eventsOfCommand(command: string): ClusterEvent[] {
     case 'unstall':
       return event(NO_NODE, `The disk of node ${node} resumed`);
     case 'partition':
-      return event(NO_NODE, `The network was cut: ${args.join(' ')}`);
+      return event(NO_NODE, `The network was cut ${nameLinks(args.join(' '))}`);
     case 'heal':
-      return event(NO_NODE, args.length === 0 ? 'The network healed' : `The network healed: ${args.join(' ')}`);
+      return event(NO_NODE, `The network healed ${nameLinks(args.join(' '))}`.trimEnd());
     case 'drop':
       return event(
         NO_NODE,
-        args.length === 0 ? 'The messages in flight were lost' : `The network dropped ${args.join(' ')}`,
+        args.length === 0 ? 'The messages in flight were lost' : `The network dropped ${nameMessages(removed)}`,
       );
     case 'cluster':
       return event(NO_NODE, 'A new cluster started');
     default:
       return [];
   }
+}
+
+/** Puts `1 | 2 3` or `1->2` into words. Returns an empty string for anything else. */
+function nameLinks(links: string): string {
+  const [left, right] = links.split(/->|\|/).map((side) => nameNodes((side.match(/\S+/g) ?? []).map(Number)));
+  if (right === undefined) return '';
+  return links.includes('|') ? `between ${left} and ${right}` : `from ${left} to ${right}`;
+}
+
+function nameNodes(ids: readonly NodeId[]): string {
+  const distinct = [...new Set(ids)];
+  return `${distinct.length > 1 ? 'nodes' : 'node'} ${listIds(distinct)}`;
+}
+
+const MESSAGE_NAMES: Readonly<Record<Message['kind'], string>> = {
+  preVote: 'a pre-vote request',
+  preVoteReply: 'a pre-vote response',
+  vote: 'a vote request',
+  voteReply: 'a vote response',
+  append: 'an empty append',
+  appendReply: 'an append response',
+  commit: 'a commit notification',
+  heartbeat: 'a heartbeat',
+  heartbeatReply: 'a heartbeat response',
+  snapshotOffer: 'a snapshot offer',
+  readIndex: 'a read index request',
+  readIndexReply: 'a read index response',
+  timeoutNow: 'a request to campaign',
+  recovering: 'a recovery request',
+};
+
+function nameMessages(messages: readonly Message[]): string {
+  const route = `from ${nameNodes(messages.map(({ from }) => from))} to ${nameNodes(messages.map(({ to }) => to))}`;
+  const [only] = messages.length === 1 ? messages : [];
+  if (only === undefined) return `${messages.length} messages ${route}`;
+  if (only.kind === 'append' && only.entries.length > 0) return `an append of ${nameEntries(only.entries)} ${route}`;
+  return `${MESSAGE_NAMES[only.kind]} ${route}`;
 }
 
 function nameEntries(entries: readonly Entry[]): string {

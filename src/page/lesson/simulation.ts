@@ -81,11 +81,13 @@ export class Simulation {
   #run(part: string, command: string, earlierLines: readonly string[]): void {
     const { cluster } = this.transcript;
     const eventCount = this.events.length;
+    const inFlight = [...cluster.wire];
     try {
       const lines = this.transcript.run(part);
       // The events and violations of a replaced cluster would be mistaken for those of the new one.
       if (this.transcript.cluster !== cluster) this.events.length = this.violations.length = 0;
-      this.events.splice(eventCount, 0, ...this.#stamp(eventsOfCommand(part)));
+      const removed = inFlight.filter((message) => !cluster.wire.includes(message));
+      this.events.splice(eventCount, 0, ...this.#stamp(eventsOfCommand(part, removed)));
       for (const violation of lines.map(parseViolation))
         if (violation !== null) this.violations.push({ ...violation, commandIndex: this.outputs.length });
       this.outputs.push({ command, isRejected: false, lines: earlierLines.concat(lines) });

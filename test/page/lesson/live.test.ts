@@ -97,6 +97,37 @@ describe('the live cluster', () => {
     ]);
   });
 
+  it('does not report an acknowledgement that raises no matchIndex', () => {
+    const feed = feedOf(live('run 97', 'propose 3 a', 'run 60'));
+    expect(feed.filter((text) => text.includes('acknowledged entry 2'))).toEqual([
+      'Nodes 1, 2, 4 and 5 acknowledged entry 2.',
+    ]);
+  });
+
+  it('labels an append without entries as empty', () => {
+    const { nodes } = player.buildBoardState(live('run 97', 'propose 3 a', 'run 3').transcript);
+    expect(nodes[1]?.inbox.map(({ label }) => label)).toContain('empty append after 2@1');
+  });
+
+  it('shows the fields of a vote request', () => {
+    const { messages } = player.buildNetworkState(live('run 100', 'campaign 1', 'disk 1').transcript);
+    expect(messages.find(({ shortLabel }) => shortLabel === 'vote?')).toMatchObject({
+      label: 'RequestVote term 2, last 1@1',
+      tooltip: expect.stringContaining('RequestVote: term 2, lastLogIndex 1, lastLogTerm 1'),
+    });
+  });
+
+  it.each([
+    ['drop 3->2 append 2', 'The network dropped an empty append from node 3 to node 2.'],
+    ['drop 3->2 append 1', 'The network dropped an append of entry 2 (a) from node 3 to node 2.'],
+    ['drop 3->2 append', 'The network dropped 2 messages from node 3 to node 2.'],
+    ['partition 3 | 1 2', 'The network was cut between node 3 and nodes 1 and 2.'],
+    ['partition 3->1', 'The network was cut from node 3 to node 1.'],
+    ['heal', 'The network healed.'],
+  ])('describes "%s" in words', (command, text) => {
+    expect(feedOf(live('run 97', 'propose 3 a', 'run 3', command))[0]).toBe(text);
+  });
+
   it('lets an isolated leader keep leading and appending, until CheckQuorum is switched on', () => {
     const isolated = ['run 100', 'partition 3 | 1 2 4 5', 'run 3000', 'propose 3 a'];
     const statusOf = ({ transcript }: Simulation) => player.describeLeadership(transcript.cluster);
