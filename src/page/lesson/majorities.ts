@@ -1,5 +1,5 @@
 import { isJoint, NO_DIRECTORY } from '../../raft/state/configuration.ts';
-import { type Core, isQuorum, isQuorumOf } from '../../raft/state/core.ts';
+import { type Core, hardStateIsPending, isQuorum, isQuorumOf } from '../../raft/state/core.ts';
 import type { Progress } from '../../raft/state/progress.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { CoreCluster } from '../../scenario/core-cluster.ts';
@@ -13,6 +13,8 @@ export interface Tally {
   readonly groups: readonly VoterGroup[];
   /** Whether a majority is not enough, because the entry is from before the leader's term (section 5.4.2). */
   readonly isFromOldTerm: boolean;
+  /** Whether a candidate has voted for itself, but cannot count that vote until it is on disk. */
+  readonly isOwnVotePending: boolean;
 }
 
 interface VoterGroup {
@@ -73,5 +75,6 @@ function tallyOf(core: Core, { what, counts, isFromOldTerm = false }: Goal): Tal
     ? [groupOf('old voters', current.votersOutgoing), groupOf('new voters', current.voters)]
     : [groupOf('voters', current.voters)];
   const title = `${core.role === 'leader' ? 'Leader' : 'Node'} ${core.id} counts these ${what}`;
-  return { title, term: core.term, groups, isFromOldTerm };
+  const isOwnVotePending = core.role === 'candidate' && hardStateIsPending(core) && !counts(core.id);
+  return { title, term: core.term, groups, isFromOldTerm, isOwnVotePending };
 }

@@ -13,14 +13,24 @@ export function describeLeadership(cluster: CoreCluster): string {
   if (leader !== undefined) {
     const others = cores.filter((core) => core.role === 'leader' && core !== leader);
     const rivals = others.map(({ id, term }) =>
-      term === leader.term ? ` So does node ${id}.` : ` Node ${id} still thinks that it leads term ${term}.`,
+      term === leader.term
+        ? ` Node ${id} leads term ${term} too.`
+        : ` Node ${id} still thinks that it leads term ${term}.`,
     );
-    return `Node ${leader.id} leads term ${leader.term}.${rivals.join('')}`;
+    const warning = reachesMajority(cluster, leader) ? '' : ' It cannot reach a majority, so nothing new commits.';
+    return `Node ${leader.id} leads term ${leader.term}.${warning}${rivals.join('')}`;
   }
   if (!isQuorum(newest, (id) => cores.some((core) => core.id === id))) return 'No leader: a majority is down.';
   const ids = cores.filter(({ role }) => role !== 'follower').map(({ id }) => id);
   if (ids.length === 0) return 'No leader. The election timers are running.';
   return `No leader. ${ids.length > 1 ? `Nodes ${listIds(ids)} are` : `Node ${listIds(ids)} is`} campaigning.`;
+}
+
+/** Whether a majority is running, and can both receive the leader's messages and respond to them. */
+function reachesMajority(cluster: CoreCluster, leader: Core): boolean {
+  const isConnected = (id: NodeId): boolean =>
+    !cluster.isMessageDropped(leader.id, id) && !cluster.isMessageDropped(id, leader.id);
+  return isQuorum(leader, (id) => id === leader.id || (isConnected(id) && cluster.node(id).core !== null));
 }
 
 /** Whether the newest term has several candidates, and too few running nodes left with a vote to elect any of them. */

@@ -5,12 +5,13 @@ import { colorOf, redraw } from './redraw.ts';
 /** Renders the majorities that leaders and candidates are waiting for: one disc per voter, filled if it counts. */
 export function renderTallies(container: HTMLElement, tallies: readonly Tally[]): void {
   redraw(container, tallies, () =>
-    tallies.map(({ title, term, groups, isFromOldTerm }) =>
+    tallies.map(({ title, term, groups, isFromOldTerm, isOwnVotePending }) =>
       createElement(
         'div',
         { class: 'tally', ...colorOf(term) },
         createElement('h2', {}, title),
         ...groups.map((group) => renderGroup(group, isFromOldTerm)),
+        ...(isOwnVotePending ? [createElement('small', {}, 'Its own vote counts once it is on disk.')] : []),
       ),
     ),
   );

@@ -209,6 +209,13 @@ describe('the lessons', () => {
     ]);
   });
 
+  it("explain why a candidate's own vote is not counted yet", () => {
+    const pendingAt = (hash: string) =>
+      player.buildTallies(simulate(at(hash)).transcript.cluster).map(({ isOwnVotePending }) => isOwnVotePending);
+    expect(pendingAt('#election.5')).toEqual([true, true]);
+    expect(pendingAt('#election.2')).toEqual([false]);
+  });
+
   it('show a write being applied, and the response to its client', () => {
     const position = at('#commit.7');
     expect(nodesAt(position).map(({ facts }) => facts)).toEqual([['value x'], ['value x'], ['value x']]);

@@ -128,6 +128,17 @@ describe('the live cluster', () => {
     expect(feedOf(live('run 97', 'propose 3 a', 'run 3', command))[0]).toBe(text);
   });
 
+  it.each([
+    [['crash 1', 'crash 2', 'run 30', 'propose 3 a', 'crash 4', 'run 100'], false],
+    [['partition 3 | 1 2 4 5'], false],
+    [['partition 1 2 4->3'], false],
+    [['crash 1', 'partition 3 | 2'], true],
+  ])('says whether the leader can reach a majority after %j', (commands, canReach) => {
+    expect(player.describeLeadership(live('run 97', ...commands).transcript.cluster)).toBe(
+      `Node 3 leads term 1.${canReach ? '' : ' It cannot reach a majority, so nothing new commits.'}`,
+    );
+  });
+
   it('lets an isolated leader keep leading and appending, until CheckQuorum is switched on', () => {
     const isolated = ['run 100', 'partition 3 | 1 2 4 5', 'run 3000', 'propose 3 a'];
     const statusOf = ({ transcript }: Simulation) => player.describeLeadership(transcript.cluster);
