@@ -58,7 +58,6 @@ describe.skipIf(!hasBrowser)(`the live cluster (skipped without ${CHROMIUM})`, (
     await button('Crash the leader').click();
     expect(await status()).toBe('No leader. The election timers are running.');
     await runUntil(status, /^Node [1245] leads term 2\.$/);
-    await press('Node 3');
     await press('Restart');
     await runUntil(() => logOf(3), /^noop noop$/);
   });
@@ -85,6 +84,16 @@ describe.skipIf(!hasBrowser)(`the live cluster (skipped without ${CHROMIUM})`, (
     await runUntil(() => logOf(3), /^noop noop b( noop)*$/);
     expect(await page.locator('#feed').textContent()).toContain('Node 3 deleted the log from index 2 on.');
     expect(await page.locator('#violations li').count()).toBe(0);
+  });
+
+  it('keeps an isolated leader selected, so that a write goes to the minority side', async () => {
+    await openWithLeader();
+    await press('Isolate the leader');
+    expect(await status()).toBe('Node 3 leads term 1. It cannot reach a majority, so nothing new commits.');
+    await runUntil(status, /^Node [1245] leads term 2/);
+    expect(await button('Node 3').getAttribute('aria-pressed')).toBe('true');
+    await press('Write');
+    expect(await logOf(3)).toBe('noop a?');
   });
 
   it('moves timers and messages while it runs, at the chosen speed, and not while it is paused', async () => {

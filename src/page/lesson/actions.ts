@@ -10,6 +10,8 @@ export interface Action {
   readonly label: string;
   /** Empty if the action is not possible now. */
   readonly commands: readonly string[];
+  /** The node that the action selects, so that the selection does not move on to the next leader. */
+  readonly selects?: NodeId;
 }
 
 const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
@@ -23,6 +25,7 @@ export function clusterActions(simulation: Simulation): Action[] {
   const leader = cluster.leader()?.id ?? 0;
   const nodes = [...cluster.nodes.values()];
   const hasTimers = nodes.some(({ core }) => core !== null && core.role !== 'leader');
+  const canIsolate = leader > 0 && nodes.length > 1;
   const repairs = [
     ...(cluster.partitions.size > 0 ? ['heal'] : []),
     ...[...stalled].map((id) => `unstall ${id}`),
@@ -30,8 +33,8 @@ export function clusterActions(simulation: Simulation): Action[] {
   ];
   return [
     action('write', 'Write a value', leader > 0, `propose ${leader} ${nextValue(simulation)}`),
-    action('crash', 'Crash the leader', leader > 0, `crash ${leader}`),
-    action('isolate', 'Isolate the leader', leader > 0 && nodes.length > 1, isolate(simulation, leader)),
+    { ...action('crash', 'Crash the leader', leader > 0, `crash ${leader}`), selects: leader },
+    { ...action('isolate', 'Isolate the leader', canIsolate, isolate(simulation, leader)), selects: leader },
     action('time-out', 'Time out all at once', hasTimers, 'campaign *'),
     action('repair', 'Repair everything', true, ...repairs),
   ];

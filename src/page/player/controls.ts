@@ -9,7 +9,14 @@ import { redraw } from './redraw.ts';
 export function renderControls(simulation: Simulation, { selectedId, select, run }: NetworkControls): void {
   const { cluster } = simulation.transcript;
   const forCluster = clusterActions(simulation);
-  redraw(requireElement('cluster-actions'), forCluster, () => forCluster.map((action) => renderAction(action, run)));
+  redraw(requireElement('cluster-actions'), forCluster, () =>
+    forCluster.map((action) =>
+      renderAction(action, (...commands) => {
+        if (action.selects !== undefined && commands.length > 0) select(action.selects);
+        run(...commands);
+      }),
+    ),
+  );
 
   const ids = selectableIds(simulation);
   const forNode = nodeActions(simulation, selectedId);

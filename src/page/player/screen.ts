@@ -48,6 +48,8 @@ export class Screen {
   readonly #run: RunCommands;
   /** The node that the reader selected. Until there is one, the selection follows the leader. */
   #selectedId = 0;
+  /** The latest state. A button that has not been redrawn since an earlier one must not bring that back. */
+  #state: ScreenState | null = null;
   /** Identifies the text on the page, which stays the same while only time passes. */
   #textKey = '';
 
@@ -56,6 +58,7 @@ export class Screen {
   }
 
   render(state: ScreenState): void {
+    this.#state = state;
     const { position, isPlaying } = state;
     const isFreePlay = position.userCommands !== null;
     const textKey = JSON.stringify({ ...position, msPlayed: 0, userCommands: isFreePlay });
@@ -85,7 +88,7 @@ export class Screen {
     const selectedId = [this.#selectedId, transcript.cluster.leader()?.id ?? 0].find((id) => ids.includes(id)) ?? 1;
     const select = (id: number): void => {
       this.#selectedId = id;
-      this.#renderCluster(state);
+      this.#renderCluster(this.#state ?? state);
     };
     const controls = isFreePlay ? { selectedId, select, run: this.#run } : null;
     const hasClock = isFreePlay || isTimed(position);
