@@ -76,6 +76,11 @@ export class LockTickets {
 
   lowerBarrier(): void {
     if (this.barrier !== 'up') return;
+    // The application may have stored an item of its own by now.
+    if (this.#item === undefined) {
+      this.barrier = 'down';
+      return;
+    }
     const count = Math.max(0, this.waitingCount ?? 0);
     const deletion = count <= this.#barrierLength ? this.#deletion() : [];
     this.#moveBarrier('down', [...deletion, this.#command(Op.incr).setArg(Math.min(count, this.#barrierLength), 0)]);

@@ -42,8 +42,8 @@ export class ConnectionTransaction {
   #commands: Command[] = [];
   /** A cluster never loses support for transactions, so once this is true, `begin` succeeds even with full disks. */
   #isSupported = false;
-  /** The error that `commit` will report; null while all commands are valid. */
   #respectsQueue = false;
+  /** The error that `commit` will report; null while all commands are valid. */
   #commitError: ConnectionReplyStatus | null = null;
 
   constructor(client: TransactionClient, host: TransactionHost) {

@@ -63,6 +63,17 @@ it('a ticket that is taken while such a barrier is being removed is the next one
   expect(await countWaiting()).toBe(1);
 });
 
+it('an item that the application has stored over a barrier is left alone', async () => {
+  const { store, tickets, countWaiting } = await createTickets(0);
+  tickets.raiseBarrier(TURN_MS);
+  await countWaiting();
+  await store.set('job.waiting', '007');
+  const stored = await store.getItem('job.waiting');
+  tickets.lowerBarrier();
+  await countWaiting();
+  expect([await store.getItem('job.waiting'), tickets.barrier]).toEqual([stored, 'down']);
+});
+
 it('a missed open turn costs only the first ticket its place, and a second one all of them', async () => {
   const { tickets, countWaiting } = await createTickets(5);
   tickets.recordOpenTurn('used');
