@@ -53,7 +53,7 @@ export function nodeActions(simulation: Simulation, id: NodeId): Action[] {
     action('read', 'Read', isUp, `read ${id}`),
     isUp
       ? action('disk', isStalled ? 'Resume disk' : 'Stall disk', true, `${isStalled ? 'unstall' : 'stall'} ${id}`)
-      : action('disk', 'Wipe disk', true, `wipe ${id}`),
+      : action('disk', 'Lose disk', true, `wipe ${id}`),
   ];
 }
 

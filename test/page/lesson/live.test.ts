@@ -25,7 +25,7 @@ describe('the live cluster', () => {
     for (let i = 0; i < 60; i++) {
       const id = random.pick([1, 2, 3, 4, 5]);
       const actions = [...player.clusterActions(simulation), ...player.nodeActions(simulation, id)];
-      const action = random.pick(actions.filter(({ label }) => label !== 'Wipe disk'));
+      const action = random.pick(actions.filter(({ label }) => label !== 'Lose disk'));
       commands = player.withTimePassed([...commands, ...action.commands], 1 + random.below(60));
       simulation = simulation.advancedTo(commands, 0);
     }
