@@ -34,7 +34,8 @@ export function confirmFindings(contest: Contest): Findings {
 /**
  * Varies what is a matter of chance, because the sign test needs independent schedules. Otherwise a call that is only
  * slightly slower than the reference's would be caught by the same outage under every schedule. Likewise, the exact
- * speed of a full link decides which calls are the excess, whatever the client.
+ * speed of a full link decides which calls are the excess, whatever the client. A wider range of speeds would hide
+ * real regressions, such as the saved finding release-after-failovers.
  */
 export function programUnder(schedule: number, program: Program): Program {
   if (schedule === 0) return program;
@@ -42,6 +43,6 @@ export function programUnder(schedule: number, program: Program): Program {
   const shift = <Event extends Interval>(event: Event | null) =>
     event && { ...event, atMs: event.atMs * random.between(0.5, 1.5) };
   const [fault, pause] = [shift(program.fault), shift(program.pause)];
-  const link = { ...program.link, bytesPerMs: program.link.bytesPerMs * random.between(0.9, 1.1) };
+  const link = { ...program.link, bytesPerMs: program.link.bytesPerMs * random.between(0.97, 1.03) };
   return { ...program, fault, pause, link };
 }
