@@ -103,6 +103,10 @@ describe('a new call', () => {
     ['until one timeout after the last expiry', overloaded().wait(500).expire().wait(799)],
     ['until one timeout after a rejection on a busy connection', overloaded().wait(500).reject(1).wait(799)],
     ['if each request of a burst takes long', steady().respond(200, 100).respond(400, 200, 200).respond(600, 300, 200)],
+    [
+      'if the responses to one burst are still arriving a timeout later',
+      steady().respond(700, 100).respond(1_300, 200, 600).respond(1_900, 300, 600),
+    ],
   ])('joins the queue %s', (_, timeline) => expect(timeline.isOpen()).toBe(false));
 });
 
