@@ -98,7 +98,6 @@ export const lockQueueMutants: readonly Mutant[] = [
     file: 'coordination/competitor.ts',
     find: '2 ** losses *',
     replace: '',
-    also: { file: 'coordination/competitor.ts', find: 'losses >= LOSSES_BEFORE_TICKET', replace: 'false' },
     test,
   },
   {
