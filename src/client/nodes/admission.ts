@@ -153,8 +153,8 @@ class ResponseMeter {
   record({ sentAtMs, bytesAhead, byteLength }: SentCall, nowMs: number): void {
     const responseMs = nowMs - sentAtMs;
     // A jump is an outage or a slower link, which can show in two steps, one for each direction. If jumps continue for
-    // longer than the first response took, the link is full or the node is short of CPU time. That holds for
-    // as long as the responses are to requests from before the first jump.
+    // longer than the first response took, the link is full or the node is short of CPU time. A request that
+    // was already in flight at the last jump has only queued, and so cannot show a new outage.
     const isJump = responseMs > this.#responseMs + this.lateMs;
     const isNewOutage = !this.isLate && sentAtMs > this.#jumpedAtMs && nowMs > this.#jumpedAtMs + this.#timeoutMs;
     if (isJump && isNewOutage) {

@@ -13,7 +13,10 @@ import { type LockMessage, lockMessage } from '../peers/messages.ts';
 import { KeyMap } from './key-map.ts';
 import { LockQueue, type QueuedWaiter, type QueueHost } from './queue.ts';
 
-/** All queues are checked this often, because an expired item is removed only much later if very many expire. */
+/**
+ * All queues are checked this often, because an expired item is removed only much later if very many expire. A queue
+ * that stays empty from one sweep to the next is deleted.
+ */
 const SWEEP_INTERVAL_MS = EMPTY_QUEUE_MS;
 
 interface QueuesHost extends Pick<QueueHost, 'clock' | 'mayStartTurns' | 'write'> {
