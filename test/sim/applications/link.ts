@@ -1,6 +1,8 @@
+import type { Bottleneck } from './bottleneck.ts';
+
 type Edit = ((text: string, nodeId: number) => string) | null;
 
-const PACKET_BYTES = 1_500;
+export const PACKET_BYTES = 1_500;
 /** A fast link delivers this much of its traffic at a time, because each delivery is slow to simulate. */
 const DELIVERY_MS = 2;
 
@@ -10,8 +12,9 @@ export class Link {
   roundTripMs = 0;
   /** Added to the round trip to one node. */
   extraRoundTripMs: (nodeId: number) => number = () => 0;
-  /** For each connection and direction. */
+  /** In each direction. Every connection gets all of it, unless there are `bottlenecks`. */
   bytesPerMs = Infinity;
+  bottlenecks: Record<'inbound' | 'outbound', Bottleneck> | null = null;
   /** How long a new connection carries nothing. */
   handshakeMs = 0;
   /** Whether TLS connections succeed. They are not encrypted. */

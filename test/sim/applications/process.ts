@@ -128,6 +128,9 @@ export class SimProcess extends Incarnation {
 }
 
 interface Direction {
+  readonly name: 'inbound' | 'outbound';
+  /** What has yet to enter the link's bottleneck, oldest first. */
+  readonly departures: (() => void)[];
   /** What is crossing the link, oldest first. */
   readonly arrivals: (() => void)[];
   busyUntilMs: number;
@@ -140,8 +143,8 @@ class ProcessSocket extends EventEmitter {
   writableCorked = 0;
   readonly link: Link;
   readonly #process: SimProcess;
-  readonly #inbound: Direction = { arrivals: [], busyUntilMs: 0 };
-  readonly #outbound: Direction = { arrivals: [], busyUntilMs: 0 };
+  readonly #inbound: Direction = { name: 'inbound', departures: [], arrivals: [], busyUntilMs: 0 };
+  readonly #outbound: Direction = { name: 'outbound', departures: [], arrivals: [], busyUntilMs: 0 };
   nodeId = 0;
   #connection: NodeSocket | null = null;
   #unsent: Buffer[] = [];
@@ -194,6 +197,7 @@ class ProcessSocket extends EventEmitter {
     if (this.destroyed) return;
     this.destroyed = true;
     this.#process.sockets.delete(this);
+    this.link.bottlenecks?.inbound.drop(this);
     // The node may still read what was sent before, however late.
     const ending = this.#process.random.chance(0.7) ? 'halfClose' : 'abort';
     this.#cross(this.#outbound, () => this.#connection?.[ending]());
@@ -218,11 +222,23 @@ class ProcessSocket extends EventEmitter {
     const { silent, stalledUntilMs, bytesPerMs, roundTripMs, extraRoundTripMs } = this.link;
     if (silent.includes(this.nodeId)) this.forget();
     const sentAtMs = direction === this.#outbound ? this.#process.nowMs : world.nowMs;
-    direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, sentAtMs) + bytes / bytesPerMs;
-    const delayMs = direction.busyUntilMs - world.nowMs + (roundTripMs + extraRoundTripMs(this.nodeId)) / 2;
-    direction.arrivals.push(arrive);
-    if (delayMs === 0) direction.arrivals.shift()?.();
-    else world.after(delayMs, () => direction.arrivals.shift()?.());
+    const bottleneck = this.link.bottlenecks?.[direction.name];
+    const ownMs = bottleneck ? 0 : bytes / bytesPerMs;
+    direction.busyUntilMs = Math.max(direction.busyUntilMs, stalledUntilMs, sentAtMs) + ownMs;
+    const waitMs = direction.busyUntilMs - world.nowMs;
+    const latencyMs = (roundTripMs + extraRoundTripMs(this.nodeId)) / 2;
+    const travel = (ms: number) => this.#runInOrder(direction.arrivals, ms, arrive);
+    if (bottleneck === undefined) travel(waitMs + latencyMs);
+    // The node sends nothing to a socket that has been closed.
+    else if (direction === this.#outbound || !this.destroyed)
+      this.#runInOrder(direction.departures, waitMs, () => bottleneck.carry(this, bytes, () => travel(latencyMs)));
+  }
+
+  /** A shorter delay does not let a callback overtake the earlier ones in `queue`. */
+  #runInOrder(queue: (() => void)[], delayMs: number, callback: () => void): void {
+    queue.push(callback);
+    if (delayMs === 0) queue.shift()?.();
+    else this.#process.world.after(delayMs, () => queue.shift()?.());
   }
 
   #receiveBytes(bytes: Buffer): void {

@@ -2,6 +2,7 @@
 import { systemClock } from '../../../src/base/clock.ts';
 import type { RaftkvClient } from '../../../src/client/main.ts';
 import { Random } from '../../support/random.ts';
+import { Bottleneck } from '../applications/bottleneck.ts';
 import { BALANCED_HOST } from '../applications/link.ts';
 import { withSimulatedPlatform } from '../applications/platform.ts';
 import { hostOf, SimProcess } from '../applications/process.ts';
@@ -105,6 +106,10 @@ function startClients(
     // TLS handshakes queue per library, which the simulated processes share, so only one of them uses TLS.
     const acceptsTls = hasTls && index === 0;
     Object.assign(process.link, link, { acceptsTls });
+    if (program.sharesLink && link.bytesPerMs < Infinity) {
+      const bottleneck = () => new Bottleneck(world, link.bytesPerMs);
+      process.link.bottlenecks = { inbound: bottleneck(), outbound: bottleneck() };
+    }
     if (program.fleet === 'older nodes') process.link.hideLockQueues();
     const lib = libraries[index % libraries.length] as Library;
     process.call(() => {

@@ -39,6 +39,7 @@ export const programSchema = z.strictObject({
     bytesPerMs: z.number().or(z.literal('Infinity').transform(() => Infinity)),
     handshakeMs: z.number(),
   }),
+  sharesLink: z.boolean().default(false),
   syncMs: z.number(),
   flows: z.array(flowSchema).readonly(),
   limit: z.strictObject({ kind: z.enum(['item', 'quota']), bytes: z.int() }).nullable(),

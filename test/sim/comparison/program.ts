@@ -1,5 +1,6 @@
 /** Generates a program and its environment. Each dimension is independent, except for limits on the cost of a run. */
 import { Random } from '../../support/random.ts';
+import { PACKET_BYTES } from '../applications/link.ts';
 import { COMPOSED_CALLS, COORDINATION, kindOf, LOCKS, PLAIN_CALLS, UPDATES } from './calls.ts';
 
 /** Calls that every client makes. Flows have separate keys, and are compared separately. */
@@ -55,6 +56,8 @@ export interface Program {
   /** Whether the clients have connected before the first flow starts. */
   readonly isWarm: boolean;
   readonly link: { readonly roundTripMs: number; readonly bytesPerMs: number; readonly handshakeMs: number };
+  /** Whether a client's connections share the link's bandwidth. Otherwise each gets all of it. */
+  readonly sharesLink: boolean;
   /** How long the nodes' disks take. */
   readonly syncMs: number;
   readonly flows: readonly Flow[];
@@ -93,7 +96,13 @@ const pickKind = (random: Random, groups: readonly object[]) => random.pick(Obje
 
 export function programOf(seed: number): Program {
   const random = new Random(seed, 50);
-  const program = generateProgram(seed, random);
+  const program = withShape(generateProgram(seed, random), random);
+  // TCP sends at least one packet per round trip. Only a full link is slower, and a new connection does not widen it.
+  const isFull = program.link.bytesPerMs * program.link.roundTripMs < PACKET_BYTES;
+  return { ...program, sharesLink: isFull || random.chance(0.5) };
+}
+
+function withShape(program: Program, random: Random): Program {
   const shape = random.next();
   if (shape < 0.3) return withSpike(program, random);
   if (shape < 0.4) return withCrowd(program, random);
@@ -216,6 +225,7 @@ function generateProgram(seed: number, random: Random): Program {
       bytesPerMs: random.chance(0.3) ? Infinity : scale(random, 100, 100_000),
       handshakeMs: random.chance(0.5) ? 0 : scale(random, 2, timeoutMs / 16),
     },
+    sharesLink: false,
     syncMs: scale(random, 0.1, 10),
     flows,
     limit: isLimited ? { kind: random.pick(['item', 'quota'] as const), bytes: limitBytes } : null,
@@ -265,7 +275,7 @@ function generateFlow(
 export function formatProgram(program: Program): string {
   const { clients, timeoutMs, isBalanced, hasTls, isWarm, link, syncMs, flows, limit, writer, fault, pause } = program;
   const lines = [
-    `// ${clients} client(s), ${isWarm ? 'already connected' : 'not yet connected'}; round trip ${link.roundTripMs} ms, ${link.bytesPerMs} kB/s, handshake ${link.handshakeMs} ms, sync ${syncMs} ms`,
+    `// ${clients} client(s), ${isWarm ? 'already connected' : 'not yet connected'}; round trip ${link.roundTripMs} ms, ${link.bytesPerMs} kB/s ${program.sharesLink ? 'in total' : 'per connection'}, handshake ${link.handshakeMs} ms, sync ${syncMs} ms`,
     limit && `// ${limit.kind === 'item' ? 'itemBytesMax' : 'quota of the first key'}: ${limit.bytes} bytes`,
     writer &&
       `// another process changes each shared key ${writer.isRegular ? '' : 'about '}every ${writer.everyMs} ms`,
