@@ -32,7 +32,8 @@ export class OpenTurns {
     if (waitingCount !== null) return Math.max(OPEN_TURN_MS, timeoutMs) + skipDelayMs(waitingCount - 1, timeoutMs);
     const marginMs = this.#windowMs / 2;
     const untilAttemptMs = this.#nextAttemptMs - nowMs;
-    return untilAttemptMs <= marginMs ? Math.max(OPEN_TURN_MS, untilAttemptMs + marginMs) : 0;
+    // An attempt that is overdue comes soon or never.
+    return untilAttemptMs <= marginMs ? Math.max(OPEN_TURN_MS / 2, untilAttemptMs + marginMs) : 0;
   }
 
   recordEnd(startMs: number, nowMs: number): void {

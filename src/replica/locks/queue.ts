@@ -42,12 +42,10 @@ export class LockQueue {
   readonly #openTurns = new OpenTurns();
   readonly #tickets: LockTickets;
   #turn: Turn | null = null;
-  /** The queue gets the turn after an outsider's, whether that was an open turn or one that a waiter has lost. */
-  #isOwedTurn = false;
-  /** The length of that turn, if it needs the barrier against the outsider; otherwise 0. */
+  /** The turn that an outsider has had since the queue's last one began. The queue then gets the next. */
+  #outsiderTurn: 'none' | 'open' | 'won-from-waiter' = 'none';
+  /** The length of that next turn, if it needs the barrier against the outsider; otherwise 0. */
   #barrierMs = 0;
-  /** Whether a waiter has reported a lost turn since the queue's last one began. */
-  #hasLostTurn = false;
   /** How many of the queue's turns in a row have followed a lost one. */
   #retryCount = 0;
   /** The last entry that deletes the key. */
@@ -78,8 +76,7 @@ export class LockQueue {
 
   /** Call when a waiter rejoins because someone else has taken the lock in its turn. */
   recordLostTurn({ turnMs }: QueuedWaiter): void {
-    this.#isOwedTurn = true;
-    this.#hasLostTurn = true;
+    this.#outsiderTurn = 'won-from-waiter';
     this.#requireBarrier(turnMs);
   }
 
@@ -134,9 +131,9 @@ export class LockQueue {
   #startTurn(): void {
     const { clock } = this.#host;
     const startMs = clock.monotonicMs();
-    const openMs = this.#isOwedTurn ? 0 : this.#openTurns.dueMs(startMs, this.#tickets);
-    this.#isOwedTurn = openMs > 0;
+    const openMs = this.#outsiderTurn === 'none' ? this.#openTurns.dueMs(startMs, this.#tickets) : 0;
     const called = openMs > 0 ? [] : this.#takeNextWaiters();
+    this.#outsiderTurn = openMs > 0 ? 'open' : 'none';
     const turnMs = called.reduce((longestMs, waiter) => Math.max(longestMs, waiter.turnMs), openMs);
     const cancelTimer = clock.after(Math.min(turnMs, TURN_MS_MAX), () => this.#handleMissedTurn());
     const waiters = openMs > 0 ? null : new Set(called);
@@ -148,9 +145,9 @@ export class LockQueue {
 
   #takeNextWaiters(): QueuedWaiter[] {
     // The first retry goes to the same waiter. But one that always loses must not keep the others from their turns.
-    const first = this.#hasLostTurn ? this.#retryCount % this.#waiters.length : 0;
-    this.#retryCount = this.#hasLostTurn ? this.#retryCount + 1 : 0;
-    this.#hasLostTurn = false;
+    const isRetry = this.#outsiderTurn === 'won-from-waiter';
+    const first = isRetry ? this.#retryCount % this.#waiters.length : 0;
+    this.#retryCount = isRetry ? this.#retryCount + 1 : 0;
     this.#barrierMs = 0;
     // Calling as many as have missed their turns gets past 100 frozen waiters in eight turns.
     return this.#waiters.splice(first, Math.max(1, this.#missedCount));

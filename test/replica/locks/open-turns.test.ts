@@ -51,7 +51,7 @@ it('a client that polls regularly leaves a busy lock idle only just before each 
 it('a client that has stopped polling costs one short open turn, however long it had tried', () => {
   const turns = new OpenTurns();
   for (let atMs = 0; atMs <= 60_000; atMs += 500) turns.recordAttempt(atMs);
-  expect(turns.dueMs(70_000, NO_TICKETS)).toBe(250);
+  expect(turns.dueMs(70_000, NO_TICKETS)).toBe(125);
   turns.recordOutcome('missed');
   expect(turns.dueMs(80_000, NO_TICKETS)).toBe(0);
 });

@@ -72,8 +72,8 @@ export const lockQueueMutants: readonly Mutant[] = [
     name: 'pollers-starve-queue',
     fault: 'gives outsiders one open turn after another',
     file: 'replica/locks/queue.ts',
-    find: 'this.#isOwedTurn = openMs > 0;',
-    replace: '',
+    find: "openMs > 0 ? 'open' : 'none'",
+    replace: "'none'",
     test,
   },
   {
@@ -93,7 +93,7 @@ export const lockQueueMutants: readonly Mutant[] = [
     test,
   },
   {
-    name: 'slow-waiter-starves',
+    name: 'slow-waiter-falls-behind',
     fault: 'asks for no more time after a missed turn',
     file: 'coordination/competitor.ts',
     find: '2 ** losses *',

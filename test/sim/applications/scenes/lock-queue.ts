@@ -249,11 +249,12 @@ export const lockQueueScripts: Scripts = {
 
   'thirty frozen waiters cost the others under a second': (s) => checkDelay(s, 1_000, freezeWaiters(s, 30)),
 
-  async 'a waiter that turns slow gets more time'(s) {
-    const rivals = await Promise.all(range(2).map(() => connectEither(s)));
-    const follow: Client['follow'] = (...args) => s.store.follow(...args).finally(() => s.sleep(300));
-    const [slow] = await contend(s, [userOf({ ...s.store, follow }), ...rivals], 6_000, 50);
-    s.between('its turns', slow, 2, Infinity);
+  async 'a waiter that turns slow gets more time, and so nearly its full share'(s) {
+    const rivals = await Promise.all(range(6).map(() => connectEither(s)));
+    const follow: Client['follow'] = (...args) => s.store.follow(...args).finally(() => s.sleep(150));
+    const [slow = 0, ...others] = await contend(s, [userOf({ ...s.store, follow }), ...rivals], 20_000, 100);
+    // Open turns alone would give it about 0.7.
+    s.between("its share of a rival's turns", slow / Math.min(...others), 0.8, 1.1);
   },
 
   async 'a client that polls gets the lock, and leaves most of the time to the queue'(s) {
