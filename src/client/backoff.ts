@@ -36,6 +36,10 @@ export class ConflictBackoff {
     this.#delayMsMax = Math.min(BACKOFF_MS_MAX, DELAY_SHARE_OF_TIMEOUT_MAX * timeoutMs);
   }
 
+  get hasRecentConflicts(): boolean {
+    return this.#lostMs >= COOLDOWN_MS_MIN;
+  }
+
   /** Returns the delay before the retry. */
   recordConflict(attemptMs: number): number {
     this.#lostMs = Math.min(this.#lostMs + attemptMs, COOLDOWN_MS_MAX, this.#delayMsMax);
@@ -47,10 +51,10 @@ export class ConflictBackoff {
 
   /** Returns the cooldown before the next call may use the key; 0 without recent conflicts. */
   recordCommit(): number {
-    const lostMs = this.#lostMs;
+    const cooldownMs = this.hasRecentConflicts ? this.#random() * this.#lostMs : 0;
     this.#consecutiveConflicts = 0;
     this.#lostMs *= LOST_TIME_DECAY;
-    return lostMs < COOLDOWN_MS_MIN ? 0 : this.#random() * lostMs;
+    return cooldownMs;
   }
 }
 

@@ -192,8 +192,12 @@ export class Transactions {
     }
     try {
       // Without this, a steady stream of new transactions could starve those that wait.
-      const mustYield = !turn?.hasStarted && this.#turns.wouldOvertake(attempt.readSet);
-      return !mustYield && (await attempt.commit(place)) ? { result } : 'conflict';
+      if (!turn?.hasStarted && this.#turns.wouldOvertake(attempt.readSet)) return 'conflict';
+      const isCommitted = attempt.commit(place);
+      // The next transaction's reads follow this commit, so it need not wait for the response. If it did, a queue would
+      // have half the throughput of transactions that arrive one by one, and might never drain.
+      if (turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts) this.#turns.finish(turn, attempt.readSet, 0);
+      return (await isCommitted) ? { result } : 'conflict';
     } finally {
       place?.release();
     }

@@ -131,6 +131,13 @@ export const transactionScripts: Scripts = {
     s.equal('the total', await store.get('a'), '50');
   },
 
+  async 'transactions that queue for one key need one round trip each'(s) {
+    const store = await s.warmUp();
+    const incrementAll = () => Promise.all(range(10).map(() => store.transact(({ incr }) => incr('a'))));
+    s.between('the round trips', await s.countRoundTrips(incrementAll), 10, 14);
+    s.equal('the total', await store.get('a'), '10');
+  },
+
   async 'clients that write one key nonstop all get to commit'(s) {
     const stores = await Promise.all([s.store, s.connect(), s.connect()].map((store) => s.warmUp(store)));
     s.link.roundTripMs = 20;
