@@ -153,6 +153,7 @@ export class Connection<Request> {
   #isSlow = false;
   /** Null until the server has sent something. */
   #receivedAtMs: number | null = null;
+  #silentSinceMs = 0;
   #mayBeDropped = false;
   #hasNodeId = false;
   #hasAnswered = false;
@@ -220,6 +221,15 @@ export class Connection<Request> {
   /** When the latest response arrived. */
   get receivedAtMs(): number {
     return this.#receivedAtMs ?? 0;
+  }
+
+  /** Since when the connection has waited for data. During `onReply`, that is the wait which has just ended. */
+  get silentSinceMs(): number {
+    return this.#silentSinceMs;
+  }
+
+  get oldestRequest(): Request | undefined {
+    return this.#requests[this.#firstPendingIndex];
   }
 
   get isInTlsHandshake(): boolean {
@@ -366,6 +376,7 @@ export class Connection<Request> {
 
   #resetTimers(): void {
     const isWaiting = this.#isAwaitingResponse();
+    if (isWaiting) this.#silentSinceMs = this.#settings.clock.monotonicMs();
     if (!this.#isReady()) this.#greetingTimer.restart();
     else if (isWaiting) this.#responseTimer.restart();
     else this.#responseTimer.pause();
@@ -478,7 +489,7 @@ export class Connection<Request> {
       for (const request of unprocessed) this.#events.onReply?.(request, reply);
       return;
     }
-    const request = this.#requests[this.#firstPendingIndex];
+    const request = this.oldestRequest;
     if (request === undefined) {
       this.fail(`the node sent "${reply.line}" without a request`);
       return;

@@ -43,6 +43,7 @@ import {
 import { PendingCalls } from './pending-calls.ts';
 import { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
+import { SendTime } from './send-time.ts';
 import { SessionWindow } from './session-window.ts';
 import { Shutdown } from './shutdown.ts';
 
@@ -117,13 +118,13 @@ class FailoverSender implements GracefulSender {
   #shutdown: Shutdown | null = null;
   /** Until when silence on each channel is no sign of an outage. On a full link, responses are slow and far apart. */
   readonly #servedUntilMs = { reads: Number.NEGATIVE_INFINITY, writes: Number.NEGATIVE_INFINITY };
-  /** Until when a silent node is given more time, unless a write succeeds first. */
-  #patientUntilMs = Number.NEGATIVE_INFINITY;
+  readonly #sendTimes: Record<Call['route'], SendTime>;
   #hasFailedSinceServed = false;
 
   constructor(settings: SenderSettings, pool: NodePool) {
     this.#settings = settings;
     this.#pool = pool;
+    this.#sendTimes = { reads: new SendTime(settings.nodeTimeoutMs), writes: new SendTime(settings.nodeTimeoutMs) };
     this.#calls = new PendingCalls(settings, this.#window, (call) => this.#handleCallTimeout(call));
     this.#channels = new Channels<Call>(pool, {
       onConnected: (channel) => this.#handleConnected(channel),
@@ -255,6 +256,8 @@ class FailoverSender implements GracefulSender {
   /** Any response frees capacity, even if its call has been abandoned. */
   #handleResponse(channel: Channel<Call>, call: Call, reply: Reply): void {
     const nowMs = channel.connection.receivedAtMs;
+    const responseMs = call.channel === channel ? nowMs - call.sentAtMs : Number.POSITIVE_INFINITY;
+    this.#sendTimes[channel.name].record(call.byteLength, nowMs - channel.connection.silentSinceMs, responseMs);
     this.#dispatcher.recordResponse(channel, call, nowMs);
     this.#handleCallReply(channel, call, reply);
     this.#dispatcher.dispatch();
@@ -272,8 +275,8 @@ class FailoverSender implements GracefulSender {
       else if (this.#window.has(call)) this.#handleHalt(channel, call);
     }
     const kind = classifyReply(reply.line);
-    if (kind === 'out-of-sequence' && channel.state === 'retired' && call.isPending)
-      this.#recordNeedlessFailover(channel, call);
+    // The node that the client has left was working.
+    if (kind === 'out-of-sequence' && channel.state === 'retired' && call.isPending) this.#recordService(channel, call);
     if (kind === 'success') {
       this.#handleSuccess(channel, call, reply);
       return;
@@ -317,7 +320,6 @@ class FailoverSender implements GracefulSender {
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
   #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
     this.#recordService(channel, call);
-    if (channel === this.#channels.writes) this.#patientUntilMs = Number.NEGATIVE_INFINITY;
     this.#hasFailedSinceServed = false;
     if (call.isRead && call.route === 'writes' && call.channel !== channel) return;
     if (call.isPending) {
@@ -325,20 +327,6 @@ class FailoverSender implements GracefulSender {
       this.#calls.resolve(call, reply);
     }
     if (call.isNumbered) this.#window.markSettled(call);
-  }
-
-  /**
-   * The node that the client has left was working, and the link is probably full. Each further failover would resend
-   * all pending writes over that link, so that none would ever arrive in time. The next node therefore gets a second
-   * timeout.
-   */
-  #recordNeedlessFailover(channel: Channel<Call>, call: Call): void {
-    this.#recordService(channel, call);
-    this.#patientUntilMs = channel.connection.receivedAtMs + this.#settings.nodeTimeoutMs;
-  }
-
-  get #isPatient(): boolean {
-    return this.#settings.clock.monotonicMs() < this.#patientUntilMs;
   }
 
   #recordService({ name, connection: { receivedAtMs } }: Channel<Call>, { sentAtMs }: Call): void {
@@ -428,13 +416,24 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
-    if (channel.state !== 'retired' && this.#isPatient) {
+    if (channel.state !== 'retired' && this.#mayStillBeSending(channel)) {
       channel.connection.extendTimeout();
       return;
     }
+    const isFirstFailure = channel.state !== 'retired' && !this.#hasFailedSinceServed;
     this.#failOver(channel, reason);
     for (const call of this.#calls.inFlightOn(channel)) this.#calls.recover(call, 'node-timed-out', reason);
     this.#dispatchAll();
+    // Even if all calls have been aborted, the next one should find a connection.
+    if (isFirstFailure && this.#shutdown === null && this.#channels[channel.name] === null)
+      this.#channels.dial(channel.name);
+  }
+
+  #mayStillBeSending({ name, connection: { oldestRequest, silentSinceMs } }: Channel<Call>): boolean {
+    const silenceMs = this.#settings.clock.monotonicMs() - silentSinceMs;
+    return (
+      oldestRequest instanceof Call && this.#sendTimes[name].mayStillBeSending(oldestRequest.byteLength, silenceMs)
+    );
   }
 
   #handleClosed(channel: Channel<Call>, { message, reason, cause }: CloseInfo): void {

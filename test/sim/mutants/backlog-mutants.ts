@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts';
 const REGRESSIONS = 'test/sim/comparison/regressions.test.ts';
 const OVERLOAD = 'test/sim/applications/overload.test.ts';
 const RECOVERY = 'test/sim/applications/round-recovery.test.ts';
+const SEND_TIME = 'test/client/nodes/send-time.test.ts';
 
 /** Bugs that let a client's backlog sustain itself, or that fail calls without need. */
 export const backlogMutants: readonly Mutant[] = [
@@ -265,5 +266,29 @@ export const backlogMutants: readonly Mutant[] = [
     find: 'if (mayPipeline) this.#rejectLateWrites(round);',
     replace: '',
     test: REGRESSIONS,
+  },
+  {
+    name: 'upload-taken-for-outage',
+    fault: 'fails over while a large write is still on its way, again and again, as 1.0.0-rc.2 did',
+    file: 'client/nodes/send-time.ts',
+    within: 'mayStillBeSending',
+    body: 'return false;',
+    test: SEND_TIME,
+  },
+  {
+    name: 'outage-taken-for-upload',
+    fault: 'keeps waiting longer for failed nodes after one slow write',
+    file: 'client/nodes/send-time.ts',
+    find: 'this.#msPerByte = Math.min(this.#msPerByte, responseMs / requestBytes);',
+    replace: '',
+    test: SEND_TIME,
+  },
+  {
+    name: 'turn-awaits-response',
+    fault: 'lets queued transactions take two round trips each, so that their backlog sustains itself',
+    file: 'client/transaction.ts',
+    find: 'turn?.blocksOthersFor(0) &&',
+    replace: 'turn?.blocksOthersFor(Infinity) &&',
+    applications: true,
   },
 ];

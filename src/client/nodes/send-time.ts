@@ -1,0 +1,39 @@
+/**
+ * Tells a node that is still receiving a request from one that has failed. A socket does not show how much it has
+ * sent, so on a full link a large request looks like an outage. Failing over would send all pending writes again over
+ * the same link, which would cause the next failover, until no call finishes.
+ *
+ * The evidence is a long silence that ends in a response, even from a node that the client has left. An outage ends
+ * that way too, but the next quick response then shows that the link is not the cause.
+ */
+
+/** A request may take this much longer than the last slow one, because other connections share the link. */
+const SAFETY_FACTOR = 2;
+/** About one packet. If a smaller request takes seconds, the cause is the node or an outage. */
+const LARGE_REQUEST_BYTES_MIN = 1_000;
+
+export class SendTime {
+  readonly #nodeTimeoutMs: number;
+  /** The latest silence after a large request that came close to the node timeout, or exceeded it. */
+  #longSilenceMs = 0;
+  /** The most that the link has needed since then. */
+  #msPerByte = 0;
+
+  constructor(nodeTimeoutMs: number) {
+    this.#nodeTimeoutMs = nodeTimeoutMs;
+  }
+
+  /** Call for each response. `responseMs` is infinite if the time of its request is unknown. */
+  record(requestBytes: number, silenceMs: number, responseMs: number): void {
+    if (requestBytes >= LARGE_REQUEST_BYTES_MIN && SAFETY_FACTOR * silenceMs > this.#nodeTimeoutMs) {
+      this.#longSilenceMs = silenceMs;
+      this.#msPerByte = silenceMs / requestBytes;
+    } else {
+      this.#msPerByte = Math.min(this.#msPerByte, responseMs / requestBytes);
+    }
+  }
+
+  mayStillBeSending(requestBytes: number, silenceMs: number): boolean {
+    return silenceMs < SAFETY_FACTOR * Math.min(this.#longSilenceMs, this.#msPerByte * requestBytes);
+  }
+}

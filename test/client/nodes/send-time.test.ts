@@ -1,0 +1,66 @@
+import { expect, it } from 'vitest';
+import { createConnectedNetwork } from './fake-network.ts';
+
+const LARGE_BYTES = 100_000;
+
+async function createSlowNetwork() {
+  const { nodes, sender, events, run, timeOf } = await createConnectedNetwork();
+  const write = (bytes: number) => sender.send(['t'], Buffer.from(`touch ${'x'.repeat(bytes)}`), 'once');
+  const holdWrites = (isHeld: boolean) => {
+    for (const node of nodes) node.slowRequests = isHeld ? /touch/ : null;
+  };
+  const countFailovers = () => events.filter((event) => event.startsWith('failover')).length;
+
+  /** Makes a write that the nodes answer after `ms`, and returns how often the client fails over meanwhile. */
+  async function failoversDuring(bytes: number, ms: number): Promise<number> {
+    const before = countFailovers();
+    holdWrites(true);
+    const result = write(bytes);
+    await run(ms);
+    holdWrites(false);
+    await timeOf(result);
+    return countFailovers() - before;
+  }
+  return { nodes, run, write, holdWrites, countFailovers, failoversDuring };
+}
+
+it('leaves each node after the node timeout while none responds', async () => {
+  const { failoversDuring } = await createSlowNetwork();
+  expect(await failoversDuring(LARGE_BYTES, 7_000)).toBe(2);
+});
+
+it('waits longer for the next node if the first was only slow, but not forever', async () => {
+  const { nodes, run, write, holdWrites, countFailovers } = await createSlowNetwork();
+  holdWrites(true);
+  write(LARGE_BYTES).catch(() => {});
+  await run(4_000);
+  nodes[0].replyTo = () => 'SERVER_ERROR session moved: nothing was changed';
+  await run(7_000);
+  expect(countFailovers()).toBe(1);
+  await run(2_000);
+  expect(countFailovers()).toBe(2);
+});
+
+it('stays with its node if large writes have been getting slower', async () => {
+  const { failoversDuring } = await createSlowNetwork();
+  for (const ms of [2_000, 3_500, 5_000]) expect(await failoversDuring(LARGE_BYTES, ms)).toBe(0);
+});
+
+it('gives a small write no more time after a slow large one', async () => {
+  const { failoversDuring } = await createSlowNetwork();
+  await failoversDuring(LARGE_BYTES, 2_500);
+  expect(await failoversDuring(10, 3_500)).toBe(1);
+});
+
+it('does not blame the link for a slow small write', async () => {
+  const { failoversDuring } = await createSlowNetwork();
+  await failoversDuring(10, 2_500);
+  expect(await failoversDuring(LARGE_BYTES, 3_500)).toBe(1);
+});
+
+it('forgets an outage once a large write is quick again', async () => {
+  const { failoversDuring } = await createSlowNetwork();
+  await failoversDuring(LARGE_BYTES, 2_500);
+  await failoversDuring(LARGE_BYTES, 0);
+  expect(await failoversDuring(LARGE_BYTES, 3_500)).toBe(1);
+});
