@@ -29,7 +29,7 @@ async function runWithFailures(flows: readonly Partial<Flow>[], environment: Par
       pause: null,
       wrapper: null,
     },
-    ...{ fleet: 'uniform', faultCount: 1, steadyFlows: [] },
+    ...{ fleet: 'uniform', sharesLink: false, faultCount: 1, steadyFlows: [] },
     ...environment,
   };
   const outcome = await outsideMicrotask(() => execute(program, [library], 0, GENEROUS_EVENTS_MAX));
