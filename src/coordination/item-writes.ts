@@ -83,13 +83,15 @@ export async function deleteItem(
   key: string,
   item: OwnItem,
 ): Promise<boolean> {
-  const expiryMs = clock.monotonicMs() + item.ttlSeconds * 1000;
+  let expiryMs: number | undefined;
   let mayHaveDeleted = false;
   for (let deleter: Deleter = client; ; deleter = internalsOf(client)?.urgent ?? client) {
     const nextAttemptMs = clock.monotonicMs() + RETRY_DELAY_MS;
     try {
       return (await deleteOnce(deleter, key, item)) || mayHaveDeleted;
     } catch (error) {
+      // A renewal may have been in the backlog until now.
+      expiryMs ??= clock.monotonicMs() + item.ttlSeconds * 1000;
       if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);
       await pause(Math.max(0, nextAttemptMs - clock.monotonicMs()), closeSignal, clock);

@@ -4,6 +4,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import type { Client, RaftkvClient } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
+import { notDoneError } from '../../src/client/nodes/outcomes.ts';
+import { createContext } from '../../src/coordination/context.ts';
+import { deleteItem } from '../../src/coordination/item-writes.ts';
 import { tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { until } from '../support/cluster.ts';
@@ -87,4 +90,26 @@ it('a free lock is taken ahead of a backlog of writes, but not ahead of a write 
   expect(replica.get(`row:${ROWS - 1}`)).toBeFalsy();
   expect(await taken).toBeNull();
   await Promise.all(writes);
+});
+
+it('a release is repeated although it has waited in the backlog for longer than the TTL', async () => {
+  const { store } = await newStore();
+  const time = createManualClock();
+  await store.set('job', 'renewed meanwhile', TTL);
+  const { unique = '' } = (await store.getItem('job')) ?? {};
+  let attempts = 0;
+  const client: Client = {
+    ...store,
+    async delete(...args) {
+      if (++attempts > 1) return store.delete(...args);
+      time.advance(2 * TTL.ttlSeconds * 1000);
+      throw notDoneError('the call could not finish', 'BACKLOG');
+    },
+  };
+  const deletion = deleteItem(createContext(client, time.clock), 'job', { unique, ...TTL });
+  deletion.catch(() => {});
+  await until('the first attempt', async () => attempts > 0 || undefined);
+  time.advance(1);
+  expect(await deletion).toBe(true);
+  expect(await store.get('job')).toBeNull();
 });
