@@ -33,6 +33,8 @@ type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
 const TURN_SLACK_MS = 500;
 /** Leaves the transactions that wait for a hung one most of their `timeoutMs`. */
 const TURN_SHARE_OF_TIMEOUT_MAX = 1 / 4;
+/** If a turn starts with less of `timeoutMs` left, its queue hurries, or the calls behind it would time out. */
+const LATE_SHARE_OF_TIMEOUT = 1 / 2;
 
 export class Transactions {
   readonly #commands: Commands;
@@ -130,7 +132,8 @@ export class Transactions {
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs, conflictKey);
         scope?.onAttempt(runCount, false);
         attempt = new TransactionAttempt(commands, this.#sumEncoder, clock, attempt?.missingCounters ?? []);
-        const outcome = await this.#runAttempt(attempt, work, signal, turn);
+        const isLate = deadlineMs - startMs < LATE_SHARE_OF_TIMEOUT * timeoutMs;
+        const outcome = await this.#runAttempt(attempt, work, signal, turn, isLate);
         if (outcome !== 'conflict') {
           if (turn !== undefined) this.#turns.finish(turn, attempt.readSet, turn.backoff.recordCommit());
           return outcome.result;
@@ -170,6 +173,7 @@ export class Transactions {
     work: Work<Result>,
     signal: AbortSignal | undefined,
     turn: Turn | undefined,
+    isLate: boolean,
   ): Promise<{ readonly result: Result } | 'conflict'> {
     let result: Result;
     let place: Place | undefined;
@@ -194,9 +198,10 @@ export class Transactions {
       // Without this, a steady stream of new transactions could starve those that wait.
       if (!turn?.hasStarted && this.#turns.wouldOvertake(attempt.readSet)) return 'conflict';
       const isCommitted = attempt.commit(place);
-      // The next transaction's reads follow this commit, so it need not wait for the response. If it did, a queue would
-      // have half the throughput of transactions that arrive one by one, and might never drain.
-      if (turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts) this.#turns.finish(turn, attempt.readSet, 0);
+      // Waiting for the response gives other clients their chance, but halves the queue's throughput. The next
+      // transaction can start without it, because its reads follow this commit.
+      if (isLate && turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts)
+        this.#turns.finish(turn, attempt.readSet, 0);
       return (await isCommitted) ? { result } : 'conflict';
     } finally {
       place?.release();

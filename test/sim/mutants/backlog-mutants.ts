@@ -287,8 +287,16 @@ export const backlogMutants: readonly Mutant[] = [
     name: 'turn-awaits-response',
     fault: 'lets queued transactions take two round trips each, so that their backlog sustains itself',
     file: 'client/transaction.ts',
-    find: 'turn?.blocksOthersFor(0) &&',
-    replace: 'turn?.blocksOthersFor(Infinity) &&',
+    find: 'LATE_SHARE_OF_TIMEOUT * timeoutMs',
+    replace: '0',
+    applications: true,
+  },
+  {
+    name: 'turns-leave-no-gap',
+    fault: "always hurries a client's queue of transactions, so that other clients keep losing",
+    file: 'client/transaction.ts',
+    find: 'LATE_SHARE_OF_TIMEOUT * timeoutMs',
+    replace: 'timeoutMs',
     applications: true,
   },
 ];

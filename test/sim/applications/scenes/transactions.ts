@@ -131,11 +131,17 @@ export const transactionScripts: Scripts = {
     s.equal('the total', await store.get('a'), '50');
   },
 
-  async 'transactions that queue for one key need one round trip each'(s) {
+  async 'a queue of transactions that would time out needs only one round trip for each'(s) {
+    const store = await s.warmUp(s.connect({ timeoutMs: 4_000 }));
+    s.link.roundTripMs = 100;
+    await s.ends('the queue', Promise.all(range(24).map(() => store.transact(({ incr }) => incr('a')))), 'done');
+    s.equal('the total', await store.get('a'), '24');
+  },
+
+  async 'a queue of transactions that has time leaves a round trip after each commit for other clients'(s) {
     const store = await s.warmUp();
     const incrementAll = () => Promise.all(range(10).map(() => store.transact(({ incr }) => incr('a'))));
-    s.between('the round trips', await s.countRoundTrips(incrementAll), 10, 14);
-    s.equal('the total', await store.get('a'), '10');
+    s.between('the round trips', await s.countRoundTrips(incrementAll), 18, 24);
   },
 
   async 'clients that write one key nonstop all get to commit'(s) {
