@@ -257,7 +257,8 @@ class FailoverSender implements GracefulSender {
   #handleResponse(channel: Channel<Call>, call: Call, reply: Reply): void {
     const nowMs = channel.connection.receivedAtMs;
     const responseMs = call.channel === channel ? nowMs - call.sentAtMs : Number.POSITIVE_INFINITY;
-    this.#sendTimes[channel.name].record(call.byteLength, nowMs - channel.connection.silentSinceMs, responseMs);
+    const silenceMs = nowMs - channel.connection.silentSinceMs;
+    this.#sendTimes[channel.name].record(call.byteLength, channel.bytesInFlight, silenceMs, responseMs);
     this.#dispatcher.recordResponse(channel, call, nowMs);
     this.#handleCallReply(channel, call, reply);
     this.#dispatcher.dispatch();

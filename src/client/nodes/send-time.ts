@@ -9,12 +9,12 @@
 
 /** A request may take this much longer than the last slow one, because other connections share the link. */
 const SAFETY_FACTOR = 2;
-/** About one packet. If a smaller request takes seconds, the cause is the node or an outage. */
-const LARGE_REQUEST_BYTES_MIN = 1_000;
+/** About one packet. If less is in flight during a long silence, the cause is the node or an outage. */
+const BUSY_LINK_BYTES_MIN = 1_000;
 
 export class SendTime {
   readonly #nodeTimeoutMs: number;
-  /** The latest silence after a large request that came close to the node timeout, or exceeded it. */
+  /** The latest silence on a busy link that came close to the node timeout, or exceeded it. */
   #longSilenceMs = 0;
   /** The most that the link has needed since then. */
   #msPerByte = 0;
@@ -24,8 +24,8 @@ export class SendTime {
   }
 
   /** Call for each response. `responseMs` is infinite if the time of its request is unknown. */
-  record(requestBytes: number, silenceMs: number, responseMs: number): void {
-    if (requestBytes >= LARGE_REQUEST_BYTES_MIN && SAFETY_FACTOR * silenceMs > this.#nodeTimeoutMs) {
+  record(requestBytes: number, bytesInFlight: number, silenceMs: number, responseMs: number): void {
+    if (bytesInFlight >= BUSY_LINK_BYTES_MIN && SAFETY_FACTOR * silenceMs > this.#nodeTimeoutMs) {
       this.#longSilenceMs = silenceMs;
       this.#msPerByte = silenceMs / requestBytes;
     } else {
