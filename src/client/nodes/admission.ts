@@ -22,10 +22,13 @@ const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
  * and other clients are refilling their connections too.
  */
 const GROWTH_FACTOR_MAX = 2;
+/** Of the mean size of the requests in flight. It bounds the share of a full link that tiny calls can take from them. */
+const TINY_SHARE = 1 / 16;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
 type Load = Pick<Channel<Call>, 'bytesInFlight'>;
+type WaitingCall = Pick<Call, 'skipsQueue' | 'deadlineMs' | 'byteLength'>;
 type SentCall = Pick<Call, 'sentAtMs' | 'bytesAhead' | 'byteLength'>;
 
 /**
@@ -69,10 +72,15 @@ export class Admission {
     return this.#backlog !== 'late' && bytesInFlight < UNCHECKED_BYTES_MAX && !this.#isOverloaded(nowMs);
   }
 
-  judge(call: Pick<Call, 'skipsQueue' | 'deadlineMs' | 'byteLength'>, { bytesInFlight }: Load, nowMs: number): Verdict {
+  judge(call: WaitingCall, load: Load & Pick<Channel<Call>, 'requestsInFlight'>, nowMs: number): Verdict {
     if (call.skipsQueue) return 'send';
+    const { bytesInFlight, requestsInFlight } = load;
     const leftMs = call.deadlineMs - nowMs;
-    if (this.rejects(leftMs, nowMs)) return 'reject';
+    if (this.rejects(leftMs, nowMs)) {
+      // While larger requests are what makes the responses late, rejecting a tiny one relieves nothing.
+      const isTiny = this.#backlog !== 'none' && call.byteLength * requestsInFlight < TINY_SHARE * bytesInFlight;
+      return isTiny && SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs ? 'send' : 'reject';
+    }
     if (bytesInFlight === 0) return 'send';
     const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
     if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#meter.provenBytes) return 'wait';

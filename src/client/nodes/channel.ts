@@ -58,6 +58,10 @@ export class Channel<Call> {
     return this.#state;
   }
 
+  get requestsInFlight(): number {
+    return this.connection.pendingCount;
+  }
+
   enter(next: ChannelState): void {
     if (!NEXT_STATES[this.#state].includes(next))
       throw new RaftkvError('INVARIANT_BROKEN', `a connection cannot go from ${this.#state} to ${next}`);

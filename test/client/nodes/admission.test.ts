@@ -61,7 +61,7 @@ class Timeline {
 
   judge(leftMs: number, bytesInFlight: number, skipsQueue = false, byteLength = CALL_BYTES): string {
     const call = { deadlineMs: this.#nowMs + leftMs, byteLength, skipsQueue };
-    return this.#admission.judge(call, { bytesInFlight }, this.#nowMs);
+    return this.#admission.judge(call, { bytesInFlight, requestsInFlight: bytesInFlight / CALL_BYTES }, this.#nowMs);
   }
 
   isClogged(leftMs: number, bytesInFlight: number): boolean {
@@ -148,6 +148,21 @@ describe('a queued call', () => {
   it('waits for the first response', () => expect(new Timeline().judge(TIMEOUT_MS, 1)).toBe('wait'));
   it('is sent on an idle connection, whatever the estimate', () => expect(late().judge(1, 0)).toBe('send'));
   it('is always sent if it may skip the queue', () => expect(overloaded().judge(1, 9_000, true)).toBe('send'));
+});
+
+describe('a call that is too late for an overload', () => {
+  const judgeSize = (timeline: Timeline, bytes: number, leftMs = 90) =>
+    timeline.expire().judge(leftMs, 200, false, bytes);
+
+  it('is still sent if it is tiny next to the requests that make responses late', () => {
+    expect([judgeSize(late(), 5), judgeSize(late(), 50)]).toEqual(['send', 'reject']);
+  });
+
+  it('is rejected, however tiny, if it could not finish', () => expect(judgeSize(late(), 5, 30)).toBe('reject'));
+
+  it("is rejected, however tiny, if the session's window is the limit", () => {
+    expect(judgeSize(steady(), 5)).toBe('reject');
+  });
 });
 
 it('a connection is clogged only if it is late, and has many requests that have all timed out', () => {

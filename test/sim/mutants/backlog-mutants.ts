@@ -175,8 +175,8 @@ export const backlogMutants: readonly Mutant[] = [
     fault: 'always serves the call that is about to expire',
     file: 'client/nodes/admission.ts',
     within: 'judge',
-    find: "return 'reject';",
-    replace: "return 'send';",
+    find: "'send' : 'reject'",
+    replace: "'send' : 'send'",
     test: OVERLOAD,
   },
   {
@@ -266,6 +266,14 @@ export const backlogMutants: readonly Mutant[] = [
     find: 'if (mayPipeline) this.#rejectLateWrites(round);',
     replace: '',
     test: REGRESSIONS,
+  },
+  {
+    name: 'tiny-call-rejected',
+    fault: 'rejects small calls in a spike of large ones, although they fit',
+    file: 'client/nodes/admission.ts',
+    find: 'TINY_SHARE * bytesInFlight',
+    replace: '0',
+    test: 'test/client/nodes/admission.test.ts',
   },
   {
     name: 'upload-taken-for-outage',
