@@ -22,7 +22,7 @@ const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
  * and other clients are refilling their connections too.
  */
 const GROWTH_FACTOR_MAX = 2;
-/** Of the mean size of the requests in flight. It bounds the share of a full link that tiny calls can take from them. */
+/** Of the mean size of the requests in flight. It bounds how much of a full link tiny calls can take from them. */
 const TINY_SHARE = 1 / 16;
 
 type Verdict = 'send' | 'wait' | 'reject';

@@ -11,6 +11,8 @@
 const SAFETY_FACTOR = 2;
 /** About one packet. If less is in flight during a long silence, the cause is the node or an outage. */
 const BUSY_LINK_BYTES_MIN = 1_000;
+/** The process may also have been suspended. By default, this limit still leaves a call time for another node. */
+const NODE_TIMEOUTS_MAX = 4;
 
 export class SendTime {
   readonly #nodeTimeoutMs: number;
@@ -34,6 +36,7 @@ export class SendTime {
   }
 
   mayStillBeSending(requestBytes: number, silenceMs: number): boolean {
-    return silenceMs < SAFETY_FACTOR * Math.min(this.#longSilenceMs, this.#msPerByte * requestBytes);
+    const expectedMs = Math.min(this.#longSilenceMs, this.#msPerByte * requestBytes);
+    return silenceMs < Math.min(SAFETY_FACTOR * expectedMs, NODE_TIMEOUTS_MAX * this.#nodeTimeoutMs);
   }
 }

@@ -4,7 +4,7 @@ import { createConnectedNetwork } from './fake-network.ts';
 const LARGE_BYTES = 100_000;
 
 async function createSlowNetwork() {
-  const { nodes, sender, events, run, timeOf } = await createConnectedNetwork();
+  const { nodes, sender, events, run, step, timeOf } = await createConnectedNetwork();
   const write = (bytes: number) => sender.send(['t'], Buffer.from(`touch ${'x'.repeat(bytes)}`), 'once');
   const holdWrites = (isHeld: boolean) => {
     for (const node of nodes) node.slowRequests = isHeld ? /touch/ : null;
@@ -21,7 +21,7 @@ async function createSlowNetwork() {
     await timeOf(result);
     return countFailovers() - before;
   }
-  return { nodes, run, write, holdWrites, countFailovers, failoversDuring };
+  return { nodes, run, step, write, holdWrites, countFailovers, failoversDuring };
 }
 
 it('leaves each node after the node timeout while none responds', async () => {
@@ -63,4 +63,12 @@ it('forgets an outage once a large write is quick again', async () => {
   await failoversDuring(LARGE_BYTES, 2_500);
   await failoversDuring(LARGE_BYTES, 0);
   expect(await failoversDuring(LARGE_BYTES, 3_500)).toBe(1);
+});
+
+it('still leaves a silent node before the call times out after the process was suspended', async () => {
+  const { step, write, failoversDuring } = await createSlowNetwork();
+  const result = write(LARGE_BYTES);
+  await step(600_000);
+  await result;
+  expect(await failoversDuring(LARGE_BYTES, 13_000)).toBe(1);
 });
