@@ -229,9 +229,16 @@ class ProcessSocket extends EventEmitter {
     const latencyMs = (roundTripMs + extraRoundTripMs(this.nodeId)) / 2;
     const travel = (ms: number) => this.#runInOrder(direction.arrivals, ms, arrive);
     if (bottleneck === undefined) travel(waitMs + latencyMs);
-    // The node sends nothing to a socket that has been closed.
-    else if (direction === this.#outbound || !this.destroyed)
-      this.#runInOrder(direction.departures, waitMs, () => bottleneck.carry(this, bytes, () => travel(latencyMs)));
+    else if (direction === this.#inbound && this.destroyed) this.#resetClosed(latencyMs);
+    else this.#runInOrder(direction.departures, waitMs, () => bottleneck.carry(this, bytes, () => travel(latencyMs)));
+  }
+
+  /** The kernel keeps sending the data of a closed socket, but only until a response arrives, which it rejects. */
+  #resetClosed(latencyMs: number): void {
+    this.#process.world.after(latencyMs, () => {
+      this.link.bottlenecks?.outbound.drop(this);
+      this.#runInOrder(this.#outbound.arrivals, latencyMs, () => this.#connection?.abort());
+    });
   }
 
   /** A shorter delay does not let a callback overtake the earlier ones in `queue`. */
