@@ -156,8 +156,13 @@ export class LockQueue {
   #recordOpenTurn(outcome: 'used' | 'missed'): void {
     this.#openTurns.recordOutcome(outcome);
     this.#tickets.recordOpenTurn(outcome);
-    // The next ticket's owner would win the queue's turn too, and so would a holder that wants the lock again.
-    if (this.#tickets.waitingCount !== null) this.#requireBarrier(this.#waiters[0]?.turnMs ?? 0);
+    // Under an older leader, two nodes' queues can keep taking each other's open turns. Two in a row get past that.
+    if (outcome === 'used' && this.#outsiderTurn === 'open' && this.#tickets.wereJustPassedOver) {
+      this.#outsiderTurn = 'none';
+    } else if (this.#tickets.waitingCount !== null) {
+      // The next ticket's owner would win the queue's turn too, and so would a holder that wants the lock again.
+      this.#requireBarrier(this.#waiters[0]?.turnMs ?? 0);
+    }
   }
 
   #requireBarrier(turnMs: number): void {

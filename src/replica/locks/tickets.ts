@@ -62,6 +62,11 @@ export class LockTickets {
     return parseTicketTimeoutMs(this.#host.state.get(ticketTimeoutKeyOf(this.#lockKey))?.value);
   }
 
+  /** Whether an open turn has just been found to have served no ticket, after one that did. */
+  get wereJustPassedOver(): boolean {
+    return this.#fruitlessTurnCount === 1 && this.waitingCount !== null;
+  }
+
   raiseBarrier(turnMs: number): void {
     if (this.barrier !== 'down' || !this.#mayWrite()) return;
     const item = this.#item;
