@@ -249,6 +249,13 @@ export const lockQueueScripts: Scripts = {
 
   'thirty frozen waiters cost the others under a second': (s) => checkDelay(s, 1_000, freezeWaiters(s, 30)),
 
+  async 'a waiter that turns very slow still gets turns'(s) {
+    const rivals = await Promise.all(range(2).map(() => connectEither(s)));
+    const follow: Client['follow'] = (...args) => s.store.follow(...args).finally(() => s.sleep(300));
+    const [slow] = await contend(s, [userOf({ ...s.store, follow }), ...rivals], 6_000, 50);
+    s.between('its turns', slow, 2, Infinity);
+  },
+
   async 'a waiter that turns slow gets more time, and so nearly its full share'(s) {
     const rivals = await Promise.all(range(6).map(() => connectEither(s)));
     const follow: Client['follow'] = (...args) => s.store.follow(...args).finally(() => s.sleep(150));
