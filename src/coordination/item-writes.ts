@@ -90,7 +90,7 @@ export async function deleteItem(
     try {
       return (await deleteOnce(deleter, key, item)) || mayHaveDeleted;
     } catch (error) {
-      // A renewal may have been in the backlog until now.
+      // The TTL counts from the first failure, because a renewal in the same backlog can restart it.
       expiryMs ??= clock.monotonicMs() + item.ttlSeconds * 1000;
       if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);

@@ -18,7 +18,7 @@ export class SendTime {
   readonly #nodeTimeoutMs: number;
   /** The latest silence on a busy link that came close to the node timeout, or exceeded it. */
   #longSilenceMs = 0;
-  /** The most that the link has needed since then. */
+  /** The fastest rate observed since that silence. The link is at least this fast. */
   #msPerByte = 0;
 
   constructor(nodeTimeoutMs: number) {
