@@ -53,7 +53,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
   const isUp = (id: number, atMs: number) => id !== 1 || atMs < failureMs || atMs >= returnMs;
 
   const { flushMs = Number.POSITIVE_INFINITY, isOldVersion = false } = options;
-  const version = isOldVersion ? '0.2.0' : '1.0.0-rc.3';
+  const version = isOldVersion ? '0.2.0' : '1.0.0';
   const storeAt = (atMs: number) => {
     const refilled = atMs < flushMs ? 1 : 1 - Math.exp((flushMs - atMs) / 150_000);
     const items = Math.round((150_000 + (atMs - startMs) / 200) * refilled);
