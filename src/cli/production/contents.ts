@@ -27,7 +27,8 @@ const GENERATED_PATHS = [
   /^machines\/[^/]+\/(install\.sh|units|raftkv(@|-archiver)\.service)?$/,
   /^machines\/[^/]+\/etc\/(bundle-id|cluster\.json|users\.txt|permissions\.json)?$/,
   /^machines\/[^/]+\/etc\/certs\/(ca\.crt|(admin|node-\d+)\.(crt|key))?$/,
-  /^clients\/[^/]+\/(ca\.crt|password|client\.pem|options\.(mjs|d\.mts)|prometheus\.yml|raftkv(-archive)?\.rules\.yml)?$/,
+  /^clients\/[^/]+\/(ca\.crt|password|client\.pem|options\.(json|mjs|d\.mts))?$/,
+  /^clients\/[^/]+\/(prometheus|raftkv(-archive)?\.rules)\.yml$/,
 ];
 
 export function isGeneratedPath(path: string): boolean {
