@@ -1,4 +1,6 @@
+import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
+import tty from 'node:tty';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as prompt from '../../../../src/cli/terminal/prompt.ts';
 import * as applying from '../../../../src/undo/apply.ts';
@@ -18,9 +20,15 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 function useTerminal({ showsOutput }: { showsOutput: boolean }): void {
-  for (const stream of [process.stdin, process.stdout, process.stderr]) {
+  const isatty = vi.spyOn(tty, 'isatty').mockImplementation((descriptor) => descriptor === 0);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    isatty.mockRestore();
+    syncBuiltinESMExports();
+  });
+  for (const stream of [process.stdout, process.stderr]) {
     const { isTTY } = stream;
-    stream.isTTY = stream === process.stdin || (stream === process.stderr && showsOutput);
+    stream.isTTY = stream === process.stderr && showsOutput;
     onTestFinished(() => {
       stream.isTTY = isTTY;
     });
