@@ -138,16 +138,22 @@ export const overloadScripts: Scripts = {
 
   async 'a node that stutters in an overload is not probed again and again'(s) {
     const store = await connectSlowly(s, 2);
+    const stallMs = 0.3 * TIMEOUT_MS;
+    /** Resolves to the number of connections that the client opened in each stall. */
     const stutter = async (timeouts: number) => {
+      const dials: number[] = [];
       for (const _ of range(2 * timeouts)) {
-        s.link.stalledUntilMs = s.app.nowMs + 0.3 * TIMEOUT_MS;
-        await arrive(s, store, getPage, 2 * PAGES_PER_TIMEOUT, 1 / 2);
+        const before = s.link.dialCount;
+        s.link.stalledUntilMs = s.app.nowMs + stallMs;
+        const counting = s.sleep(stallMs).then(() => dials.push(s.link.dialCount - before));
+        await Promise.all([counting, arrive(s, store, getPage, 2 * PAGES_PER_TIMEOUT, 1 / 2)]);
       }
+      return dials;
     };
     await stutter(3);
     const before = s.link.dialCount;
-    await stutter(6);
-    // Probes would open twelve. The comparisons with other nodes, which become rarer, open two each.
+    // A round of probes connects to all three nodes. A comparison with another node opens two connections.
+    s.between('the new connections in one stall', Math.max(...(await stutter(6))), 0, 2);
     s.between('the new connections', s.link.dialCount - before, 0, 11);
   },
 
