@@ -91,6 +91,11 @@ export class Namespace {
     return this.run(`kubectl exec raftkv-1 -- raftkv ${args}`);
   }
 
+  /** Retries an idempotent command, because other pods can starve the nodes for longer than its timeout. */
+  cli(args: string): Promise<string> {
+    return this.retry(`kubectl exec raftkv-1 -- raftkv cli ${args}`);
+  }
+
   /** Waits until every member is ready, caught up and connected. */
   async status(): Promise<Status> {
     return JSON.parse(await this.raftkv('status --wait --json 2>/dev/null'));
