@@ -31,6 +31,13 @@ export class Shell {
     this.#session.names[`raftkv ${command} with RAFTKV_URL${when}`] = codesOf(result);
   }
 
+  /** Records the exit code and the JSON output. */
+  async run(command: string): Promise<void> {
+    const result = await runCommand(command.split(' '), ['env', ...this.#variables]);
+    const facts = { ...codesOf(result), ...namesInJson(JSON.parse(result.stdout)) };
+    this.#session.names[`raftkv ${command} with RAFTKV_URL`] = facts;
+  }
+
   /**
    * Starts `raftkv … -- COMMAND`, and records the input of COMMAND and those of its variables that start with `prefix`.
    * Resolves while COMMAND is running.

@@ -196,6 +196,7 @@ async function useDetailedExitCodes(shell: Shell): Promise<void> {
   for (const command of ['get shop:a', 'get shop:none', 'get forbidden', 'nonsense'])
     await shell.exitCode(`cli --detailed-exit-codes ${command}`);
   await shell.exitCode('cli get forbidden');
+  await shell.run('cli --json get forbidden');
 }
 
 async function runUnderLock(session: Session, shell: Shell): Promise<void> {
