@@ -23,13 +23,13 @@ export class Session {
   /** Runs a command that connects to the cluster. */
   async run(command: string, paths: Paths = {}): Promise<void> {
     const result = await this.cluster.command(...wordsOf(command, paths));
-    this.names[`raftkv ${command}`] = { ...codesOf(result), ...namesInJson(parseLines(result.stdout)) };
+    this.names[`raftkv ${command}`] = namesInResult(result);
   }
 
   /** Runs a command that only works on files. */
   async runOffline(command: string, paths: Paths): Promise<void> {
     const result = await runCommandInProcess(wordsOf(command, paths));
-    this.names[`raftkv ${command}`] = { ...codesOf(result), ...namesInJson(parseLines(result.stdout)) };
+    this.names[`raftkv ${command}`] = namesInResult(result);
   }
 
   /**
@@ -85,8 +85,13 @@ function wordsOf(command: string, paths: Paths): string[] {
   return command.split(' ').map((word) => paths[word] ?? word);
 }
 
+/** Returns the codes, and the names in the output if it is JSON. */
+export function namesInResult(result: CommandResult): Facts {
+  return { ...codesOf(result), ...namesInJson(parseLines(result.stdout)) };
+}
+
 /** Returns the exit code, and the error codes in the human-readable output. */
-export function codesOf({ code, stderr }: CommandResult): Facts {
+function codesOf({ code, stderr }: CommandResult): Facts {
   const words = stderr.split('\n').flatMap(wordsIn);
   return { 'exit code': [`${code}`], ...(words.length > 0 && { 'error code': words.map((word) => `says ${word}`) }) };
 }

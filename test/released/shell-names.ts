@@ -7,7 +7,7 @@ import { until } from '../support/cluster.ts';
 import { runCommand } from '../support/node-process.ts';
 import { namesInJson } from './json-names.ts';
 import type { Facts } from './names.ts';
-import { codesOf, type Session } from './session.ts';
+import { namesInResult, type Session } from './session.ts';
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 /** Saves its environment and input in the file `$0`, which appears complete, and runs until it is stopped. */
@@ -26,16 +26,9 @@ export class Shell {
   }
 
   /** `when` describes what else the exit code depends on. */
-  async exitCode(command: string, when = ''): Promise<void> {
+  async run(command: string, when = ''): Promise<void> {
     const result = await runCommand(command.split(' '), ['env', ...this.#variables]);
-    this.#session.names[`raftkv ${command} with RAFTKV_URL${when}`] = codesOf(result);
-  }
-
-  /** Records the exit code and the JSON output. */
-  async run(command: string): Promise<void> {
-    const result = await runCommand(command.split(' '), ['env', ...this.#variables]);
-    const facts = { ...codesOf(result), ...namesInJson(JSON.parse(result.stdout)) };
-    this.#session.names[`raftkv ${command} with RAFTKV_URL`] = facts;
+    this.#session.names[`raftkv ${command} with RAFTKV_URL${when}`] = namesInResult(result);
   }
 
   /**

@@ -46,8 +46,8 @@ export async function namesOfTools(): Promise<Names> {
   await runOnChanges(shell);
   await showAuthors(session);
   await Promise.all([
-    shell.exitCode('cli --detailed-exit-codes get shop:a', ' and no node'),
-    shell.exitCode('lock shop:lock -- true', ' and no node'),
+    shell.run('cli --detailed-exit-codes get shop:a', ' and no node'),
+    shell.run('lock shop:lock -- true', ' and no node'),
   ]);
   return session.names;
 }
@@ -194,24 +194,24 @@ async function useSlowLog(session: Session): Promise<void> {
 
 async function useDetailedExitCodes(shell: Shell): Promise<void> {
   for (const command of ['get shop:a', 'get shop:none', 'get forbidden', 'nonsense'])
-    await shell.exitCode(`cli --detailed-exit-codes ${command}`);
-  await shell.exitCode('cli get forbidden');
+    await shell.run(`cli --detailed-exit-codes ${command}`);
+  await shell.run('cli get forbidden');
   await shell.run('cli --json get forbidden');
 }
 
 async function runUnderLock(session: Session, shell: Shell): Promise<void> {
-  for (const program of ['true', 'false', '/nothing', '/']) await shell.exitCode(`lock shop:lock -- ${program}`);
-  await shell.exitCode('lock forbidden -- true');
-  await shell.exitCode('lock shop:lock');
+  for (const program of ['true', 'false', '/nothing', '/']) await shell.run(`lock shop:lock -- ${program}`);
+  await shell.run('lock forbidden -- true');
+  await shell.run('lock shop:lock');
   const holder = await shell.start('lock --ttl 3600 shop:lock', 'RAFTKV_LOCK_');
-  await shell.exitCode('lock --wait 0 shop:lock -- true', ' and a held lock');
+  await shell.run('lock --wait 0 shop:lock -- true', ' and a held lock');
   await send(session, 'ops', 'delete shop:lock');
   session.names['raftkv lock that loses its lock'] = { 'exit code': [await holder.exitCode] };
 }
 
 async function runOnChanges(shell: Shell): Promise<void> {
   await (await shell.start('cli follow shop:a', 'RAFTKV_FOLLOW_')).stop();
-  await shell.exitCode('cli --detailed-exit-codes follow --exact shop:a -- /nothing');
+  await shell.run('cli --detailed-exit-codes follow --exact shop:a -- /nothing');
 }
 
 /** Stops the node. */
