@@ -71,13 +71,13 @@ describe.concurrent('an operator who ignored the warning', () => {
   it('ends the crash loop, and keeps the data', async () => {
     await limitMemory(cluster, 256);
     await cluster.follow('Kubernetes');
-    await cluster.cli('set marker kept');
+    await cluster.setMarker('kept');
     expect(await fill(cluster, 10_000)).not.toContain('STORE_FULL');
     await cluster.retry('kubectl get pods -o yaml | grep OOMKilled');
     await limitMemory(cluster, 1536);
     await cluster.follow('Pod memory and crash loops');
     await cluster.status();
-    expect(await cluster.cli('get marker')).toBe('kept');
+    expect(await cluster.raftkv('cli get marker')).toBe('kept');
     await cluster.raftkv('check');
   });
 });

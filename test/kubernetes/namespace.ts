@@ -91,9 +91,9 @@ export class Namespace {
     return this.run(`kubectl exec raftkv-1 -- raftkv ${args}`);
   }
 
-  /** Retries an idempotent command, because other pods can starve the nodes for longer than its timeout. */
-  cli(args: string): Promise<string> {
-    return this.retry(`kubectl exec raftkv-1 -- raftkv cli ${args}`);
+  /** Retries the write, because other pods can starve the nodes for longer than the command's timeout. */
+  async setMarker(value: string): Promise<void> {
+    await this.retry(`kubectl exec raftkv-1 -- raftkv cli set marker ${value}`);
   }
 
   /** Waits until every member is ready, caught up and connected. */

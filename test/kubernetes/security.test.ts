@@ -19,11 +19,11 @@ describe('with TLS and passwords, an operator', () => {
 
   it('secures a running cluster, which keeps its data', async () => {
     await cluster.follow('Kubernetes');
-    await cluster.cli('set marker before');
+    await cluster.setMarker('before');
     await cluster.run(certificates);
     await cluster.configure({ authFile: '/etc/raftkv-tls/users.txt' });
     await cluster.run(`${passwords}\n${installation}`);
-    expect(await cluster.cli('get marker')).toBe('before');
+    expect(await cluster.raftkv('cli get marker')).toBe('before');
     await cluster.retry(CHECK_SERVICE);
   });
 
@@ -36,7 +36,7 @@ describe('with TLS and passwords, an operator', () => {
     await cluster.edit(`${ARCHIVER}/kustomization.yaml`, '- ../base', '- ../tls');
     await cluster.edit(`${ARCHIVER}/kustomization.yaml`, '# patches:\n#', 'patches:\n');
     await cluster.run(`kubectl apply -k ${ARCHIVER}`);
-    await cluster.cli('set marker archived');
+    await cluster.setMarker('archived');
     await cluster.retry(
       'kubectl exec raftkv-archiver-0 -- raftkv export --at latest --offline --prefix marker | grep archived',
     );
@@ -52,10 +52,10 @@ describe('with TLS and passwords, an operator', () => {
   it('restores a backup from the archive', async () => {
     const [save, restore] = blocksOf('Restore on Kubernetes');
     await cluster.run(save);
-    await cluster.cli('set marker later');
+    await cluster.setMarker('later');
     await cluster.run(restore?.replace('deploy/kubernetes/base', ARCHIVER));
     await cluster.run('kubectl rollout status statefulset/raftkv');
-    expect(await cluster.cli('get marker')).toBe('archived');
+    expect(await cluster.raftkv('cli get marker')).toBe('archived');
     await cluster.raftkv('status --wait');
     await cluster.raftkv('check');
     await (await startApplication(clients, connection)).stop();
