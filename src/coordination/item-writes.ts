@@ -1,6 +1,7 @@
 /** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
 import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
+import { hasLockId } from '../base/lock-id.ts';
 import type { Client } from '../client/api.ts';
 import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import {
@@ -34,6 +35,9 @@ const NO_UNIQUE = `${Number.MAX_SAFE_INTEGER}`;
 type Deleter = Pick<Client, 'getItem' | 'delete'>;
 
 const isOutcomeUnknown = (error: unknown): boolean => error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN';
+const isBacklog = (error: unknown): boolean => reasonOf(error) === 'BACKLOG';
+const isBacklogOrOutage = (error: unknown): boolean =>
+  isBacklog(error) || reasonOf(error) === 'NO_QUORUM' || reasonOf(error) === 'UNREACHABLE';
 
 /** @param beforePlainWrite called if the write is no transaction, after any read that has to come first */
 export async function createItem(
@@ -45,7 +49,11 @@ export async function createItem(
   const { client } = context;
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
-  const discard = () => deleteItem(context, key, { ...item, unique: NO_UNIQUE }).catch(() => {});
+  const discard = () => {
+    // Nobody waits for this, so it can outlast an outage. But by then, only a lock's value is certain to be its own.
+    const mayRetry = hasLockId(value.toString()) ? isBacklogOrOutage : isBacklog;
+    return deleteItem(context, key, { ...item, unique: NO_UNIQUE }, mayRetry).catch(() => {});
+  };
   let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
@@ -82,6 +90,7 @@ export async function deleteItem(
   { client, clock, closeSignal }: Context,
   key: string,
   item: OwnItem,
+  mayRetry = isBacklog,
 ): Promise<boolean> {
   let expiryMs: number | undefined;
   let mayHaveDeleted = false;
@@ -92,7 +101,7 @@ export async function deleteItem(
     } catch (error) {
       // The TTL counts from the first failure, because a renewal in the same backlog can restart it.
       expiryMs ??= clock.monotonicMs() + item.ttlSeconds * 1000;
-      if (reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs) throw error;
+      if (!mayRetry(error) || clock.monotonicMs() >= expiryMs) throw error;
       mayHaveDeleted ||= isOutcomeUnknown(error);
       await pause(Math.max(0, nextAttemptMs - clock.monotonicMs()), closeSignal, clock);
     }

@@ -199,6 +199,14 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
+    name: 'outage-orphans-lock',
+    fault: 'stops looking for a lock that it may have taken before the outage ends, as 1.0.0-rc.2 did',
+    file: 'coordination/item-writes.ts',
+    find: '? isBacklogOrOutage :',
+    replace: '? isBacklog :',
+    test: 'test/sim/applications/lock-outage.test.ts',
+  },
+  {
     name: 'read-overtakes-unknown-add',
     fault: 'reads a lock back while its add may still take effect, and then waits for its own item, as 0.4.0 did',
     file: 'coordination/item-writes.ts',

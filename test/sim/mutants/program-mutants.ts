@@ -41,7 +41,7 @@ export const programMutants: readonly Mutant[] = [
     name: 'backlog-keeps-lock-taken',
     fault: 'gives up a release that its own backlog has rejected, as 1.0.0-rc.1 did',
     file: 'coordination/item-writes.ts',
-    find: "reasonOf(error) !== 'BACKLOG' || clock.monotonicMs() >= expiryMs",
+    find: '!mayRetry(error) || clock.monotonicMs() >= expiryMs',
     replace: 'true',
     comparison: true,
   },
