@@ -10,6 +10,7 @@ export const RELEASES = [
   { version: '0.6.0', commit: '755a5bd4', level: 8 },
   { version: '1.0.0-rc.1', commit: '1cf7f622', level: 8 },
   { version: '1.0.0-rc.2', commit: 'b5ad776e', level: 8 },
+  { version: '1.0.0', commit: '17ae6dc9', level: 8 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
