@@ -160,6 +160,7 @@ tests:
     input_series:
       - { series: 'raftkv_store_bytes{job="raftkv", instance="a"}', values: '95x60' }
       - { series: 'raftkv_store_limit_bytes{job="raftkv", instance="a"}', values: '100x60' }
+      - { series: 'raftkv_request_ids_usage_ratio{job="raftkv", instance="a"}', values: '0.85x60' }
       - { series: 'raftkv_disk_free_bytes{job="raftkv", instance="a"}', values: '5x60' }
       - { series: 'raftkv_disk_size_bytes{job="raftkv", instance="a"}', values: '100x60' }
       - { series: 'raftkv_client_connections{job="raftkv", instance="a"}', values: '95x60' }
@@ -171,6 +172,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
             exp_annotations: { summary: 'The store on a is 95% full. A full store rejects writes.' }
+      - alertname: RaftkvRequestIdsAlmostFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: raftkv }
+            exp_annotations: { summary: 'A user of raftkv has filled 85% of its space for request IDs.' }
       - alertname: RaftkvDiskAlmostFull
         eval_time: 10m
         exp_alerts:

@@ -145,6 +145,14 @@ groups:
           severity: warning
         annotations:
           summary: 'The store on {{ $labels.instance }} is {{ $value | humanizePercentage }} full. A full store rejects writes.'
+      # The space can fill up within minutes, so this warns earlier than the other limits do.
+      - alert: RaftkvRequestIdsAlmostFull
+        expr: max by (job) (raftkv_request_ids_usage_ratio) > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A user of {{ $labels.job }} has filled {{ $value | humanizePercentage }} of its space for request IDs.'
       - alert: RaftkvDiskAlmostFull
         expr: raftkv_disk_free_bytes / raftkv_disk_size_bytes < 0.1
         for: 5m

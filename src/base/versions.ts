@@ -11,6 +11,8 @@ import { printable } from './printable.ts';
 export const FIRST_LEVEL = 4;
 /** The cluster level from which a client can pipeline all its calls, because transactions have sums and guards. */
 export const PIPELINING_LEVEL = 8;
+/** The cluster level from which writes can have request IDs. */
+export const REQUEST_ID_LEVEL = 10;
 
 interface VersionSupport {
   /** The range of peer protocol versions that the binary supports. */
@@ -26,8 +28,8 @@ interface VersionSupport {
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
   protocolMin: 5,
-  protocolMax: 9,
-  logLevels: [FIRST_LEVEL, 5, 6, 7, 8],
+  protocolMax: 10,
+  logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10],
 };
 
 /** The remedy for data written by a newer version of raftkv. */

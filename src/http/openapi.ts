@@ -72,7 +72,7 @@ const ERROR_BODY_PROPERTIES = {
   remedy: stringSchema('How to resolve the error.'),
 };
 const LIMIT_PROPERTIES = {
-  reason: stringSchema('STORE_FULL, DISK_FULL or CONNECTIONS_FULL, if that limit was reached.'),
+  reason: stringSchema('A stable name for the limit or rule that was hit, such as STORE_FULL or REQUEST_IDS_FULL.'),
 };
 /** The additional properties of some errors, by status. */
 const PROBLEM_DETAILS: Readonly<Record<number, object>> = {

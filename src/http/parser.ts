@@ -9,7 +9,7 @@ import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
 import { OPENAPI_RESPONSE } from './openapi.ts';
 import { badRequestReply, CONTINUE_RESPONSE, conditionFailed, encodeHttpResponse, errorReply } from './replies.ts';
-import { ITEM_PATH, type Method, matchRoutePath, type Operation, ROUTES } from './routes.ts';
+import { ITEM_PATH, type Method, matchRoutePath, type Operation, REQUEST_ID_BYTES_MAX, ROUTES } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
 import { isValidConditionHeader, readTimeToLive, readUint64 } from './values.ts';
@@ -116,6 +116,7 @@ export class HttpParser<User = unknown> extends Request {
     this.scannedBytes = 0;
     this.interimReply = EMPTY_REPLY;
     this.source = null;
+    this.identity = null;
     this.hasAuthenticated = false;
     this.failedUser = null;
     this.responseOptions = MALFORMED_REQUEST_OPTIONS;
@@ -233,6 +234,7 @@ export class HttpParser<User = unknown> extends Request {
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
     if (isEmptyCondition || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
       return this.replyWith(BAD_CONDITION, consumed);
+    if (!this.#readRequestId(head, query)) return this.replyWith(BAD_REQUEST_ID, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
     switch (operation.id) {
       case 'getItem':
@@ -250,6 +252,22 @@ export class HttpParser<User = unknown> extends Request {
       case 'describe':
         return this.replyWith(OPENAPI_RESPONSE, consumed);
     }
+  }
+
+  /** Returns false if the request has an invalid ID. */
+  #readRequestId({ method, path, fields }: RequestHead, query: ReadonlyMap<string, string>): boolean {
+    const id = query.get('requestId');
+    if (id === undefined) return true;
+    if (id === '' || id.length > REQUEST_ID_BYTES_MAX) return false;
+    const { ifMatch, ifNoneMatch } = this.responseOptions;
+    this.identity = {
+      id,
+      authorization: fields.get('authorization'),
+      // A proxy may encode the path differently. The TTL stays text, because a long one depends on the node's clock.
+      head: [method, decodeUri(path) ?? path, ifMatch, ifNoneMatch, query.get('ttl'), query.get('keepTtl')],
+      body: this.#body.subarray(this.valueStart, this.valueEnd),
+    };
+    return true;
   }
 
   /** Key and value are ranges of the input if neither needs decoding. Otherwise both are copied to `source`. */
@@ -435,6 +453,10 @@ const BAD_KEY = badRequestReply(
 const BAD_CONDITION = badRequestReply(
   'the If-Match or If-None-Match header is invalid for this request',
   'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
+);
+const BAD_REQUEST_ID = badRequestReply(
+  `requestId must be 1 to ${REQUEST_ID_BYTES_MAX} bytes long; nothing was changed`,
+  'Generate a new UUID for each write, and reuse it for the retries of that write.',
 );
 const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
   'partial writes are not supported',

@@ -19,6 +19,7 @@ const STATUSES = {
   409: ['Conflict', 'NOT_COMMITTED'],
   412: ['Precondition Failed', 'CONDITION_FAILED'],
   413: ['Content Too Large', 'REQUEST_REFUSED'],
+  422: ['Unprocessable Content', 'REQUEST_INVALID'],
   431: ['Request Header Fields Too Large', 'REQUEST_INVALID'],
   503: ['Service Unavailable', 'NOT_DONE'],
   504: ['Gateway Timeout', 'OUTCOME_UNKNOWN'],
@@ -70,7 +71,7 @@ export function notDoneReply(why: string, fields = ''): Buffer {
 export function outcomeUnknownReply(why: string): Buffer {
   const remedy =
     'The write may have taken effect, or may still do so, even after you read the item. ' +
-    'Retry only a conditional write, with its original condition.';
+    'Retry only a write that has a requestId, or a conditional write with its original condition.';
   return errorReply({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 
@@ -79,7 +80,7 @@ export const CONTINUE_RESPONSE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const NODE_STOPPING_REPLY = notDoneReply('the node is stopping', 'connection: close\r\n');
 export const ITEM_NOT_FOUND = errorReply({ status: 404, error: 'the item does not exist', remedy: '' });
 /** A write that has succeeded makes its own condition fail, so starting over would apply it twice. */
-export const RESENT_WRITE_HINT = 'If this write was resent, an earlier copy may have succeeded.';
+export const RESENT_WRITE_HINT = 'If this write was resent without a requestId, an earlier copy may have succeeded.';
 const CONDITION_FAILED = errorReply({
   status: 412,
   error: 'the If-Match or If-None-Match condition failed; nothing was changed',
@@ -104,6 +105,25 @@ export function connectionLimitReply(why: string): Buffer {
   const error = `nothing was changed: ${why}`;
   return errorReply({ status: 503, error, remedy, reason: 'CONNECTIONS_FULL', fields: 'connection: close\r\n' });
 }
+
+export const REQUEST_ID_REUSED = errorReply({
+  status: 422,
+  error: 'nothing was changed: a different request has used this requestId',
+  remedy: 'Generate a new ID for each write, and resend a request unchanged.',
+  details: { reason: 'REQUEST_ID_REUSED' },
+});
+export const REQUEST_DELAYED = errorReply({
+  status: 503,
+  error: 'this copy changed nothing: the node held it for too long, or has only just caught up',
+  remedy: 'Retry with the same requestId, preferably on another node.',
+  details: { reason: 'REQUEST_DELAYED' },
+});
+export const REQUEST_IDS_FULL = errorReply({
+  status: 503,
+  error: 'this copy changed nothing: the cluster cannot record more request IDs until older ones expire',
+  remedy: 'Retry later with the same requestId, or raise limits.storeBytesMax on every node.',
+  details: { reason: 'REQUEST_IDS_FULL' },
+});
 
 export const TOO_MANY_CONNECTIONS_REPLY = connectionLimitReply('too many connections are open');
 /** The complete response to a client that is rejected before its request is read. */

@@ -33,7 +33,18 @@ const IF_MATCH: Parameter = {
   description: 'Requires the item to have this ETag or, with *, to exist. A write accepts only one ETag.',
 };
 const CONDITION_FAILED =
-  'The precondition failed, and this request changed nothing. If it was resent, an earlier copy may have succeeded.';
+  'The precondition failed, and this request changed nothing. If it was resent without a requestId, an earlier copy may have succeeded.';
+
+/** Far more than a UUID needs. Only a hash of the ID is stored. */
+export const REQUEST_ID_BYTES_MAX = 255;
+const REQUEST_ID_QUERY: Parameters = {
+  requestId: {
+    description:
+      'A random string, new for each write. All copies of the request that reach a node within ten minutes take effect at most once, and get the same response.',
+    schema: { type: 'string', minLength: 1, maxLength: REQUEST_ID_BYTES_MAX },
+  },
+};
+const REQUEST_ID_REUSED = 'A different request has used this requestId. Nothing was changed.';
 
 export const ITEM_PATH = '/items/';
 
@@ -77,6 +88,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
             'With waitMs, how long earlier requests for this lock have waited. It keeps their place in the queue.',
           schema: { type: 'integer', minimum: 0 },
         },
+        ...REQUEST_ID_QUERY,
       },
       fields: {
         'If-Match': IF_MATCH,
@@ -88,14 +100,16 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         204: 'Stored on a majority of the nodes. The response has the new ETag.',
         412: CONDITION_FAILED,
         413: 'The item is too large. Nothing was changed.',
+        422: REQUEST_ID_REUSED,
         507: 'The store or a quota is full. Nothing was changed, except that an unconditional PUT removes the old value until the upgrade to 0.3.0 is finished.',
       },
     },
     DELETE: {
       id: 'deleteItem',
       summary: 'Delete an item',
+      query: REQUEST_ID_QUERY,
       fields: { 'If-Match': IF_MATCH },
-      responses: { 204: 'Deleted.', 404: 'The item does not exist.', 412: CONDITION_FAILED },
+      responses: { 204: 'Deleted.', 404: 'The item does not exist.', 412: CONDITION_FAILED, 422: REQUEST_ID_REUSED },
     },
   },
   '/items': {
@@ -124,11 +138,13 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
     POST: {
       id: 'transact',
       summary: 'Write several items atomically',
+      query: REQUEST_ID_QUERY,
       requestBodyType: 'transaction',
       responses: {
         200: 'The transaction was committed. `cas` is the new ETag, without quotes, of every written item.',
         409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
         413: 'The transaction is too large. Nothing was changed.',
+        422: REQUEST_ID_REUSED,
       },
       responseBodyType: 'committed',
     },

@@ -82,6 +82,8 @@ const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.resumeSession]: null,
   [Op.endSession]: null,
   [Op.inSession]: null,
+  [Op.withRequestId]: null,
+  [Op.reject]: null,
   [Op.transaction]: null,
   [Op.check]: null,
   [Op.guard]: null,

@@ -21,6 +21,7 @@ import {
   type ResultCode,
   type ResultDetail,
 } from './operations/operations.ts';
+import { MAY_WAIT_OFFSET } from './operations/request-id.ts';
 import { Transactions } from './transactions.ts';
 
 /** The listeners of a state machine, which may be replaced at any time. Not part of the replicated state. */
@@ -33,6 +34,8 @@ export interface ExecutionHooks {
    */
   readonly beforeCommand: ((command: Readonly<CommandReader>, payload: Buffer) => void) | null;
 }
+
+const FAILED_CONDITIONS: readonly ResultCode[] = ['notStored', 'exists', 'notFound'];
 
 /**
  * Executes the commands of a write batch one at a time, dispatching each to the code for its kind of operation. Its own
@@ -81,7 +84,9 @@ export class CommandExecutor {
     this.item = null;
     this.text = '';
     this.detail = null;
+    if (this.#command.requestBlockStart > 0) return this.#executeOnce(payload, limits);
     if (op === Op.part) return this.#bufferCommandPart(payload, limits);
+    if (op === Op.reject) return this.#reject(payload);
     if (isSessionOp(op))
       return this.#setResult(
         clientSessions.execute(op, sessionId, writeNumber, nextCas(this.#state), timeMs, author, level),
@@ -97,6 +102,29 @@ export class CommandExecutor {
     if (isGuarded && code !== 'committed') clientSessions.halt(sessionId, nextCas(this.#state));
     else if (sessionId > 0) clientSessions.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
     return code;
+  }
+
+  /** Executes a write that has a request ID, unless another copy has decided its result. */
+  #executeOnce(payload: Buffer, limits: BatchHeader): ResultCode {
+    const { requestBlockStart: at, author } = this.#command;
+    const { requestRecords, timeMs } = this.#state;
+    const user = author.toByteString();
+    // Removing one record per write keeps pace with inserts, however large the batches are.
+    requestRecords.advance(timeMs, 1);
+    const known = requestRecords.admit(payload, at, user, limits.storeBytesMax);
+    if (known !== null) return this.#setResult(known);
+    this.#command.requestBlockStart = 0;
+    const code = this.execute(payload, limits);
+    const keepsWaiting = payload[at + MAY_WAIT_OFFSET] === 1 && FAILED_CONDITIONS.includes(code);
+    const { text, detail, item } = this;
+    if (!keepsWaiting) requestRecords.add(payload, at, user, { code, text, detail }, item?.cas ?? 0);
+    return code;
+  }
+
+  #reject(payload: Buffer): ResultCode {
+    const { valueStart, valueLength } = this.#command;
+    this.text = payload.toString('latin1', valueStart, valueStart + valueLength);
+    return 'rejected';
   }
 
   /** Buffers one part of a large command. The final part executes the assembled command and returns its result. */

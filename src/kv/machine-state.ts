@@ -2,6 +2,7 @@ import { FIRST_LEVEL } from '../base/versions.ts';
 import { ClientSessions } from './client-sessions/table.ts';
 import { Store } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
+import { RequestRecords } from './request-records.ts';
 import { ProposerSessions } from './sessions.ts';
 
 /** The data of the replicated state machine, and small helpers that all kinds of commands share. */
@@ -11,6 +12,7 @@ export interface MachineState {
   readonly store: Store;
   sessions: ProposerSessions;
   clientSessions: ClientSessions;
+  readonly requestRecords: RequestRecords;
   /** The cluster level (feature version), which selects the rules for applying entries (docs/internals/formats.md). */
   level: number;
   /** Cluster time: the latest timestamp of any applied batch. Items with `expiresAtMs <= timeMs` count as absent. */
@@ -30,6 +32,7 @@ export function emptyState(): MachineState {
     store: new Store(),
     sessions: new ProposerSessions(),
     clientSessions: new ClientSessions(),
+    requestRecords: new RequestRecords(),
     level: FIRST_LEVEL,
     timeMs: 0,
     flushAtMs: Number.POSITIVE_INFINITY,

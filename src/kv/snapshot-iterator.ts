@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import { cachedViewOf, copyBytes } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
-import { assertLevelSupported, FIRST_LEVEL } from '../base/versions.ts';
+import { assertLevelSupported, FIRST_LEVEL, REQUEST_ID_LEVEL } from '../base/versions.ts';
 import { encodeAuthor, encodeClientSessions } from './client-sessions/encoding.ts';
 import { LARGE_TABLE_LEVEL, type SessionsView } from './client-sessions/table.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
@@ -48,6 +48,7 @@ import type { UnfinishedCommand } from './sessions.ts';
  *     32  u32 count         number of cached results; they are stored oldest first and end with write `last`
  *     36  from version 6 on, the owner: u16 length (0: none), user name
  *      …  cached results, each: u8 code (0: none), u8 length of the text, text
+ *  …  from version 10 on: u32 number of request records, u32 epoch, f64 epochStartMs (request-records.ts)
  *
  * from version 7 on, as many chunks as the client sessions need:
  *  0  u32 zero
@@ -60,7 +61,7 @@ import type { UnfinishedCommand } from './sessions.ts';
  *  …  items, in no particular order, each:
  *      0  u8  keyLength
  *      1  u8  tokens             STALE and WON (meta.ts)
- *      2  u16 zero
+ *      2  u16 kind               0 for an item; from version 10 on, 1 for a request record
  *      4  u32 flags
  *      8  u32 valueLength
  *     12  u32 casHigh
@@ -95,7 +96,9 @@ export const CHECKSUM_BYTES = 4;
 export const HEADER_BYTES = 64;
 export const SESSION_BYTES = 32;
 export const SESSION_COUNT_BYTES = 4;
+export const RECORDS_HEADER_BYTES = 16;
 export const ITEM_HEADER_BYTES = 36;
+export const REQUEST_RECORD_KIND = 1;
 /** The free space that a chunk needs to start another item: an item header and the longest key. */
 const ITEM_HEADER_AND_KEY_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 
@@ -113,6 +116,7 @@ export class SnapshotIterator {
   /** The number of items in the whole snapshot. */
   readonly items: number;
   readonly #iterator: StoreIterator;
+  readonly #requestRecords: StoreIterator;
   readonly #unfinishedCommands: UnfinishedCommand[];
   readonly #clientSessions: SessionsView;
   readonly #level: number;
@@ -134,6 +138,7 @@ export class SnapshotIterator {
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
     this.items = this.#iterator.itemsLeft;
+    this.#requestRecords = state.requestRecords.store.beginSnapshot();
     this.#unfinishedCommands = state.sessions.unfinished();
     this.#clientSessions = state.clientSessions.beginView();
     this.#level = state.level;
@@ -164,7 +169,8 @@ export class SnapshotIterator {
     }
     if (this.#clientSessions.sessionsLeft > 0)
       return chunkOf(encodeClientSessions(this.#clientSessions, this.#level, bytesMax - CHECKSUM_BYTES));
-    if (this.#valueRemainder.length === 0 && this.#unfinishedCommands.length === 0 && !this.#iterator.isOpen) {
+    const hasItems = this.#requestRecords.isOpen || this.#iterator.isOpen;
+    if (this.#valueRemainder.length === 0 && this.#unfinishedCommands.length === 0 && !hasItems) {
       this.#stage = 'ended';
       return null;
     }
@@ -180,15 +186,17 @@ export class SnapshotIterator {
     this.#valueRemainder = NO_BYTES;
     this.#clientSessions.close();
     this.#iterator.close();
+    this.#requestRecords.close();
   }
 
   /**
-   * Fills the chunk with the remainder of the previous value, then unfinished commands, then items. Returns the number
-   * of bytes used.
+   * Fills the chunk with the remainder of the previous value, then unfinished commands, then request records or items.
+   * Returns the number of bytes used.
    */
   #fill(chunk: Buffer): number {
     const view = cachedViewOf(chunk);
-    const iterator = this.#iterator;
+    const isInRecords = this.#requestRecords.isOpen;
+    const iterator = isInRecords ? this.#requestRecords : this.#iterator;
     let at = this.#writeValue(chunk, this.#valueRemainder, CHECKSUM_BYTES);
     while (at + ITEM_HEADER_AND_KEY_BYTES_MAX <= chunk.length) {
       const command = this.#unfinishedCommands.pop();
@@ -207,6 +215,7 @@ export class SnapshotIterator {
       const item = iterator.step();
       if (item === null) continue;
       writeItemHeader(view, at, item);
+      if (isInRecords) view.setUint16(at + 2, REQUEST_RECORD_KIND, true);
       at = this.#writeKeyAndValue(chunk, item, at + ITEM_HEADER_BYTES);
     }
     return at;
@@ -259,13 +268,18 @@ function encodeHeaderChunk(state: MachineState, iterator: StoreIterator): Buffer
   return bytes;
 }
 
-function secondChunkOf({ flushAuthor, level }: MachineState, sessions: SessionsView): Buffer {
+function secondChunkOf({ flushAuthor, level, requestRecords }: MachineState, sessions: SessionsView): Buffer {
   const author = encodeAuthor(flushAuthor, level);
   if (level < LARGE_TABLE_LEVEL)
     return chunkOf([author, ...encodeClientSessions(sessions, level, Number.POSITIVE_INFINITY)]);
   const count = Buffer.alloc(SESSION_COUNT_BYTES);
   count.writeUInt32LE(sessions.sessionsLeft);
-  return chunkOf([author, count]);
+  if (level < REQUEST_ID_LEVEL) return chunkOf([author, count]);
+  const records = Buffer.alloc(RECORDS_HEADER_BYTES);
+  records.writeUInt32LE(requestRecords.store.items, 0);
+  records.writeUInt32LE(requestRecords.epoch, 4);
+  records.writeDoubleLE(requestRecords.epochStartMs, 8);
+  return chunkOf([author, count, records]);
 }
 
 function chunkOf(parts: readonly Uint8Array[]): Buffer {

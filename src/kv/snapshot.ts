@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import { readUint64 } from '../base/uint64.ts';
-import { FIRST_LEVEL } from '../base/versions.ts';
+import { FIRST_LEVEL, REQUEST_ID_LEVEL } from '../base/versions.ts';
 import { decodeAuthor, decodeClientSessions } from './client-sessions/encoding.ts';
 import { ClientSessions, LARGE_TABLE_LEVEL } from './client-sessions/table.ts';
 import { INLINE_VALUE_BYTES_MAX, NewValue } from './items/new-value.ts';
@@ -15,12 +15,15 @@ import {
 } from './operations/batch.ts';
 import { casFromHalves, RECACHE_WON_FLAG, STALE_FLAG } from './operations/meta.ts';
 import { LargeValue } from './records/large-value.ts';
+import { RequestRecords } from './request-records.ts';
 import { ProposerSessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
   ITEM_HEADER_BYTES,
   levelForSnapshotVersion,
+  RECORDS_HEADER_BYTES,
+  REQUEST_RECORD_KIND,
   SESSION_BYTES,
   SESSION_COUNT_BYTES,
   type SnapshotIterator,
@@ -40,7 +43,8 @@ import { StateMachine } from './state-machine.ts';
 export type { SnapshotIterator };
 
 /** The fields of the first chunk, except the sessions. */
-interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clientSessions' | 'flushAuthor'> {
+interface Header
+  extends Omit<MachineState, 'store' | 'sessions' | 'clientSessions' | 'requestRecords' | 'flushAuthor'> {
   readonly items: number;
   readonly itemBytes: number;
 }
@@ -54,6 +58,9 @@ export class SnapshotLoader {
   readonly #clientSessions = new ClientSessions();
   /** How many client sessions the snapshot has. Null until the second chunk has been loaded. */
   #clientSessionCount: number | null = null;
+  readonly #requestRecords = new RequestRecords();
+  /** How many request records the snapshot has. */
+  #requestRecordCount = 0;
   #flushAuthor = '';
   #header: Header | null = null;
   readonly #value = new NewValue();
@@ -98,6 +105,9 @@ export class SnapshotLoader {
     if (header === null || this.#clientSessionCount === null) throw corruptError('is empty');
     if (clientSessions.size !== this.#clientSessionCount)
       throw corruptError(`should have ${this.#clientSessionCount} client sessions but has ${clientSessions.size}`);
+    const recordCount = this.#requestRecords.store.items;
+    if (recordCount !== this.#requestRecordCount)
+      throw corruptError(`should have ${this.#requestRecordCount} request records but has ${recordCount}`);
     const { items, itemBytes, ...scalars } = header;
     const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES_PER_ITEM;
     if (this.items !== items || loadedBytes !== itemBytes || this.#splitItemHeaderAndKey !== null) {
@@ -108,6 +118,7 @@ export class SnapshotLoader {
         store: this.#store,
         sessions: this.#sessions,
         flushAuthor: this.#flushAuthor,
+        requestRecords: this.#requestRecords,
         clientSessions,
         ...scalars,
       },
@@ -152,7 +163,7 @@ export class SnapshotLoader {
   }
 
   /** Returns the number of client sessions in the snapshot. */
-  #readSecondChunk(chunk: Buffer, { level, flushAtMs }: Header): number {
+  #readSecondChunk(chunk: Buffer, { level, timeMs, flushAtMs }: Header): number {
     const flush = decodeAuthor(chunk, CHECKSUM_BYTES, level);
     if (flush === null || (flush.author !== '' && flushAtMs === Number.POSITIVE_INFINITY))
       throw corruptError('has an invalid author of a delayed flush');
@@ -161,8 +172,19 @@ export class SnapshotLoader {
       this.#readClientSessions(chunk, flush.end, level);
       return this.#clientSessions.size;
     }
-    if (chunk.length !== flush.end + SESSION_COUNT_BYTES) throw corruptError('has an invalid client session count');
+    const recordsAt = flush.end + SESSION_COUNT_BYTES;
+    if (chunk.length !== recordsAt + (level < REQUEST_ID_LEVEL ? 0 : RECORDS_HEADER_BYTES))
+      throw corruptError('has an invalid client session count');
+    if (level >= REQUEST_ID_LEVEL) this.#readRecordsHeader(chunk, recordsAt, timeMs);
     return chunk.readUInt32LE(flush.end);
+  }
+
+  #readRecordsHeader(chunk: Buffer, at: number, timeMs: number): void {
+    const epochStartMs = chunk.readDoubleLE(at + 8);
+    if (!(epochStartMs >= 0 && epochStartMs <= timeMs)) throw corruptError('has an invalid epoch of request records');
+    this.#requestRecordCount = chunk.readUInt32LE(at);
+    this.#requestRecords.epoch = chunk.readUInt32LE(at + 4);
+    this.#requestRecords.epochStartMs = epochStartMs;
   }
 
   #readClientSessions(chunk: Buffer, at: number, level: number): void {
@@ -217,20 +239,23 @@ export class SnapshotLoader {
       return;
     }
     const keyLength = head & 0xff;
-    const tokens = head >>> 8;
+    const isRecord = head >>> 16 === REQUEST_RECORD_KIND && this.#requestRecordCount > 0;
+    const store = isRecord ? this.#requestRecords.store : this.#store;
+    const tokens = isRecord ? (head >>> 8) & 0xff : head >>> 8;
     const cas = casFromHalves(bytes.readUInt32LE(at + 12), bytes.readUInt32LE(at + 16));
     const expiresAtMs = bytes.readDoubleLE(at + 20);
     const accessedAtSeconds = bytes.readDoubleLE(at + 28);
-    // `tokens` includes the 16 reserved bits, so this also rejects an item in which they are not zero.
+    // An item's `tokens` includes its kind, so this also rejects an unknown kind.
     if (tokens > (STALE_FLAG | RECACHE_WON_FLAG)) throw corruptError('has an item with unknown tokens');
     if (keyLength === 0 || keyLength > KEY_BYTES_MAX) throw corruptError('has an item with an invalid key length');
     // Expired items are removed lazily, so a snapshot may contain expiration times in the past.
     if (!(expiresAtMs > 0)) throw corruptError('has an item with an invalid expiration time');
     if (!Number.isFinite(accessedAtSeconds)) throw corruptError('has an item with an invalid access time');
     const keyEnd = keyAt + keyLength;
-    if (this.#store.find(bytes, keyAt, keyEnd) !== undefined) throw corruptError('has two items with the same key');
+    if (store.find(bytes, keyAt, keyEnd) !== undefined) throw corruptError('has two items with the same key');
     const flags = bytes.readUInt32LE(at + 4);
-    const item = this.#store.insert(bytes, keyAt, keyEnd, value, flags, expiresAtMs, cas, 0);
+    const item = store.insert(bytes, keyAt, keyEnd, value, flags, expiresAtMs, cas, 0);
+    if (isRecord) this.#requestRecords.onInserted(item);
     item.tokens = tokens;
     item.accessedAtSeconds = accessedAtSeconds;
   }

@@ -1,14 +1,15 @@
 import { FIRST_LEVEL } from '../base/versions.ts';
 import type { ClientSession, SessionsView } from './client-sessions/table.ts';
+import type { Store } from './items/store.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import type { UnfinishedCommand } from './sessions.ts';
 
 /**
- * Computes a digest of the replicated state, which replicas compare to detect divergence. It covers all items, sessions
- * and counters, but not access times, which differ between replicas. It is computed from the data in memory, so it also
- * detects memory corruption.
+ * Computes a digest of the replicated state, which replicas compare to detect divergence. It covers all items, request
+ * records, sessions and counters, but not access times, which differ between replicas. It is computed from the data in
+ * memory, so it also detects memory corruption.
  */
 const KIND_ITEM = 1;
 const KIND_SESSION = 2;
@@ -18,6 +19,8 @@ const KIND_CLIENT_SESSION = 5;
 const KIND_UNFINISHED_COMMAND = 6;
 const KIND_SESSION_OWNER = 7;
 const KIND_FLUSH_AUTHOR = 8;
+const KIND_REQUEST_RECORD = 9;
+const KIND_EPOCH = 10;
 
 /** The maximum number of items per call to `next`. This many small items take about as long as `BYTES_PER_SLICE`. */
 const ITEMS_PER_SLICE = 2048;
@@ -36,17 +39,23 @@ export function digestOf(state: MachineState): string {
     digestUnfinishedCommandMetadata(digest, command);
     digest.addBytes(command.bytes, 0, command.bytes.length).endMember();
   }
-  for (const [, item] of state.store.entries()) {
-    digestItemMetadata(digest, item);
+  digestStore(digest, KIND_REQUEST_RECORD, state.requestRecords.store);
+  digestStore(digest, KIND_ITEM, state.store);
+  return digest.toString();
+}
+
+function digestStore(digest: SetDigest, kind: number, store: Store): void {
+  for (const [, item] of store.entries()) {
+    digestItemMetadata(digest, kind, item);
     digest.addBytes(item.bytes, 0, item.valueLength).endMember();
   }
-  return digest.toString();
 }
 
 /** Computes the digest of a point-in-time view of the state in small slices, while the state machine keeps changing. */
 export class StateDigest {
   readonly #digest = new SetDigest();
   readonly #iterator: StoreIterator;
+  readonly #requestRecords: StoreIterator;
   readonly #unfinishedCommands: UnfinishedCommand[];
   readonly #clientSessions: SessionsView;
   /**
@@ -61,6 +70,7 @@ export class StateDigest {
   /** @throws RaftkvError INVARIANT_BROKEN if a snapshot or another digest is open */
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
+    this.#requestRecords = state.requestRecords.store.beginSnapshot();
     this.#unfinishedCommands = state.sessions.unfinished();
     this.#clientSessions = state.clientSessions.beginView();
     addMetadata(this.#digest, state);
@@ -90,12 +100,13 @@ export class StateDigest {
         this.#startValue(command.bytes);
         continue;
       }
-      if (!this.#iterator.isOpen) {
+      const isInRecords = this.#requestRecords.isOpen;
+      if (!isInRecords && !this.#iterator.isOpen) {
         this.#isDone = true;
         return this.#digest.toString();
       }
-      const item = this.#iterator.step();
-      if (item !== null) bytesLeft -= this.#digestItem(item);
+      const item = (isInRecords ? this.#requestRecords : this.#iterator).step();
+      if (item !== null) bytesLeft -= this.#digestItem(isInRecords ? KIND_REQUEST_RECORD : KIND_ITEM, item);
     }
     return null;
   }
@@ -106,12 +117,13 @@ export class StateDigest {
     this.#isClosed = true;
     this.#clientSessions.close();
     this.#iterator.close();
+    this.#requestRecords.close();
   }
 
   /** Digests an item, leaving a large value for later steps. Returns the number of value bytes digested. */
-  #digestItem(item: StoredItem): number {
+  #digestItem(kind: number, item: StoredItem): number {
     const { segment, valueOffset, valueLength, largeValue } = item;
-    digestItemMetadata(this.#digest, item);
+    digestItemMetadata(this.#digest, kind, item);
     if (largeValue !== null) {
       this.#startValue(largeValue.bytes);
       return 0;
@@ -139,10 +151,10 @@ export class StateDigest {
 }
 
 /** Digests an item's key and metadata. The caller must add the value next. */
-function digestItemMetadata(digest: SetDigest, item: StoredItem): void {
+function digestItemMetadata(digest: SetDigest, kind: number, item: StoredItem): void {
   const { segment, keyOffset, valueOffset, valueLength, flags, expiresAtMs, tokens, cas } = item;
   digest
-    .beginMember(KIND_ITEM)
+    .beginMember(kind)
     .addLengthPrefixedBytes(segment.bytes, keyOffset, valueOffset)
     .addNumber(flags)
     .addNumber(expiresAtMs)
@@ -165,13 +177,15 @@ function digestClientSession(digest: SetDigest, { id, owner, epoch, last, lastUs
   digest.addText(cached === undefined ? '' : cached.code + cached.text).endMember();
 }
 
-/** Digests everything except items, client sessions and unfinished commands. */
+/** Digests everything except items, request records, client sessions and unfinished commands. */
 function addMetadata(digest: SetDigest, state: MachineState): void {
   const { sessions, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.beginMember(KIND_LEVEL).addNumber(level).endMember();
   // Authors are separate members, so that a state without any has the same digest as in versions that lack them.
   if (flushAuthor !== '') digest.beginMember(KIND_FLUSH_AUTHOR).addText(flushAuthor).endMember();
+  const { epoch, epochStartMs } = state.requestRecords;
+  if (epoch > 0) digest.beginMember(KIND_EPOCH).addNumber(epoch).addNumber(epochStartMs).endMember();
   for (const [proposer, { sessionId, incarnation, lastSequence }] of sessions.entries()) {
     digest
       .beginMember(KIND_SESSION)

@@ -14,6 +14,7 @@ import {
 } from './operations/batch.ts';
 import { validateBatch } from './operations/batch-validation.ts';
 import type { ApplyOutcome, Item, ResultSink, TimeSlice } from './operations/operations.ts';
+import type { RequestRecords } from './request-records.ts';
 import { ProposerSessions, type SessionProgress } from './sessions.ts';
 import { SnapshotIterator } from './snapshot-iterator.ts';
 import { digestOf, StateDigest } from './state-digest.ts';
@@ -83,6 +84,11 @@ export class StateMachine {
     return this.#state.clientSessions.size;
   }
 
+  /** For reading only. */
+  get requestRecords(): RequestRecords {
+    return this.#state.requestRecords;
+  }
+
   get totalItems(): number {
     return this.#state.totalItems;
   }
@@ -120,9 +126,9 @@ export class StateMachine {
     return this.#state.casCounter;
   }
 
-  /** Returns the cluster time of the next item expiration or delayed flush; `Infinity` if there is none. */
+  /** Returns the cluster time of the next expiration or delayed flush; `Infinity` if there is none. */
   nextEventMs(): number {
-    return Math.min(this.#state.store.earliestExpiryMs, this.#state.flushAtMs);
+    return Math.min(this.#state.store.earliestExpiryMs, this.#state.flushAtMs, this.#state.requestRecords.nextEventMs);
   }
 
   /** Returns the item as of the last applied command. The returned object is valid only until the next command. */
@@ -184,6 +190,7 @@ export class StateMachine {
     this.#advanceTimeTo(header.timeMs);
     this.#state.store.removeExpired(this.#state.timeMs, EXPIRED_ITEMS_PER_ENTRY_MAX);
     this.#state.store.compactStep();
+    this.#state.requestRecords.advance(this.#state.timeMs, EXPIRED_ITEMS_PER_ENTRY_MAX);
     const { proposer, sessionId, sequence } = header;
     if (proposer === CLOCK_BATCH_PROPOSER_ID) return sequence === CHECKPOINT_SEQUENCE ? 'checkpoint' : 'clock';
     if (sequence === REGISTRATION_SEQUENCE) return this.#state.sessions.register(proposer, sessionId, index);

@@ -1,6 +1,7 @@
 import { totalmem } from 'node:os';
 import { LARGEST_ITEMS_PER_STORE_MIN } from '../config/problems.ts';
 import type { Config } from '../config/schema.ts';
+import { RECORDS_FRACTION_MAX } from '../kv/request-records.ts';
 
 /**
  * Checks that a full store fits in this process's memory. All nodes hold the same data, so they would otherwise be
@@ -19,18 +20,23 @@ export function readMemoryBytesMax(): number {
   return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }
 
-/** Returns an empty string if a full store fits. */
+/**
+ * Returns an empty string if a full store fits.
+ * @param hasHttp whether any node has an HTTP port, through which every node can get records of request IDs
+ */
 export function describeMemoryShortage(
   { storeBytesMax, itemBytesMax }: Pick<Config['limits'], 'storeBytesMax' | 'itemBytesMax'>,
   memoryBytesMax: number,
+  hasHttp: boolean,
 ): string {
   const memoryMib = Math.floor(memoryBytesMax / MIB);
-  const neededMib = Math.ceil((STORE_COPIES * storeBytesMax) / MIB) + RESERVED_MIB;
+  const factor = STORE_COPIES * (hasHttp ? 1 + RECORDS_FRACTION_MAX : 1);
+  const neededMib = Math.ceil((factor * storeBytesMax) / MIB) + RESERVED_MIB;
   if (neededMib <= memoryMib) return '';
   const shortage =
-    `a full store needs at least ${neededMib} MiB of memory, but only ${memoryMib} MiB are available, ` +
-    'so the node may be killed as the store fills up; add memory';
-  const fittingMib = Math.floor((memoryMib - RESERVED_MIB) / STORE_COPIES);
+    `a full store needs at least ${neededMib} MiB of memory${hasHttp ? ', including HTTP request IDs' : ''}, ` +
+    `but only ${memoryMib} MiB are available, so the node may be killed as the store fills up; add memory`;
+  const fittingMib = Math.floor((memoryMib - RESERVED_MIB) / factor);
   const isValidLimit = fittingMib * MIB >= LARGEST_ITEMS_PER_STORE_MIN * itemBytesMax;
   return isValidLimit
     ? `${shortage}, or lower limits.storeBytesMax to ${fittingMib * MIB} (${fittingMib} MiB) on every node`

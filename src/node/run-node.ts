@@ -332,8 +332,9 @@ function tlsIdentityOf({ tls }: Secrets): TlsIdentity | null {
 }
 
 /** Reads the limit each time, because a container or unit can be resized while it runs. */
-function memoryWarningOf({ limits }: Config): string {
-  return describeMemoryShortage(limits, readMemoryBytesMax());
+function memoryWarningOf({ limits, nodes }: Config): string {
+  const hasHttp = nodes.some(({ httpPort }) => httpPort !== undefined);
+  return describeMemoryShortage(limits, readMemoryBytesMax(), hasHttp);
 }
 
 function clientLimits(config: Config): Partial<ClientLimits> {

@@ -104,6 +104,7 @@ const OPERATIONS: Readonly<Record<AppliedOp, string | null>> = {
   [Op.get]: null,
   [Op.check]: null,
   [Op.guard]: null,
+  [Op.reject]: null,
   [Op.part]: null,
   [Op.beginSession]: null,
   [Op.resumeSession]: null,

@@ -3,6 +3,7 @@
 import type { ChangeObserver } from '../kv/changes.ts';
 import type { Store } from '../kv/items/store.ts';
 import type { Item } from '../kv/operations/operations.ts';
+import type { RequestRecords } from '../kv/request-records.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { ComponentEvents } from './component.ts';
 
@@ -43,6 +44,11 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'onEntriesAp
   /** The underlying store. Do not keep it across event loop iterations, because installing a snapshot replaces it. */
   get store(): Store {
     return this.#stateMachine.store;
+  }
+
+  /** Like `store`, for the results of writes that had a request ID. */
+  get requestRecords(): RequestRecords {
+    return this.#stateMachine.requestRecords;
   }
 
   onEntriesApplied(): void {

@@ -31,6 +31,16 @@ export interface ParserLimits {
  */
 export type AnonymousRequestKind = 'login' | 'request' | 'staysAnonymous';
 
+/** What all copies of a write with a request ID have in common. */
+export interface RequestIdentity {
+  readonly id: string;
+  /** The Authorization header, which names the user whose id it is. */
+  readonly authorization: string | undefined;
+  /** The parts of the request that decide its effect, as the client sent them. `body` refers to the input. */
+  readonly head: readonly (string | undefined)[];
+  readonly body: Buffer;
+}
+
 /** The line ending of a skipped data block is CRLF or a bare newline, whichever arrives. */
 export const SKIP_CRLF_OR_LF = -1;
 
@@ -67,6 +77,8 @@ export abstract class Request {
   decodedKey: Buffer | null = null;
   /** Read it with `argumentOf`. */
   argument: Argument | null = null;
+  /** Null unless the request is a write with a request ID. */
+  identity: RequestIdentity | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
   skipBytes = -1;
   /** The length of the line ending after the skipped block, or SKIP_CRLF_OR_LF. */
@@ -128,6 +140,7 @@ export abstract class Request {
   /** Ends a request to which the parser itself replies. */
   replyWith(reply: Buffer, consumed: number): number {
     this.command = Command.reply;
+    this.identity = null;
     this.reply = this.noreply ? EMPTY_REPLY : reply;
     return consumed;
   }

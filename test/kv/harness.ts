@@ -17,6 +17,13 @@ import {
   type Item as StoredItem,
   type TimeSlice,
 } from '../../src/kv/operations/operations.ts';
+import {
+  EPOCH_OFFSET,
+  FINGERPRINT_BYTES,
+  ID_BYTES,
+  MAY_WAIT_OFFSET,
+  REQUEST_BLOCK_BYTES,
+} from '../../src/kv/operations/request-id.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
 
@@ -30,6 +37,23 @@ export interface Command {
   readonly arg?: bigint;
   readonly author?: string;
   readonly session?: SessionPosition;
+  readonly request?: RequestFields;
+}
+
+/** A request ID. Different requests have different fingerprints. */
+export interface RequestFields {
+  readonly id: string;
+  readonly fingerprint?: string;
+  readonly epoch: number;
+  readonly mayWait?: boolean;
+}
+
+export function requestBlockOf({ id, fingerprint = '', epoch, mayWait = false }: RequestFields): Buffer {
+  const block = Buffer.alloc(REQUEST_BLOCK_BYTES);
+  block.write(id.padEnd(ID_BYTES) + fingerprint.padEnd(FINGERPRINT_BYTES), 'latin1');
+  block.writeUInt32LE(epoch, EPOCH_OFFSET);
+  block[MAY_WAIT_OFFSET] = Number(mayWait);
+  return block;
 }
 
 /** The fields of an item that classic commands use. */
@@ -67,6 +91,7 @@ export function addTo(builder: BatchBuilder | CommandList, command: Command): vo
   const low = Number(arg & 0xffff_ffffn);
   const write = commandOf(op, key, value, { flags, exptimeSeconds: exptime, high, low });
   write.session = command.session ?? null;
+  write.requestBlock = command.request === undefined ? null : requestBlockOf(command.request);
   if (builder instanceof BatchBuilder) builder.setAuthor(command.author ?? null);
   builder.add(write);
 }

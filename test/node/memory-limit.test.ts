@@ -3,16 +3,23 @@ import { describe, expect, it, vi } from 'vitest';
 import { describeMemoryShortage, readMemoryBytesMax } from '../../src/node/memory-limit.ts';
 
 const MIB = 1024 * 1024;
-const warningFor = (storeBytesMax: number, memoryMib: number) =>
-  describeMemoryShortage({ storeBytesMax, itemBytesMax: MIB }, memoryMib * MIB);
+const warningFor = (storeBytesMax: number, memoryMib: number, hasHttp = false) =>
+  describeMemoryShortage({ storeBytesMax, itemBytesMax: MIB }, memoryMib * MIB, hasHttp);
 
 describe('the memory warning', () => {
   it.each([256, 511.5, 2048])('names a store limit and a memory size that each end it, with %d MiB', (memoryMib) => {
-    const warning = warningFor(1024 * MIB, memoryMib);
-    const suggested = Number(/storeBytesMax to (\d+)/.exec(warning)?.[1]);
-    expect(warningFor(suggested, memoryMib)).toBe('');
-    expect(warningFor(suggested + MIB, memoryMib)).not.toBe('');
-    expect(warningFor(1024 * MIB, Number(/at least (\d+) MiB/.exec(warning)?.[1]))).toBe('');
+    for (const hasHttp of [false, true]) {
+      const warning = warningFor(1024 * MIB, memoryMib, hasHttp);
+      const suggested = Number(/storeBytesMax to (\d+)/.exec(warning)?.[1]);
+      expect(warningFor(suggested, memoryMib, hasHttp)).toBe('');
+      expect(warningFor(suggested + MIB, memoryMib, hasHttp)).not.toBe('');
+      expect(warningFor(1024 * MIB, Number(/at least (\d+) MiB/.exec(warning)?.[1]), hasHttp)).toBe('');
+    }
+  });
+
+  it('counts the records of request IDs only in a cluster that has HTTP', () => {
+    expect(warningFor(1024 * MIB, 3000)).toBe('');
+    expect(warningFor(1024 * MIB, 3000, true)).toMatch(/at least 3296 MiB of memory, including HTTP request IDs/);
   });
 
   it('suggests no store limit that a node would reject', () => {
@@ -20,7 +27,9 @@ describe('the memory warning', () => {
   });
 
   it.each([16, 512, 1024, 32_768])('accepts the memory that the sizing guide gives a store of %d MiB', (mib) => {
-    expect(warningFor(mib * MIB, Math.max(1.5 * mib + 768, 2 * mib + 256))).toBe('');
+    const formula = (dataMib: number) => Math.max(1.5 * dataMib + 768, 2 * dataMib + 256);
+    expect(warningFor(mib * MIB, formula(mib))).toBe('');
+    expect(warningFor(mib * MIB, formula(1.5 * mib), true)).toBe('');
   });
 
   it.each([

@@ -7,6 +7,7 @@ import * as current from '../../src/library/main.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import { ask } from '../support/http-client.ts';
+import { releaseOf } from '../support/releases.ts';
 
 const RELEASE = '1.0.0-rc.1';
 const TURNS_WANTED = 6;
@@ -85,7 +86,7 @@ it.each([
   const program = () => (nodes === 'released' ? join(folder, 'bin/raftkv.js') : undefined);
   const cluster = await startCluster({ partitionable: true, relaysClients: true, httpOrigins: [], program });
   onTestFinished(() => cluster.stop());
-  await untilHighestLevel(cluster);
+  await untilHighestLevel(cluster, nodes === 'released' ? releaseOf(RELEASE).level : undefined);
   const [leader, [distant = 0]] = [await cluster.leader(), await cluster.followers()];
   cluster.delay(distant, roundTripMs, links);
 

@@ -11,7 +11,7 @@ import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel 
 import type { MemcachedClient } from '../support/memcached-client.ts';
 import { hasPython, PYTHON_TLS, runPython } from '../support/python.ts';
 import { Random } from '../support/random.ts';
-import { requireCommit } from '../support/releases.ts';
+import { releaseOf, requireCommit } from '../support/releases.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { SEED } from '../support/seed.ts';
 
@@ -167,11 +167,13 @@ it.skipIf(!hasPython)(
     const released: typeof current = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
     const program = (id: number): string | undefined => (upgraded.has(id) ? undefined : join(folder, 'bin/raftkv.js'));
     cluster = await startCluster({ secure: true, partitionable: true, httpOrigins: [], program });
-    await untilHighestLevel(cluster);
-    const example = execFileSync('git', ['show', `${requireCommit(RELEASE)}:examples/raftkv.py`], {
-      cwd: import.meta.dirname,
-    });
-    writeFileSync(join(cluster.folder, 'released.py'), example);
+    await untilHighestLevel(cluster, releaseOf(RELEASE).level);
+    // The current example needs request IDs, and so a level from which the cluster could not roll back.
+    for (const [module, release] of Object.entries({ released: RELEASE, queueing: '1.0.0' })) {
+      const file = `${requireCommit(release)}:examples/raftkv.py`;
+      const example = execFileSync('git', ['show', file], { cwd: import.meta.dirname });
+      writeFileSync(join(cluster.folder, `${module}.py`), example);
+    }
     writeFileSync(join(cluster.folder, 'journal'), '');
     await clientOf(current).set('count', '0');
 
@@ -180,7 +182,7 @@ it.skipIf(!hasPython)(
       poller: (name) => runTextClient(name, () => ''),
       node: (name) => runLibrary(name, current),
       releasedNode: (name) => runLibrary(name, released),
-      python: (name) => runExample(name, 'raftkv'),
+      python: (name) => runExample(name, 'queueing'),
       releasedPython: (name) => runExample(name, 'released'),
     };
     const faults = injectFaults(Object.keys(clients)).finally(() => stopping.abort());

@@ -14,13 +14,13 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * - a new cluster level, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 10;
+export const NEXT_VERSION = 11;
 /** The output of `raftkv --version`: the next minor version. */
 const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${Number(minor) + 1}.0`);
 
 const version: readonly Change[] = [
   { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },
-  { file: 'base/versions.ts', find: ', 8]', replace: `, 8, ${NEXT_VERSION}]` },
+  { file: 'base/versions.ts', find: ', 10]', replace: `, 10, ${NEXT_VERSION}]` },
 ];
 
 const operation: readonly Change[] = [

@@ -187,12 +187,10 @@ export async function untilAllVote(cluster: Cluster): Promise<void> {
 /**
  * Waits for the highest cluster level, and thus for sessions and transactions, which a new cluster reaches shortly
  * after it starts serving.
+ * @param level the highest level of the release that the nodes run
  */
-export async function untilHighestLevel(cluster: Cluster): Promise<void> {
-  await until(
-    'the highest level',
-    async () => (await cluster.status(1))?.level === highestSupportedLevel() || undefined,
-  );
+export async function untilHighestLevel(cluster: Cluster, level = highestSupportedLevel()): Promise<void> {
+  await until('the highest level', async () => (await cluster.status(1))?.level === level || undefined);
 }
 
 /** Like `startCluster`, but does not start any process. */

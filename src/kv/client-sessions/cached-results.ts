@@ -15,8 +15,9 @@ export function encodeCachedText(text: string, detail: ResultDetail | null): str
       return `${detail.cas}`;
     case 'refusal':
       return `${detail.position} ${detail.reason}`;
-    // The results of operations on the session itself are never cached.
+    // Neither the results of operations on the session itself nor those of request IDs are ever cached.
     case 'session':
+    case 'replay':
       return text;
   }
 }

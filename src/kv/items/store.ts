@@ -50,7 +50,7 @@ export const STORE_OVERHEAD_BYTES_PER_ITEM = 200;
  * The hard limit on store size, regardless of the limit in a batch. A `RecordLocation` can address 64 GiB, and dead
  * records and unused space within records may take up two fifths of that.
  */
-const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
+export const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 
 /** A record is overwritten in place if the new value leaves at most this fraction of it unused. */
 const IN_PLACE_WASTE_FRACTION_MAX = 0.2;
@@ -218,8 +218,13 @@ export class Store {
    */
   removeExpired(nowMs: number, itemsMax: number): void {
     for (let remaining = itemsMax; remaining > 0 && this.#expiryQueue.earliestMs <= nowMs; remaining--) {
-      this.remove(this.#itemAt(this.#expiryQueue.first()));
+      this.remove(this.firstToExpire());
     }
+  }
+
+  /** Call only if some item has an expiration time. */
+  firstToExpire(): ItemView {
+    return this.#itemAt(this.#expiryQueue.first());
   }
 
   /**

@@ -13,7 +13,8 @@ import {
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
 import { findMetaBlockProblem, META_BLOCK_BYTES } from './meta.ts';
-import { AUTHOR_LEVEL, findOpTraits, Op, opTraits } from './operations.ts';
+import { AUTHOR_LEVEL, findOpTraits, isSessionOp, Op, opTraits } from './operations.ts';
+import { REQUEST_BLOCK_BYTES } from './request-id.ts';
 
 /** Validates the structure of a write batch before any of it is applied, so that a malformed batch has no effect. */
 
@@ -67,8 +68,8 @@ function validateCommands(
     const head = view.getUint32(at, true);
     const op = head & 0xff;
     const keyLength = head >>> 8;
-    const isInSession = op === Op.inSession;
-    const effectiveOp = isInSession && !isInTransaction ? readSessionWrappedOp(bytes, at, offset) : op;
+    const blockBytes = op === Op.inSession ? SESSION_BLOCK_BYTES : op === Op.withRequestId ? REQUEST_BLOCK_BYTES : 0;
+    const effectiveOp = blockBytes > 0 && !isInTransaction ? readWrappedOp(bytes, at, blockBytes, offset) : op;
     const traits = findOpTraits(effectiveOp);
     if (traits === undefined) throw invalidBatchError(`has a command with unknown operation ${effectiveOp}`, offset);
     if (!(isInTransaction ? traits.isAllowedInTransaction : traits.isAllowedStandalone))
@@ -78,7 +79,7 @@ function validateCommands(
     if (keyLength === 0 && traits.hasKey) throw invalidBatchError('has a command without a key', offset);
     if (!Number.isInteger(view.getFloat64(at + 8, true)))
       throw invalidBatchError('has an exptime that is not an integer', offset);
-    const valueAt = at + COMMAND_HEADER_BYTES + (isInSession ? SESSION_BLOCK_BYTES : 0) + keyLength;
+    const valueAt = at + COMMAND_HEADER_BYTES + blockBytes + keyLength;
     const valueLength = view.getUint32(at + 16, true);
     if (
       effectiveOp === Op.part &&
@@ -87,7 +88,7 @@ function validateCommands(
       throw invalidBatchError('has a part that extends beyond its command', offset);
     const innerCount = effectiveOp === Op.transaction ? view.getUint32(at + 24, true) : 0;
     if (traits.hasMetaBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
-    level = Math.max(level, traits.level, isInSession ? opTraits(op).level : FIRST_LEVEL);
+    level = Math.max(level, traits.level, blockBytes > 0 ? opTraits(op as Op).level : FIRST_LEVEL);
     at = valueAt + valueLength;
     if (effectiveOp === Op.transaction && at <= end)
       level = Math.max(level, validateCommands(bytes, valueAt, at, innerCount, true, offset));
@@ -97,11 +98,15 @@ function validateCommands(
   return level;
 }
 
-/** Returns the actual operation of a write in a client session. The session's numbers need no validation. */
-function readSessionWrappedOp(bytes: Buffer, at: number, offset: number): number {
-  const op = bytes[at + COMMAND_HEADER_BYTES + SESSION_BLOCK_BYTES - 1] ?? 0;
-  if (op === Op.beginSession || op === Op.inSession || op === Op.part)
-    throw invalidBatchError(`has operation ${op} in a session, where it is not allowed`, offset);
+/** Returns the actual operation, which ends the block of a session or a request ID. The rest needs no validation. */
+function readWrappedOp(bytes: Buffer, at: number, blockBytes: number, offset: number): number {
+  const op = bytes[at + COMMAND_HEADER_BYTES + blockBytes - 1] ?? 0;
+  const isInSession = bytes[at] === Op.inSession;
+  const isWrapper = op === Op.inSession || op === Op.withRequestId || op === Op.part;
+  if (isWrapper || (isInSession ? op === Op.beginSession || op === Op.reject : isSessionOp(op as Op))) {
+    const place = isInSession ? 'in a session' : 'with a request ID';
+    throw invalidBatchError(`has operation ${op} ${place}, where it is not allowed`, offset);
+  }
   return op;
 }
 

@@ -37,6 +37,8 @@ import { FIRST_LEVEL } from '../../base/versions.ts';
  *     52  u8  op         the actual operation
  * ```
  *
+ * If `op` is `withRequestId`, the block of request-id.ts is in that place.
+ *
  * A command may be preceded by one author marker, which names the user who sent it and the following commands, up to
  * the next marker or the end of the batch. Commands before the first marker have no author. Markers are not included in
  * `count`, and do not appear inside a transaction or a command in parts, whose author is that of its last part.

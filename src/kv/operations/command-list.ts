@@ -12,6 +12,7 @@ import {
 } from './batch.ts';
 import { CommandReader } from './command-reader.ts';
 import { Op, type SessionPosition, type WriteCommand } from './operations.ts';
+import { REQUEST_BLOCK_BYTES } from './request-id.ts';
 
 /** Encoders for command sequences: `CommandList` for transactions, and `BatchBuilder` for write batches. */
 
@@ -53,19 +54,23 @@ export class CommandList {
    * @throws RaftkvError INVARIANT_BROKEN if the key is too long, which the parser should have rejected
    */
   add(command: WriteCommand): void {
-    const { source, keyStart, keyEnd, valueStart, valueEnd, session } = command;
+    const { source, keyStart, keyEnd, valueStart, valueEnd, session, requestBlock } = command;
     const keyLength = keyEnd - keyStart;
     if (keyLength > KEY_BYTES_MAX) {
       throw new RaftkvError('INVARIANT_BROKEN', `a key of ${keyLength} bytes was proposed`);
     }
     const valueLength = valueEnd - valueStart;
     const start = this.length;
-    const keyAt = start + COMMAND_HEADER_BYTES + (session === null ? 0 : SESSION_BLOCK_BYTES);
+    const blockBytes = session !== null ? SESSION_BLOCK_BYTES : requestBlock !== null ? REQUEST_BLOCK_BYTES : 0;
+    const keyAt = start + COMMAND_HEADER_BYTES + blockBytes;
     const end = keyAt + keyLength + valueLength;
     if (end > this.bytes.length) this.#grow(end);
     const view = this.#view;
-    view.setUint32(start, (session === null ? command.op : Op.inSession) | (keyLength << 8), true);
-    if (session !== null) this.#writeSessionBlock(start + COMMAND_HEADER_BYTES, session, command.op);
+    const outerOp = session !== null ? Op.inSession : requestBlock !== null ? Op.withRequestId : command.op;
+    view.setUint32(start, outerOp | (keyLength << 8), true);
+    if (session !== null) this.#writeSessionBlock(start + COMMAND_HEADER_BYTES, session);
+    else if (requestBlock !== null) this.bytes.set(requestBlock, start + COMMAND_HEADER_BYTES);
+    if (blockBytes > 0) this.bytes[keyAt - 1] = command.op;
     view.setUint32(start + 4, command.flags, true);
     view.setFloat64(start + 8, command.exptimeSeconds, true);
     view.setUint32(start + 16, valueLength, true);
@@ -96,11 +101,10 @@ export class CommandList {
     this.count = 0;
   }
 
-  #writeSessionBlock(at: number, { sessionId, epoch, number }: SessionPosition, op: Op): void {
+  #writeSessionBlock(at: number, { sessionId, epoch, number }: SessionPosition): void {
     writeUint64(this.bytes, sessionId, at);
     writeUint64(this.bytes, epoch, at + 8);
     writeUint64(this.bytes, number, at + 16);
-    this.bytes.writeUInt8(op, at + 24);
   }
 
   #grow(bytesNeeded: number): void {

@@ -4,6 +4,7 @@ import { CurrentAuthor } from './author.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
 import { casFromHalves } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
+import { REQUEST_BLOCK_BYTES } from './request-id.ts';
 
 /** Decodes the commands of a validated batch without copying. Its fields describe the most recently read command. */
 export class CommandReader {
@@ -19,6 +20,8 @@ export class CommandReader {
   sessionId = 0;
   sessionEpoch = 0;
   writeNumber = 0;
+  /** Where the block of the command's request ID starts; 0 if it has none. */
+  requestBlockStart = 0;
   /** Carries over from one command to the next. Clear it before reusing the reader for another batch. */
   readonly author = new CurrentAuthor();
 
@@ -38,7 +41,9 @@ export class CommandReader {
     this.argLow = view.getUint32(offset + 24, true);
     this.keyStart = offset + COMMAND_HEADER_BYTES;
     this.sessionId = 0;
+    this.requestBlockStart = 0;
     if ((head & 0xff) === Op.inSession) this.#readSessionBlock(bytes, this.keyStart);
+    else if ((head & 0xff) === Op.withRequestId) this.#readRequestBlock(bytes, this.keyStart);
     this.valueStart = this.keyStart + keyLength;
     return this.valueStart + this.valueLength;
   }
@@ -49,6 +54,12 @@ export class CommandReader {
     this.writeNumber = readUint64(bytes, at + 16);
     this.op = bytes.readUInt8(at + 24) as AppliedOp;
     this.keyStart = at + SESSION_BLOCK_BYTES;
+  }
+
+  #readRequestBlock(bytes: Buffer, at: number): void {
+    this.requestBlockStart = at;
+    this.keyStart = at + REQUEST_BLOCK_BYTES;
+    this.op = bytes.readUInt8(this.keyStart - 1) as AppliedOp;
   }
 
   get keyLength(): number {

@@ -1,4 +1,4 @@
-import { FIRST_LEVEL, PIPELINING_LEVEL } from '../../base/versions.ts';
+import { FIRST_LEVEL, PIPELINING_LEVEL, REQUEST_ID_LEVEL } from '../../base/versions.ts';
 
 /** The input and output types of the state machine: operations, items and results. */
 
@@ -43,18 +43,22 @@ export const Op = {
   sumDown: 30,
   /** Like `check`, but compares the item's flags and value (guard.ts). */
   guard: 31,
+  /** Wraps a write that has a request ID (request-id.ts). */
+  withRequestId: 32,
+  /** Changes nothing, and has its value as its result. Only for a request ID, whose copies then all get that result. */
+  reject: 33,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 /** The operations of the meta commands, which carry a block of extra arguments (meta.ts). */
 export type MetaOp = typeof Op.metaGet | typeof Op.metaSet | typeof Op.metaDelete | typeof Op.metaArithmetic;
-/** Any operation except `inSession` and `author`, which only add information to a command (batch.ts). */
-export type AppliedOp = Exclude<Op, typeof Op.inSession | typeof Op.author>;
+/** Any operation except those that only add information to a command (batch.ts). */
+export type AppliedOp = Exclude<Op, typeof Op.inSession | typeof Op.withRequestId | typeof Op.author>;
 /** The operations that open, resume and close client sessions. */
 export type SessionOp = typeof Op.beginSession | typeof Op.resumeSession | typeof Op.endSession;
 /** The non-meta operations that act on a single item. */
 export type ClassicOp = Exclude<
   AppliedOp,
-  MetaOp | SessionOp | typeof Op.flushAll | typeof Op.transaction | typeof Op.part
+  MetaOp | SessionOp | typeof Op.flushAll | typeof Op.transaction | typeof Op.part | typeof Op.reject
 >;
 
 /**
@@ -137,6 +141,8 @@ const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
   [Op.sumDown]: { ...SUM_TRAITS, growth: 'createsCounter', condition: 'none' },
   // A false condition would be replaced by a `cas`, which does not halt the session.
   [Op.guard]: { ...SUM_TRAITS, hasExptime: false, growth: 'none', condition: 'none' },
+  [Op.withRequestId]: { ...KEYLESS_TRAITS, level: REQUEST_ID_LEVEL },
+  [Op.reject]: { ...KEYLESS_TRAITS, level: REQUEST_ID_LEVEL },
 };
 
 export function opTraits(op: Op): OpTraits {
@@ -180,7 +186,18 @@ export type ResultCode =
   /** Used only as a reason for `notCommitted`: an earlier command of the transaction writes the same key. */
   | 'writtenTwice'
   /** A write in a client session, or an operation on the session itself, was rejected. Nothing was changed. */
-  | SessionRejection;
+  | SessionRejection
+  /** The result of `reject`. `text` is its value. */
+  | 'rejected'
+  /** One copy of a write with a request ID did not run. This result is not recorded. */
+  | RequestRejection;
+
+export type RequestRejection =
+  /** The id has the record of another request. */
+  | 'requestIdReused'
+  /** The copy is so old that its record may have been removed. */
+  | 'requestLate'
+  | 'tooManyRequestIds';
 
 export type SessionRejection =
   /** The session never existed, has expired or been closed, or belongs to another user. */
@@ -228,7 +245,19 @@ export interface Item {
 }
 
 /** The part of a result that only some operations have. */
-export type ResultDetail = MetaDetail | SessionDetail | TransactionCommitDetail | TransactionRejectionDetail;
+export type ResultDetail =
+  | MetaDetail
+  | SessionDetail
+  | TransactionCommitDetail
+  | TransactionRejectionDetail
+  | ReplayDetail;
+
+/** Marks the recorded result of an earlier copy of a single write. */
+interface ReplayDetail {
+  readonly kind: 'replay';
+  /** The CAS value of the item after that write; 0 if there was no item. */
+  readonly cas: Cas;
+}
 
 /** The extra result of a metaGet or metaArithmetic that found or created its item. */
 export interface MetaDetail {
@@ -354,6 +383,8 @@ export class WriteCommand {
    * once if the client retries it.
    */
   session: SessionPosition | null = null;
+  /** The block of a write that has a request ID (request-id.ts). Such a write has no session. */
+  requestBlock: Buffer | null = null;
 
   /** Resets this object to a command with only a key: no value, and all numeric fields 0. */
   begin(op: Op, source: Buffer, keyStart: number, keyEnd: number): this {
@@ -368,6 +399,7 @@ export class WriteCommand {
     this.argHigh = 0;
     this.argLow = 0;
     this.session = null;
+    this.requestBlock = null;
     return this;
   }
 

@@ -1,3 +1,5 @@
+import { REQUEST_ID_LEVEL } from '../../base/versions.ts';
+import { Op } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { argumentOf } from '../../requests/arguments.ts';
 import { Command, commandSpecOf, type LevelRejection } from '../../requests/commands.ts';
@@ -92,6 +94,14 @@ function applyLevelRule(
   if (hasClusterLevel(command, replica)) return command;
   // A numbered write belongs to a session, and opening the session has made the node catch up.
   return client.hasCaughtUp || request.number > 0 ? whenBelowMin : 'levelUnknown';
+}
+
+const REQUEST_IDS_NEED_UPGRADE: LevelRejection = { kind: 'needsUpgrade', action: 'use request IDs' };
+
+/** The level rule of a write with a request ID. It precedes `admit`, because even a rejection goes through the log. */
+export function admitRequestId(client: Client, cluster: ClusterLevelSource): LevelRejection | 'levelUnknown' | null {
+  if (cluster.mayPropose(Op.withRequestId) || cluster.status().level >= REQUEST_ID_LEVEL) return null;
+  return client.hasCaughtUp ? REQUEST_IDS_NEED_UPGRADE : 'levelUnknown';
 }
 
 export function isAdmitted(verdict: AdmissionVerdict): verdict is Command {

@@ -46,6 +46,7 @@ const diskMetric = fieldMetrics(({ disk }) => disk);
 const clientMetric = fieldMetrics(({ clients }) => clients);
 const clientCounter = fieldMetrics(({ clients }) => clients?.counters);
 const subscriberMetric = fieldMetrics(({ clients }) => clients?.subscribers);
+const requestIdMetric = fieldMetrics(({ clients }) => clients?.requestIds);
 const userMetric = (field: 'connections' | 'connectionsMax' | 'subscriptions' | 'excessConnections', help: string) => ({
   help,
   label: 'user',
@@ -119,6 +120,12 @@ const GAUGES: MetricTable<number> = {
   raftkv_client_sessions: statusMetric(
     'clientSessions',
     'Number of client sessions open in the cluster, out of 32,768 (1,024 below cluster level 7).',
+  ),
+  raftkv_request_ids: requestIdMetric('count', 'Number of request IDs whose results the cluster has recorded.'),
+  raftkv_request_ids_bytes: requestIdMetric('bytes', 'Total size of those records, counted like the size of items.'),
+  raftkv_request_ids_usage_ratio: requestIdMetric(
+    'usage',
+    'How much of its space for request IDs the user with the most has filled. At 1, its new IDs are rejected.',
   ),
   raftkv_user_connections: userMetric('connections', "Number of the user's open connections."),
   raftkv_user_connections_max: userMetric('connectionsMax', "The user's connectionsMax, if there is one."),
@@ -204,6 +211,16 @@ const COUNTERS: MetricTable<number> = {
         ['item_too_large', clients.counters.store_too_large],
         ['store_full', clients.counters.store_no_memory],
         ['login', clients.counters.auth_errors],
+      ],
+  },
+  raftkv_request_ids_refused_total: {
+    help: 'Number of writes rejected because their request ID was reused, they were delayed, or there was no space.',
+    label: 'reason',
+    read: ({ clients }) =>
+      clients && [
+        ['reused', clients.counters.refused_request_ids.requestIdReused],
+        ['delayed', clients.counters.refused_request_ids.requestLate],
+        ['full', clients.counters.refused_request_ids.tooManyRequestIds],
       ],
   },
   raftkv_permission_denials_total: {

@@ -16,6 +16,7 @@ export class AcceptBursts {
   #state: 'idle' | 'counting' | 'bursting' = 'idle';
   /** Whether a connection was accepted in this iteration. */
   #hasAccepted = false;
+  #hasBacklogEmptied = false;
   #countedIterations = 0;
   #countingSinceMs = 0;
   #burstEndMs = 0;
@@ -40,6 +41,13 @@ export class AcceptBursts {
     return false;
   }
 
+  /** Returns whether an event loop iteration has found no connection to accept since the last call. */
+  takeBacklogWasEmpty(): boolean {
+    const wasEmpty = this.#hasBacklogEmptied || this.#state === 'idle';
+    this.#hasBacklogEmptied = false;
+    return wasEmpty;
+  }
+
   #startCounting(): void {
     this.#state = 'counting';
     this.#countedIterations = 0;
@@ -50,6 +58,7 @@ export class AcceptBursts {
     const nowMs = this.#clock.monotonicMs();
     if (!this.#hasAccepted) {
       this.#state = 'idle';
+      this.#hasBacklogEmptied = true;
     } else if (this.#state === 'bursting') {
       if (nowMs >= this.#burstEndMs) this.#startCounting();
     } else if (++this.#countedIterations === ITERATIONS_BEFORE_BURST) {

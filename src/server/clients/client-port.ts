@@ -10,6 +10,7 @@ import { Connection } from './connection.ts';
 import { type ClientPortOptions, type ConnectionHost, createPortServices } from './connection-host.ts';
 import { ConnectionSet } from './connection-set.ts';
 import { openListener } from './listener.ts';
+import { ReadProgress } from './read-progress.ts';
 
 /**
  * The client port, which serves memcached's two protocols on every node, and the optional HTTP port. Both share their
@@ -41,6 +42,7 @@ export async function openClientPort(options: ClientPortOptions) {
   const port = listeners[0]?.port ?? 0;
   const host = createConnectionHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
+  const stopSampling = http ? host.readProgress.start() : null;
   const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
     host.quotas.configure(options.credentials?.permissions ?? null);
     for (const connection of [...clients]) connection.reauthorize();
@@ -79,6 +81,10 @@ export async function openClientPort(options: ClientPortOptions) {
     get lockWaiters() {
       return host.replica.lockWaiters.size;
     },
+    get requestIds() {
+      const records = host.replica.view.requestRecords;
+      return { count: records.store.items, bytes: records.store.bytes, usage: records.usage(options.storeBytesMax) };
+    },
     get subscribers() {
       return host.subscribers.summary();
     },
@@ -103,6 +109,7 @@ export async function openClientPort(options: ClientPortOptions) {
      */
     async stop(giveUp = () => {}, failsAtOnce = false) {
       stopIdleChecks();
+      stopSampling?.();
       stopReauthorizing?.();
       const closed = listeners.map((listener) => listener.close());
       await Promise.all([...closed, clients.drainAndCloseAll(options.clock, limits, giveUp, failsAtOnce)]);
@@ -129,9 +136,11 @@ export function createConnectionHost(
   clients: ConnectionSet,
 ): ConnectionHost<Connection> {
   const services = createPortServices(options, limits, clients);
+  const acceptBursts = new AcceptBursts(options.clock);
   return {
     ...services,
-    acceptBursts: new AcceptBursts(options.clock),
+    acceptBursts,
+    readProgress: new ReadProgress(options.clock, options.replica, acceptBursts),
     serveSoon: createScheduler(),
     onEstablished: (connection) => clients.markEstablished(connection),
     onRejectedWhileFull() {

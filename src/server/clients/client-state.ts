@@ -2,18 +2,22 @@ import type { KeySelection } from '../../kv/items/mirror-cursor.ts';
 import { argumentOf, type ListingRequest } from '../../requests/arguments.ts';
 import { Command } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { waitOf } from '../../requests/wait.ts';
 import type { Client } from '../access/admission.ts';
 import { checkSelection } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
 import type { Denial } from '../access/denials.ts';
 import { QuotaCheck } from '../access/quota-check.ts';
+import type { Proposer } from '../requests/proposals.ts';
 import type { Protocol } from '../requests/protocol.ts';
+import { RequestCopy } from '../requests/request-copy.ts';
 import { SharedSubscriptions } from '../streams/shared-subscriptions.ts';
 import type { Stream } from '../streams/stream.ts';
 import { Subscription } from '../streams/subscribers.ts';
 import type { PortServices } from './connection-host.ts';
 import { LevelCheck } from './level-check.ts';
 import { PendingReads } from './pending-reads.ts';
+import type { ArrivalBound } from './read-progress.ts';
 import { ConnectionSession } from './session.ts';
 import { ConnectionTransaction } from './transaction.ts';
 import type { WaitingAdd } from './waiting-add.ts';
@@ -22,6 +26,7 @@ interface ClientConnection {
   readonly protocol: Protocol;
   readonly remoteAddress: string;
   readonly user: User | null;
+  readonly arrivalBound: Pick<ArrivalBound, 'epoch'>;
   /** Schedules the connection to be served. May be called without `this`. */
   readonly serveSoon: () => void;
   /** Called when the request that should have opened a stream has failed. */
@@ -73,6 +78,21 @@ export class ClientState implements Client {
 
   get stream(): Stream | null {
     return this.#stream;
+  }
+
+  /** Returns the copy that the request at the front of the input is, or null if it has no request ID. */
+  copyOf(request: Request): RequestCopy | null {
+    if (request.identity === null) return null;
+    const { epoch } = this.#connection.arrivalBound;
+    return (
+      this.waitingAdd?.copy ??
+      new RequestCopy(request.identity, epoch, waitOf(request) !== null, this.#services.commandSplitter)
+    );
+  }
+
+  /** Returns what proposes a write, or null if the write has a sequence number but no session is open. */
+  proposerFor(write: Request): Proposer | null {
+    return this.copyOf(write) ?? this.session.proposerFor(write.number);
   }
 
   /** Returns the first notice. */

@@ -31,6 +31,7 @@ import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
 import type { AcceptBursts } from './accept-bursts.ts';
 import type { ListenerOptions } from './listener.ts';
+import type { ReadProgress } from './read-progress.ts';
 
 export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 'setting' | 'backlog'> {
   readonly replica: Replica;
@@ -157,6 +158,7 @@ export function createPortServices(
 /** What a connection needs from its port. */
 export interface ConnectionHost<Connection> extends PortServices {
   readonly acceptBursts: AcceptBursts;
+  readonly readProgress: ReadProgress;
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
   /** Called when the client has been admitted, at its login or its first request. */

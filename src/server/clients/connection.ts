@@ -24,6 +24,7 @@ import {
   parsesRequests,
 } from './connection-states.ts';
 import { Pipeline } from './pipeline.ts';
+import { ArrivalBound } from './read-progress.ts';
 import { RequestReader } from './request-reader.ts';
 import { SocketWriter } from './socket-writer.ts';
 
@@ -53,6 +54,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   /** When the connection was last read or served, by the `RequestClock`. */
   activeAtMs = 0;
   readonly arrivals = new ArrivalTimes();
+  readonly arrivalBound: ArrivalBound;
   readonly traffic: Traffic = { requests: 0, writes: 0, receivedBytes: 0 };
   readonly #socket: Socket;
   readonly #host: ConnectionHost<Connection>;
@@ -74,6 +76,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.replica = host.replica;
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
+    this.arrivalBound = new ArrivalBound(host.readProgress);
     this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, this);
     this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
@@ -241,7 +244,10 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     if (next === undefined) return;
     this.#inputState = next;
     if (next === 'paused') this.#socket.pause();
-    else if (previous === 'paused') this.#socket.resume();
+    else if (previous === 'paused') {
+      this.arrivalBound.onResumed();
+      this.#socket.resume();
+    }
   }
 
   /** Returns whether the state has changed. */
@@ -259,6 +265,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.receivedChunkCount;
     this.#noteArrival(chunk.length);
+    if (this.#inputState === 'reading') this.arrivalBound.onFreshInput();
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
     if (this.#pipeline.head?.pendingResultCount === 0) this.serveSoon();

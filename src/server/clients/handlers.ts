@@ -170,8 +170,8 @@ function failAsWriteIfProposed(slot: Slot): 'reads' | 'writes' {
 }
 
 function startWrite(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply {
-  const { session, quotaCheck, replica } = client;
-  const proposer = session.proposerFor(request.number);
+  const { quotaCheck, replica } = client;
+  const proposer = client.proposerFor(request);
   if (proposer === null) return 'noSession';
   const mustFail = yieldsToWaiters(request, input, replica) || quotaCheck.mustFail;
   if (!mustFail) reportAttempt(request, input, replica.lockWaiters);
@@ -181,8 +181,16 @@ function startWrite(slot: Slot, client: ClientState, request: Request, input: Bu
   return null;
 }
 
-function finishWrite(slot: Slot): EarlyReply {
-  const { argument, detail } = slot;
+function finishWrite(slot: Slot, { counters }: ClientState): EarlyReply {
+  const { code, text, argument, detail } = slot;
+  if (code === 'requestIdReused' || code === 'requestLate' || code === 'tooManyRequestIds') {
+    counters.refused_request_ids[code]++;
+    return code;
+  }
+  if (code === 'rejected') {
+    if (text !== '') return { kind: 'quotaExceeded', message: text };
+    slot.code = 'notStored';
+  }
   slot.code = resultOfReplaced(slot.code, slot.command, argument?.kind === 'meta' ? argument : undefined);
   if (detail?.kind === 'refusal' && argument?.kind === 'proposedTransaction')
     slot.detail = { ...detail, reason: resultOfReplaced(detail.reason, argument.commands[detail.position - 1]) };
@@ -191,14 +199,14 @@ function finishWrite(slot: Slot): EarlyReply {
 
 function startTransaction(
   slot: Slot,
-  { session, replica }: ClientState,
+  client: ClientState,
   request: Request,
   transaction: TransactionRequest,
 ): EarlyReply {
   slot.trace.noteTransaction(transaction.encoded);
-  const proposer = session.proposerFor(request.number);
+  const proposer = client.proposerFor(request);
   if (proposer === null) return 'noSession';
-  if (!transaction.respectsQueue) reportAttemptsOfTransaction(transaction.encoded, replica.lockWaiters);
+  if (!transaction.respectsQueue) reportAttemptsOfTransaction(transaction.encoded, client.replica.lockWaiters);
   proposeTransaction(slot, transaction, proposer);
   return null;
 }

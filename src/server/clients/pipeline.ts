@@ -3,7 +3,7 @@ import type { Failure } from '../../replica/failure.ts';
 import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import { waitOf } from '../../requests/wait.ts';
-import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
+import { admit, admitRequestId, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
 import type { ConnectionReplyStatus, Protocol, ReplyContext } from '../requests/protocol.ts';
@@ -12,7 +12,7 @@ import type { StreamSink } from '../streams/stream.ts';
 import type { ClientState } from './client-state.ts';
 import type { PortServices } from './connection-host.ts';
 import { handlerOf } from './handlers.ts';
-import { type Refusal, WaitingAdd } from './waiting-add.ts';
+import { WaitingAdd } from './waiting-add.ts';
 import { WindowTurns } from './window-turns.ts';
 
 interface PipelineOwner extends Job {
@@ -102,10 +102,13 @@ export class Pipeline implements SlotOwner {
       transaction.discard();
       return this.#queueStatus('stopping', request);
     }
+    const levelVerdict = request.identity === null ? null : admitRequestId(this.#client, this.#host.replica);
+    if (levelVerdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);
+    if (levelVerdict !== null) return this.#queueStatus(levelVerdict, request);
     const wait = waitOf(request);
     if (wait !== null && !wouldDeny(request, input, this.#client)) {
-      const { user } = this.#client;
-      this.#client.waitingAdd = new WaitingAdd(request.key(input), wait, user, this.#host, this.#owner.serveSoon);
+      const add = { key: request.key(input), user: this.#client.user, copy: this.#client.copyOf(request) };
+      this.#client.waitingAdd = new WaitingAdd(add, wait, this.#host, this.#owner.serveSoon);
       return this.#resumeWait(this.#client.waitingAdd, request, input, requestBytes);
     }
     // The only request that an open transaction lets through is its `commit`.
@@ -161,7 +164,7 @@ export class Pipeline implements SlotOwner {
 
   /** Returns false, which leaves the request in the input, until it has a reply. */
   #resumeWait(waiting: WaitingAdd, request: Request, input: Buffer, bytes: number): boolean {
-    if (waiting.state === 'refused') this.#queueRefusal(waiting.refusal, request, input);
+    if (waiting.state === 'refused') this.#queueRefusal(waiting, request, input);
     else if (waiting.state !== 'answered') {
       // The HTTP parser itself rejects the request if its password is no longer valid.
       const isDenied = request.command !== Command.add || wouldDeny(request, input, this.#client);
@@ -179,11 +182,11 @@ export class Pipeline implements SlotOwner {
     return true;
   }
 
-  #queueRefusal(refusal: Refusal, add: Request, input: Buffer): void {
-    if (refusal === 'tooManyWaiters') this.#queueStatus(refusal, add);
-    else if (refusal === 'notStored')
-      Object.assign(this.#addRequest(Command.add, add, input), { code: refusal, cas: 0 });
-    else this.#queueFailure(refusal, add, input);
+  #queueRefusal({ refusal, copy }: WaitingAdd, add: Request, input: Buffer): void {
+    if (refusal === 'tooManyWaiters' || refusal === 'retry') this.#queueStatus(refusal, add);
+    else if (refusal !== 'notStored') this.#queueFailure(refusal, add, input);
+    else if (copy !== null) copy.proposeRejection(this.#addRequest(Command.add, add, input), '');
+    else Object.assign(this.#addRequest(Command.add, add, input), { code: refusal, cas: 0 });
   }
 
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
@@ -251,7 +254,12 @@ export class Pipeline implements SlotOwner {
     else this.#reject(slot, verdict, request);
   }
 
-  #reject(slot: Slot, rejection: Rejection, { number }: Request): void {
+  #reject(slot: Slot, rejection: Rejection, request: Request): void {
+    const { number, identity } = request;
+    if (identity !== null && typeof rejection === 'object' && rejection.kind === 'quotaExceeded') {
+      this.#client.copyOf(request)?.proposeRejection(slot, rejection.message);
+      return;
+    }
     // Without its session, a numbered write has not made the node catch up, so the cluster may need no upgrade.
     const isUncertain = typeof rejection === 'object' && rejection.kind === 'needsUpgrade' && number > 0;
     this.#replaceReply(slot, isUncertain && !this.#client.session.isOpen ? 'noSession' : rejection);

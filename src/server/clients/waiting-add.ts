@@ -1,7 +1,8 @@
 /**
  * An `add` that waits for its turn (docs/internals/design/locks.md). The request stays in the connection's input until
  * it is answered, and each attempt runs it like a new one. Permissions and quotas therefore apply at the time of the
- * write. It is refused only between attempts, so a refused request can never store its item later.
+ * write. It is refused only between attempts, so a refused request can never store its item later. With a request ID,
+ * another copy may end the wait, and the refusal goes through the log, so that it holds for all copies.
  *
  *   due ─▶ proposed ─▶ answered
  *    ▲        │ not stored
@@ -18,6 +19,7 @@ import type { WaitRequest } from '../../requests/arguments.ts';
 import type { Request } from '../../requests/request.ts';
 import { respectsQueue, waitOf } from '../../requests/wait.ts';
 import type { User } from '../access/credentials.ts';
+import type { RequestCopy } from '../requests/request-copy.ts';
 import type { Slot } from '../requests/slots.ts';
 import type { PortServices } from './connection-host.ts';
 
@@ -26,7 +28,14 @@ const TURN_MS = 500;
 /** A node that is cut off would otherwise keep its clients waiting for a lock that has long been free. */
 const QUORUM_CHECK_INTERVAL_MS = 5_000;
 
-export type Refusal = 'notStored' | 'tooManyWaiters' | Failure;
+type Refusal = 'notStored' | 'tooManyWaiters' | 'retry' | Failure;
+
+interface Add {
+  readonly key: string;
+  readonly user: User | null;
+  /** Null unless the request has a request ID. */
+  readonly copy: RequestCopy | null;
+}
 
 type Services = Pick<PortServices, 'clock' | 'replica' | 'userShares'>;
 
@@ -51,6 +60,7 @@ export class WaitingAdd {
   refusal: Refusal = 'notStored';
   /** The attempt in flight. */
   slot: Slot | null = null;
+  readonly copy: RequestCopy | null;
   readonly #key: string;
   readonly #sinceMs: number;
   readonly #deadlineMs: number;
@@ -64,14 +74,9 @@ export class WaitingAdd {
   #leaveQueue = () => {};
   #cancelTimer = () => {};
 
-  constructor(
-    key: string,
-    { limitMs, waitedMs }: WaitRequest,
-    user: User | null,
-    services: Services,
-    onChanged: () => void,
-  ) {
+  constructor({ key, user, copy }: Add, { limitMs, waitedMs }: WaitRequest, services: Services, onChanged: () => void) {
     const nowMs = services.clock.monotonicMs();
+    this.copy = copy;
     this.#key = key;
     this.#sinceMs = nowMs - waitedMs;
     this.#deadlineMs = nowMs + limitMs;
@@ -87,9 +92,11 @@ export class WaitingAdd {
   }
 
   /** Returns whether the result of the attempt is the reply. */
-  onResult({ failure, code }: Slot): boolean {
+  onResult({ failure, code, detail }: Slot): boolean {
     this.slot = null;
-    if (failure === null && code === 'notStored' && this.#remainingMs > 0 && !this.#isAbandoned) this.#enqueue();
+    const isHeld = failure === null && code === 'notStored' && detail?.kind !== 'replay';
+    if (isHeld && this.#remainingMs > 0 && !this.#isAbandoned) this.#enqueue();
+    else if (isHeld && this.copy !== null) this.#giveUp();
     else this.close();
     return this.state === 'answered';
   }
@@ -117,6 +124,10 @@ export class WaitingAdd {
 
   #enqueue(): void {
     const { replica, userShares } = this.#services;
+    if (this.copy?.isDecidedOrRenew(replica.view)) {
+      this.#enter('due');
+      return;
+    }
     this.#releaseShare ??= userShares.admitWaiter(this.#user);
     if (this.#releaseShare === null) {
       this.#refuse('tooManyWaiters');
@@ -140,6 +151,8 @@ export class WaitingAdd {
     const isLast = this.#remainingMs <= QUORUM_CHECK_INTERVAL_MS;
     this.#cancelTimer = clock.after(isLast ? Math.max(0, this.#remainingMs) : QUORUM_CHECK_INTERVAL_MS, () => {
       if (this.state !== 'queued') return;
+      // Another copy may have taken the lock, which this one would otherwise wait for.
+      if (this.copy?.isDecidedOrRenew(replica.view)) return this.#enter('due');
       if (isLast) return this.#confirmRefusal();
       this.#startTimer();
       replica.read({ onReadReady() {}, onReadFailed: this.#handleOutage });
@@ -154,7 +167,8 @@ export class WaitingAdd {
     const onReadReady = () => {
       if (this.state !== 'confirming') return;
       const isFree = replica.get(this.#key) === undefined && replica.lockWaiters.queueLength(this.#key) === 0;
-      this.#enter(isFree && !this.#isAbandoned ? 'due' : 'refused');
+      if (isFree && !this.#isAbandoned) this.#enter('due');
+      else this.#giveUp();
     };
     replica.read({ onReadReady, onReadFailed: this.#handleOutage });
   }
@@ -162,6 +176,11 @@ export class WaitingAdd {
   readonly #handleOutage = (failure: Failure): void => {
     if (this.state === 'queued' || this.state === 'confirming') this.#refuse(failure);
   };
+
+  /** A client that has left may be waiting on another node with the same request ID, so its request stays open. */
+  #giveUp(): void {
+    this.#refuse(this.#isAbandoned && this.copy !== null ? 'retry' : 'notStored');
+  }
 
   #refuse(refusal: Refusal): void {
     this.refusal = refusal;

@@ -61,6 +61,7 @@ export interface MeasuredComponents {
     | 'acceptedConnections'
     | 'users'
     | 'quotas'
+    | 'requestIds'
   > | null;
   /** The certificate used for new connections; null if no port uses TLS. */
   identity: TlsIdentity | null;

@@ -12,6 +12,9 @@ import {
   NODE_STOPPING_REPLY,
   notDoneReply,
   outcomeUnknownReply,
+  REQUEST_DELAYED,
+  REQUEST_ID_REUSED,
+  REQUEST_IDS_FULL,
   RESENT_WRITE_HINT,
   TOO_MANY_CLIENTS,
   TOO_MANY_CONNECTIONS_REPLY,
@@ -88,13 +91,18 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'tooManyConnections') return TOO_MANY_CONNECTIONS_REPLY;
   if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
   if (status === 'tooManyWaiters') return notDoneReply('too many requests are waiting for a lock on this node');
+  if (status === 'retry') return notDoneReply('the client has closed its side of the connection');
+  if (status === 'requestIdReused') return REQUEST_ID_REUSED;
+  if (status === 'requestLate') return REQUEST_DELAYED;
+  if (status === 'tooManyRequestIds') return REQUEST_IDS_FULL;
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
   if (typeof status === 'object' && status.kind === 'needsUpgrade')
     return errorReply({
       status: 503,
       error: `nothing was changed: the cluster cannot ${status.action} yet`,
-      remedy: 'Upgrade all nodes, then run `raftkv upgrade finish`.',
+      remedy: 'Upgrade all nodes, then run `raftkv upgrade finish`. If the cluster was created moments ago, retry.',
+      details: { reason: 'UPGRADE_NEEDED' },
     });
   if (typeof status === 'object' && status.kind === 'quotaExceeded')
     return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
@@ -262,7 +270,8 @@ const STORE_FULL = errorReply({
 const TOO_LARGE = errorReply({ status: 413, error: 'the item is too large', remedy: TOO_LARGE_REMEDY });
 
 function writeResult(slot: Slot, context: ReplyContext): void {
-  const { code, cas } = slot;
+  const { code, detail } = slot;
+  const cas = detail?.kind === 'replay' ? detail.cas : slot.cas;
   const refusal = rejectionReplyOf(slot, code);
   if (refusal !== null) {
     writeEncodedResponse(slot, refusal, context);

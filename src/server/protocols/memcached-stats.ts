@@ -168,6 +168,7 @@ function generalStats({
     failed_reads,
     failed_writes,
     sessions_refused,
+    refused_request_ids: _refusedRequestIds,
     ...rest
   } = counters;
   return [

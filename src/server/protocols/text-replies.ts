@@ -31,6 +31,11 @@ export const REPLIES_BY_RESULT: Readonly<Record<ResultCode, Buffer>> = {
   notCommitted: EMPTY_REPLY,
   writtenTwice: replies.KEY_WRITTEN_TWICE,
   ...SESSION_REFUSALS,
+  // Only HTTP has request IDs.
+  rejected: EMPTY_REPLY,
+  requestIdReused: EMPTY_REPLY,
+  requestLate: EMPTY_REPLY,
+  tooManyRequestIds: EMPTY_REPLY,
 };
 
 const READ_FAILURES: FailureReplies = {

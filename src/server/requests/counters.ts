@@ -48,6 +48,7 @@ export function newCounters() {
     bytes_written: 0,
     failed_reads: zeroFailureCounts(),
     failed_writes: zeroFailureCounts(),
+    refused_request_ids: { requestIdReused: 0, requestLate: 0, tooManyRequestIds: 0 },
   };
 }
 

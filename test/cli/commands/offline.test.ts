@@ -36,6 +36,7 @@ import type { MachineState } from '../../../src/kv/machine-state.ts';
 import { createRegistrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../../src/kv/operations/command-list.ts';
 import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts';
+import { RequestRecords } from '../../../src/kv/request-records.ts';
 import { ProposerSessions } from '../../../src/kv/sessions.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
@@ -350,6 +351,7 @@ describe('raftkv snapshot', () => {
       store: new Store(),
       sessions: new ProposerSessions(),
       clientSessions: new ClientSessions(),
+      requestRecords: new RequestRecords(),
       ...counters,
       ...changes,
     });

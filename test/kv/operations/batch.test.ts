@@ -38,7 +38,7 @@ const FIELDS: BatchFields = {
   storeBytesMax: 2 ** 40,
 };
 
-type PlainCommand = Required<Omit<Command, 'author' | 'session'>>;
+type PlainCommand = Required<Omit<Command, 'author' | 'session' | 'request'>>;
 
 const latin1 = (constraints: { minLength?: number; maxLength: number }) =>
   fc.uint8Array(constraints).map((bytes) => Buffer.from(bytes).toString('latin1'));

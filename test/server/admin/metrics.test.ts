@@ -61,6 +61,7 @@ describe('/metrics', () => {
         acceptedConnections: 4,
         users,
         quotas: [],
+        requestIds: { count: 2, bytes: 460, usage: 0.25 },
         lockWaiters: 7,
         turnWaits: metrics.reads,
       },

@@ -1,0 +1,74 @@
+import { createHash } from 'node:crypto';
+import { Op, WriteCommand } from '../../kv/operations/operations.ts';
+import {
+  EPOCH_OFFSET,
+  FINGERPRINT_BYTES,
+  ID_BYTES,
+  MAY_WAIT_OFFSET,
+  REQUEST_BLOCK_BYTES,
+} from '../../kv/operations/request-id.ts';
+import type { Replica, WriteCompletion } from '../../replica/replica.ts';
+import type { RequestIdentity } from '../../requests/request.ts';
+import { parseBasicAuth } from '../access/credentials.ts';
+import type { Proposer } from './proposals.ts';
+import type { Slot } from './slots.ts';
+
+const scratchCommand = new WriteCommand();
+
+/**
+ * One copy of a write that has a request ID. It labels what it proposes, and the state machine decides whether that
+ * runs (`kv/request-records.ts`).
+ */
+export class RequestCopy implements Proposer {
+  readonly #block = Buffer.allocUnsafe(REQUEST_BLOCK_BYTES);
+  readonly #proposer: Proposer;
+
+  /**
+   * @param epoch an epoch of the request records from before the copy reached this machine
+   * @param mayWait whether the request goes on waiting for its lock when its condition fails
+   */
+  constructor(identity: RequestIdentity, epoch: number, mayWait: boolean, proposer: Proposer) {
+    this.#proposer = proposer;
+    writeHashes(identity, this.#block);
+    this.#block.writeUInt32LE(epoch, EPOCH_OFFSET);
+    this.#block[MAY_WAIT_OFFSET] = Number(mayWait);
+  }
+
+  propose(write: WriteCommand, completion: WriteCompletion): void {
+    write.requestBlock = this.#block;
+    this.#proposer.propose(write, completion);
+  }
+
+  /**
+   * Makes a rejection the result of the request, unless it already has one. The node must not send a final response by
+   * itself, because another copy may have succeeded, or may still do so.
+   * @param quotaMessage empty for a request that has waited for its lock in vain
+   */
+  proposeRejection(slot: Slot, quotaMessage: string): void {
+    const text = Buffer.from(quotaMessage, 'latin1');
+    slot.startProposal();
+    this.propose(scratchCommand.begin(Op.reject, text, 0, 0).setStorageFields(0, 0, 0, text.length), slot);
+  }
+
+  /**
+   * For a copy that waits: returns whether proposing it would now end the request. If not, the request has had no
+   * record so far, so the copy may count as having just arrived. Must be called at least once per epoch.
+   */
+  isDecidedOrRenew({ requestRecords }: Replica['view']): boolean {
+    if (requestRecords.find(this.#block, 0) !== null) return true;
+    this.#block.writeUInt32LE(requestRecords.epoch, EPOCH_OFFSET);
+    return false;
+  }
+}
+
+/**
+ * Nodes of different releases must compute the same hashes. The user is the one that the request names, even on a node
+ * without logins, so that both kinds of nodes agree while logins are being enabled.
+ */
+function writeHashes({ id, authorization, head, body }: RequestIdentity, block: Buffer): void {
+  const user = authorization === undefined ? '' : (parseBasicAuth(authorization)?.user ?? '');
+  const scope = JSON.stringify([user, id]);
+  createHash('sha256').update(scope).digest().copy(block, 0, 0, ID_BYTES);
+  const fingerprint = createHash('sha256').update(scope + JSON.stringify(head));
+  fingerprint.update(body).digest().copy(block, ID_BYTES, 0, FINGERPRINT_BYTES);
+}
