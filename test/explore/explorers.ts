@@ -31,13 +31,14 @@ export const EXPLORERS: Readonly<Record<Finding['explorer'], (exploration: Explo
   cluster: (exploration) => exploreSimulator('cluster', exploration),
   mixed: (exploration) => exploreSimulator('mixed', exploration),
   applications: (exploration) => exploreSimulator('applications', exploration),
+  retries: (exploration) => exploreSimulator('retries', exploration),
   clients: exploreClients,
   fleets: exploreFleets,
   tests: exploreTests,
 };
 
 async function exploreSimulator(
-  explorer: 'cluster' | 'mixed' | 'applications',
+  explorer: 'cluster' | 'mixed' | 'applications' | 'retries',
   { foundIn, nextSeed, report }: Exploration,
 ): Promise<void> {
   const folder = temporaryFolder();

@@ -23,7 +23,7 @@ const common = {
 const findingSchema = z.discriminatedUnion('explorer', [
   z.strictObject({ explorer: z.literal('clients'), ...common, against: z.array(z.string()), program: programSchema }),
   z.strictObject({ explorer: z.literal('fleets'), ...common, fleet: fleetSchema }),
-  z.strictObject({ explorer: z.enum(['cluster', 'mixed', 'applications']), ...common, seed: z.int() }),
+  z.strictObject({ explorer: z.enum(['cluster', 'mixed', 'applications', 'retries']), ...common, seed: z.int() }),
   z.strictObject({ explorer: z.literal('tests'), ...common, seed: z.int(), file: z.string() }),
 ]);
 

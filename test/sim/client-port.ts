@@ -22,6 +22,8 @@ export interface Access {
 /** A node's client port without the listening socket: the production connection code on simulated sockets. */
 export interface SimClientPort {
   accept(socket: NodeSocket): void;
+  /** Like `accept`, for the HTTP port, which takes one connection per iteration from its backlog. Null is a flood's. */
+  acceptHttp(socket: NodeSocket | null): void;
   reload(access: Access): void;
   /** See `ClientPort`. */
   setLeaving(isLeaving: boolean): void;
@@ -38,6 +40,7 @@ export function openSimClientPort(
   limitOverrides: Partial<ClientLimits>,
   access: Access | null,
   activeMs = () => 0,
+  hasHttp = false,
 ): SimClientPort {
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
@@ -48,7 +51,21 @@ export function openSimClientPort(
     limits,
     clients,
   );
+  if (hasHttp) host.readProgress.start();
+  const backlog: (NodeSocket | null)[] = [];
+  const acceptNext = () => {
+    host.acceptBursts.noteAccepted();
+    const socket = backlog[0]?.resume();
+    if (socket) clients.add(new Connection(socket as unknown as Socket, host, host.protocols.httpPort));
+    clock.endOfIteration(() => {
+      backlog.shift();
+      if (backlog.length > 0) acceptNext();
+    });
+  };
   return {
+    acceptHttp(socket) {
+      if (backlog.push(socket?.pause() ?? null) === 1) acceptNext();
+    },
     reload({ logins, permissions }) {
       credentials?.replace(logins, permissions);
       host.quotas.configure(permissions);

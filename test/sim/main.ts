@@ -17,6 +17,7 @@ import { runSeeds } from './workers.ts';
  * npm run sim -- --seed S [--trace]                                   reruns one seed, optionally with a trace
  *
  * With `--applications`, it runs applications that use the client library (applications/run.ts).
+ * With `--retries`, it runs HTTP clients that retry with request IDs (retries/run.ts).
  * With `--mixed`, nodes run two versions: the current source and the next release (test/releases/next.ts).
  * `--stop-early` stops at the first failure, and `--json` makes the last line machine-readable.
  */
@@ -29,6 +30,7 @@ const { values: options } = parseArgs({
     seed: { type: 'string' },
     trace: { type: 'boolean', default: false },
     applications: { type: 'boolean', default: false },
+    retries: { type: 'boolean', default: false },
     mixed: { type: 'boolean', default: false },
     'stop-early': { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
@@ -42,9 +44,11 @@ if (options.mixed) writeMixedProject(folder);
 /** The project whose simulator is run. */
 const project = options.mixed ? folder : root;
 
+const kind = (['applications', 'retries'] as const).find((each) => options[each]);
+
 if (options.seed === undefined) await runMany();
 else {
-  const run = pathToFileURL(join(project, 'test/sim', options.applications ? 'applications' : '', 'run.ts'));
+  const run = pathToFileURL(join(project, 'test/sim', kind ?? '', 'run.ts'));
   const { runSeed } = (await import(run.href)) as typeof import('./run.ts');
   // Run outside any promise, because the simulation drains microtasks itself.
   setImmediate(() => runOne(Number(options.seed), runSeed));
@@ -81,7 +85,7 @@ async function runMany(): Promise<void> {
     if (result.violation !== null && summary.failures.length <= FAILURES_SHOWN_MAX) showFailure(result);
   };
   const path = await bundleSimulator(project, folder);
-  const simulator = { path, kind: options.applications ? 'applications' : 'cluster' } as const;
+  const simulator = { path, kind: kind ?? 'cluster' } as const;
   await Promise.all(Array.from({ length: Number(options.jobs) }, () => runSeeds(simulator, nextSeed, report)));
   clearInterval(progress);
   printStatus(summary.progress(performance.now() - startedMs));
@@ -94,7 +98,7 @@ async function runMany(): Promise<void> {
 }
 
 function showFailure({ seed, violation }: RunResult): void {
-  const modes = `${options.mixed ? ' --mixed' : ''}${options.applications ? ' --applications' : ''}`;
+  const modes = `${options.mixed ? ' --mixed' : ''}${kind === undefined ? '' : ` --${kind}`}`;
   printStatus(`seed ${seed} FAILED: ${violation?.message}\n  replay: npm run sim -- --seed ${seed}${modes} --trace`);
 }
 

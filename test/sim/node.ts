@@ -61,6 +61,8 @@ export class SimNode {
   isBusy = false;
   /** Whether the invariants are checked after each of its steps. */
   isObserved = true;
+  /** Whether it has an HTTP port from its next start on. */
+  hasHttp = false;
   /** Whether the data directory belongs to a different cluster, or may hold data from corrupted memory. */
   #isForeign = false;
   /** Whether a bit was flipped in the node's memory. */
@@ -347,6 +349,21 @@ export class SimNode {
     return socket;
   }
 
+  /** A connection to the HTTP port; null if it is closed. */
+  connectHttp(client: ClientSide): NodeSocket | null {
+    const { incarnation, running } = this;
+    if (incarnation === null || running === null) return null;
+    const socket = new NodeSocket(incarnation, this.#random, this.#plan.sockets, client, this.#nextPort++);
+    this.#sockets.push(socket);
+    incarnation.post(0, () => running.clientPort.acceptHttp(socket));
+    return socket;
+  }
+
+  /** Puts connections that send nothing into the HTTP port's listen backlog. */
+  floodBacklog(count: number): void {
+    for (let i = 0; i < count; i++) this.incarnation?.post(0, () => this.running?.clientPort.acceptHttp(null));
+  }
+
   async #assemble(incarnation: Incarnation): Promise<Running> {
     const { seed, timing, limits, levelDelayMs, smallWriteBytesMax, inParts } = this.#plan;
     const random = this.#random.fork(incarnation.nodeId);
@@ -388,7 +405,8 @@ export class SimNode {
     const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, ...this.#plan.window, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
     const access = this.#access ?? (this.#plan.hasLogins ? { logins: LOGINS, permissions: null } : null);
-    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access, () => incarnation.pausedMs);
+    const activeMs = () => incarnation.pausedMs;
+    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access, activeMs, this.hasHttp);
     stalls.start();
     return { replica, view: observer.view, clientPort, close };
   }

@@ -2,6 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import * as applications from './applications/run.ts';
 import { loadComparison } from './comparison/compare.ts';
 import { loadFleets } from './fleets/run.ts';
+import * as retries from './retries/run.ts';
 import * as cluster from './run.ts';
 import type { RunResult } from './run-result.ts';
 import type { Simulator } from './workers.ts';
@@ -18,6 +19,7 @@ const [kind, ...libraries] = process.argv.slice(2);
 const SIMULATORS = {
   cluster: () => cluster,
   applications: () => applications,
+  retries: () => retries,
   comparison: () => loadComparison(libraries),
   fleets: () => loadFleets(libraries),
 };

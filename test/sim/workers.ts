@@ -12,7 +12,7 @@ const WATCHDOG_INTERVAL_MS = 10_000;
 export interface Simulator {
   /** As returned by `bundleSimulator`. */
   readonly path: string;
-  readonly kind: 'cluster' | 'applications' | 'comparison' | 'fleets';
+  readonly kind: 'cluster' | 'applications' | 'retries' | 'comparison' | 'fleets';
   /** For a comparison, the bundles of the candidate and then of its references. For fleets, see `loadFleets`. */
   readonly libraries?: readonly string[];
 }

@@ -1,3 +1,4 @@
+import { PIPELINING_LEVEL } from '../../../src/base/versions.ts';
 import type { Item } from '../../../src/kv/operations/operations.ts';
 import { Random } from '../../support/random.ts';
 import { passwordOf, permissionsOf, type UserTable } from '../../support/users.ts';
@@ -13,7 +14,7 @@ const KIB = 1024;
 const SESSIONS_MAX = 40;
 
 /** Three nodes with the default timing, on a fast network, so that the manual's promises about time apply. */
-function clusterPlanOf(seed: number, random: Random): Plan {
+export function clusterPlanOf(seed: number, random: Random): Plan {
   const plan = planOf(seed, false);
   const lossless = { breaks: 0, duplicated: 0, reordered: 0 };
   return {
@@ -77,7 +78,7 @@ export class Cluster {
   readonly grants: Record<string, UserTable[string]> = {};
   readonly passwords: Record<string, string> = {};
   readonly quotas: Record<string, number> = {};
-  /** Unless it is `newest`, the cluster starts one level below the newest. */
+  /** Unless it is `newest`, the cluster starts just below the last level that the client uses. */
   readonly version: 'newest' | 'previous' | 'upgraded';
   readonly #protocolMax = newer.supportedVersions.protocolMax;
 
@@ -95,7 +96,7 @@ export class Cluster {
   withSettings(run: () => void): void {
     const { sessionsMax } = newer.largeTable;
     newer.largeTable.sessionsMax = SESSIONS_MAX;
-    if (this.version !== 'newest') announce(newer.highestSupportedLevel() - 1);
+    if (this.version !== 'newest') announce(PIPELINING_LEVEL - 1);
     try {
       run();
     } finally {

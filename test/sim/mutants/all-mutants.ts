@@ -21,6 +21,7 @@ import { pipeliningMutants } from './pipelining-mutants.ts';
 import { programMutants } from './program-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
+import { requestIdMutants } from './request-id-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
 import { sessionMutants } from './session-mutants.ts';
 import { snapshotMutants } from './snapshot-mutants.ts';
@@ -55,6 +56,7 @@ export const allMutants: readonly Mutant[] = [
   ...programMutants,
   ...quotaMutants,
   ...undoMutants,
+  ...requestIdMutants,
 ];
 
 export function changesOf(mutant: Mutant): readonly Change[] {

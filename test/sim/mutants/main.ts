@@ -147,7 +147,8 @@ async function foundBy(test: string, folder: string): Promise<Outcome> {
 }
 
 async function firstViolation(folder: string, seeds: readonly number[], mutant?: Mutant): Promise<Outcome> {
-  const kind = (['comparison', 'applications', 'fleets'] as const).find((each) => mutant?.[each]) ?? 'cluster';
+  const kinds = ['comparison', 'applications', 'retries', 'fleets'] as const;
+  const kind = kinds.find((each) => mutant?.[each]) ?? 'cluster';
   const trees = kind === 'comparison' ? [folder, root] : [];
   const libraries = await (kind === 'fleets'
     ? bundleFleetBuilds(CURRENT, folder, folder)

@@ -17,6 +17,8 @@ export type Mutant = Change & {
   readonly mixed?: 'both' | 'newer';
   /** Set if the simulated applications detect the bug. */
   readonly applications?: true;
+  /** Set if the simulated HTTP clients that retry with request IDs detect the bug. */
+  readonly retries?: true;
   /** Set if generated programs detect the bug, in a comparison with the client that lacks it. */
   readonly comparison?: true;
   /** Set if generated fleets that share a lock detect the bug. */
