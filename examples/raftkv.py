@@ -4,6 +4,9 @@ Copy this file into your project, or port it. docs/guides/other-languages.md exp
 Keys and values are text. A failing node is skipped, also if it rejects the certificate or password. A call fails
 before its timeout only after it has tried every node, and most have rejected it.
 
+Each write has a request ID, so it takes effect only once, however often it is resent. This needs raftkv 1.1.0 and
+`raftkv upgrade finish`. Until then, writes and locks raise a RaftkvError whose `reason` is UPGRADE_NEEDED.
+
 Create one Store at import, and use it from any thread or forked process, as under `gunicorn --preload` or in a
 multiprocessing.Pool. In a forked child:
 
@@ -42,12 +45,18 @@ from urllib.parse import quote
 NODE_TIMEOUT_SECONDS = 3
 # A waiter repeats its request this often, so that it notices a frozen node, and a frozen waiter soon leaves the queue.
 LOCK_REQUEST_SECONDS = 2
+# A waiter that cannot join the queue polls this often. Each attempt uses up a request ID.
+LOCK_POLL_SECONDS = 0.5
+# A node does not queue a larger request.
+QUEUED_VALUE_BYTES_MAX = 4096
 # A healthy node sends heartbeats more often than this.
 STREAM_IDLE_SECONDS_MAX = 10
 # Retries wait for a random time up to this, so that clients do not keep colliding.
 RETRY_DELAY_SECONDS_MAX = 0.1
-# A marker must outlive every copy of its request, including one that a stalled node still holds.
-MARKER_TTL_SECONDS = 3600
+# The cluster recognizes a request ID for ten minutes. The last copy needs some of that time to reach a node.
+RESEND_SECONDS_MAX = 540
+# A new cluster rejects request IDs for a moment after it starts, like one that needs an upgrade.
+UPGRADE_WAIT_SECONDS = 3
 # A holder stops trusting its lock early, because its clock may run slower than the cluster's.
 SAFE_TTL_FRACTION = 0.9
 # Leaves time for one renewal to fail.
@@ -57,6 +66,10 @@ FORK_WAIT_SECONDS_MAX = 10
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 TLS_REFUSALS = re.compile('CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|WRONG_VERSION|RECORD_LAYER_FAILURE')
+# These hold for every copy of a request. Any other error describes only one attempt.
+FINAL_ERRORS = (404, 409, 412, 507)
+UNKNOWN_PARAMETER = re.compile('the parameter .?requestId.? is unknown')
+UPGRADE_HINT = 'Writes need request IDs. Upgrade all nodes to raftkv 1.1.0 or later, then run `raftkv upgrade finish`.'
 UNKNOWN_ROUTE = 'no route matches this path'
 ADDRESS_HINT = "Check that each address has a node's httpPort, and that `tls` matches the cluster's TLS settings."
 
@@ -83,7 +96,7 @@ def _count_fork():
 
 
 class _ForkGuard:
-    """Makes a fork wait for other threads' requests. OpenSSL's and the resolver's mutexes would stay locked in the child."""
+    """Makes a fork wait for other threads' requests, or the child could inherit locked OpenSSL and resolver mutexes."""
 
     def __init__(self):
         self._gate, self._requests = threading.RLock(), set()
@@ -134,13 +147,16 @@ class RaftkvError(Exception):
 
 
 class Store:
-    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix='marker:'):
-        """`nodes` lists each node's 'host:httpPort', and `tls` is an ssl.SSLContext. `timeout` is in seconds."""
+    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix=None):
+        """`nodes` lists each node's 'host:httpPort', and `tls` is an ssl.SSLContext. `timeout` is in seconds.
+
+        A write that may have been applied is resent for at most nine minutes. `marker_prefix` is ignored.
+        """
         nodes = [] if isinstance(nodes, str) else list(dict.fromkeys(nodes))
         if not nodes or not all(isinstance(node, str) and '/' not in node for node in nodes):
             raise ValueError("nodes must be a list such as ['10.0.0.1:15211']")
         self._nodes = nodes
-        self._tls, self._timeout, self._marker_prefix = tls, timeout, marker_prefix
+        self._tls, self._timeout = tls, timeout
         self._pools = {}
         self._has_reached_node = False
         login = base64.b64encode(f'{user}:{password}'.encode()).decode()
@@ -156,55 +172,24 @@ class Store:
         self.commit([{'op': 'set', 'key': key, 'value': value, **options}])
 
     def delete(self, key):
-        """Deletes the item, if any. Works in a full store, because a conditional delete needs no marker.
-
-        Raises OUTCOME_UNKNOWN if the response is lost and the key exists afterward, rather than delete a newer item.
-        """
-        found = _expect(self._send('GET', _path(key)), 200, 404)
-        if found.status == 404:
-            return
-        response = self._send('DELETE', _path(key), headers={'If-Match': f'"{found.cas}"'})
-        if response.status != 204 and response.is_uncertain:
-            # Deleting again could remove an item that was written after our own delete.
-            with _settling_outcome():
-                if self._send('GET', _path(key)).status != 404:
-                    raise _error(response)
-        elif _expect(response, 204, 412).status == 412:
-            self.commit([{'op': 'delete', 'key': key}])
+        """Deletes the item, if any."""
+        _expect(self._send('DELETE', _with_request_id(_path(key))), 204, 404)
 
     def sum(self, key, by=1, **options):
-        """Adds to a counter, which starts and stops at 0. Takes `ttl` for a new counter.
-
-        Returns the new number, or None if the response was lost and the number can no longer be read.
-        """
-        commit = self._commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
-        if 'results' in commit:
-            return int(commit['results'][0])
-        with suppress(RaftkvError):
-            item = self.get(key)
-            if item and item.cas == commit['cas']:
-                return int(item.value)
-        return None
+        """Adds to a counter, which starts and stops at 0, and returns the new number. Takes `ttl` for a new counter."""
+        [total] = self._commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
+        return int(total)
 
     def commit(self, operations):
         """Applies the operations atomically, and only once, however often they have to be resent."""
-        self._commit(operations)
+        if operations := list(operations):
+            self._commit(operations)
 
     def _commit(self, operations):
-        """Returns the `cas` of the written items and, unless the response was lost, the `results`."""
-        marker = f'{self._marker_prefix}{uuid.uuid4()}'
-        operations = [*operations, {'op': 'add', 'key': marker, 'value': 'committed', 'ttl': MARKER_TTL_SECONDS}]
-        response = self._post(operations)
-        if response.status == 200:
-            return json.loads(response.body)
-        if response.is_uncertain:
-            with _settling_outcome():
-                # Takes the marker before reading it, so that no copy of the transaction can commit afterward.
-                self._add(marker, 'canceled', MARKER_TTL_SECONDS)
-                outcome = _expect(self._send('GET', _path(marker)), 200)
-            if outcome.body == b'committed':
-                return {'cas': outcome.cas}
-        raise _error(response, operations)
+        response = self._post(_with_request_id('/transactions'), operations)
+        if response.status != 200:
+            raise _error(response, operations)
+        return json.loads(response.body)['results']
 
     def transact(self, keys, change):
         """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes."""
@@ -223,10 +208,10 @@ class Store:
 
     @contextmanager
     def lock(self, key, *, ttl, value='', wait=math.inf):
-        """Holds and renews the lock during a `with` block. Raises TimeoutError if it is still taken after `wait` seconds.
+        """Holds and renews the lock in a `with` block. Raises TimeoutError if it is still taken after `wait` seconds.
 
-        `wait=0` tries once. If no node is usable, it retries for the store's `timeout`, regardless of `wait`, and raises
-        a RaftkvError. A request that a failed node still holds may take the lock later, for its TTL.
+        `wait=0` tries once. If no node is usable, it retries for the store's `timeout`, regardless of `wait`, and
+        raises a RaftkvError. A request that a failed node still holds may take the lock later, for its TTL.
         If the release fails, the block keeps its outcome and the lock expires.
         """
         lock = self._acquire(key, ttl, value, time.monotonic() + wait)
@@ -238,71 +223,29 @@ class Store:
 
     def _acquire(self, key, ttl, label, deadline):
         random_id = str(uuid.uuid4())
-        value = f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')
-        started_at = time.monotonic()
+        value = (f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')).encode()
+        started_at = responded_at = time.monotonic()
         while True:
-            cas, sent_at = self._wait_for_lock(key, value, ttl, started_at, deadline)
-            lock = Lock(self, key, cas, ttl, sent_at)
-            if lock._confirm():
-                return lock
-
-    def _wait_for_lock(self, key, value, ttl, started_at, deadline):
-        """Returns the lock's cas, and a time before its TTL started."""
-        may_hold = has_failed = False
-        while True:
-            node, sent_at = self._pool().node, time.monotonic()
+            # Any copy of the request may take the lock, so the TTL counts from the first.
+            sent_at = time.monotonic()
             # With equal waits, every release could fall between two requests.
-            wait = max(0, min(LOCK_REQUEST_SECONDS * random.uniform(0.75, 1), deadline - sent_at))
+            seconds = max(0, min(LOCK_REQUEST_SECONDS * _random.uniform(0.75, 1), deadline - sent_at))
+            wait = seconds if len(value) <= QUEUED_VALUE_BYTES_MAX else 0
             query = f'ttl={ttl}&waitMs={math.ceil(wait * 1000)}&waitedMs={int((sent_at - started_at) * 1000)}'
-            # Not resent, because it would wait behind the lock that its first copy may have taken.
-            response = self._attempt(node, 'PUT', f'{_path(key)}?{query}', value.encode(), {'If-None-Match': '*'}, wait)
-            has_queued = response.status == 412
-            if response.failure:
-                self._fail_over(node)
-            elif response.status == 400:
-                # An older node. Even if this attempt fails, it tells a newer leader to leave us some turns.
-                response = _expect(self._add(key, value, ttl), 204, 412, 507)
-            if response.status == 204:
-                return response.cas, sent_at
-            may_hold |= not has_queued
-            if may_hold:
-                # After a single failure, return to the queue at once.
-                must_race = not has_queued and (has_failed or not response.failure)
-                if won := self._race_for_lock(key, value, ttl, sent_at + wait if must_race else sent_at):
-                    return won
-            has_failed = not has_queued
-            if time.monotonic() >= deadline:
-                raise TimeoutError(f'timed out waiting for the lock {key!r}')
-
-    def _race_for_lock(self, key, value, ttl, deadline):
-        """Like _wait_for_lock, but without the queue. Returns None if someone else holds the lock at the deadline."""
-        with closing(self._lock_states(key, deadline)) as states:
-            for item in states:
-                if item is None:
-                    sent_at = time.monotonic()
-                    response = _expect(self._add(key, value, ttl), 204, 412)
-                    if response.status == 204:
-                        return response.cas, sent_at
-                elif item.value == value:
-                    # An earlier request took the lock at an unknown time, and its response was lost.
-                    return item.cas, -math.inf
-        return None
-
-    def _lock_states(self, key, deadline):
-        """Yields the lock's Item, or None if it is free, at least once."""
-        while True:
-            # Unlike a stream, a read raises RaftkvError during an outage, which must not look like contention.
-            item = self.get(key)
-            yield item
-            if item is None:
-                # Even after the deadline, read who has won: it may be our own request, whose response was lost.
+            response = self._send('PUT', f'{_with_request_id(_path(key))}&{query}', value, {'If-None-Match': '*'}, wait)
+            if response.failure and response.failure.code == 'NOT_DONE' and not _needs_upgrade(response.failure):
+                # Unlike another write, this one can safely start over with a new ID, so its outcome does not matter.
+                if time.monotonic() >= responded_at + self._timeout:
+                    raise response.failure
                 continue
-            if time.monotonic() >= deadline:
-                return
-            # Polling would rarely find a busy lock free, because other waiters are notified at once.
-            with closing(self._snapshots(key, deadline)) as snapshots:
-                for items in snapshots:
-                    yield items.get(key)
+            responded_at = time.monotonic()
+            if _expect(response, 204, 412).status == 204:
+                if (lock := Lock(self, key, response.cas, ttl, sent_at))._confirm():
+                    return lock
+            elif responded_at >= deadline:
+                raise TimeoutError(f'timed out waiting for the lock {key!r}')
+            elif responded_at < sent_at + seconds:
+                time.sleep(min(LOCK_POLL_SECONDS, sent_at + seconds - responded_at))
 
     def follow(self, prefix):
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages.
@@ -313,7 +256,7 @@ class Store:
         previous = None
         while True:
             try:
-                for items in self._snapshots(prefix, math.inf):
+                for items in self._snapshots(prefix):
                     if items != previous:
                         previous = dict(items)
                         yield dict(items)
@@ -322,48 +265,51 @@ class Store:
                     raise
                 logging.getLogger('raftkv').warning('still trying to follow %r: %s', prefix, error)
 
-    def _snapshots(self, prefix, deadline):
-        """Streams from one node, until it fails, the deadline passes, or a forked child resumes the stream."""
+    def _snapshots(self, prefix):
+        """Streams from one node, until it fails or a forked child resumes the stream."""
         path = f'/items?prefix={quote(prefix, safe="")}'
         stream = _expect(self._send('GET', path, headers={'Accept': 'text/event-stream'}), 200).body
         with suppress(*NETWORK_ERRORS), closing(stream.connection), stream.response:
-            yield from _parse_events(_read_lines(stream, deadline))
-        if time.monotonic() < deadline:
-            self._fail_over(stream.node)
+            yield from _parse_events(_read_lines(stream))
+        self._fail_over(stream.node)
 
-    def _add(self, key, value, ttl):
-        return self._send('PUT', f'{_path(key)}?ttl={ttl}', value.encode(), {'If-None-Match': '*'})
-
-    def _post(self, operations):
+    def _post(self, path, operations):
         # Escapes would make non-ASCII text up to three times as large.
-        return self._send('POST', '/transactions', json.dumps({'operations': operations}, ensure_ascii=False).encode())
+        return self._send('POST', path, json.dumps({'operations': operations}, ensure_ascii=False).encode())
 
-    def _send(self, method, path, body=None, headers=None):
+    def _send(self, method, path, body=None, headers=None, wait=0):
         """Tries one node after another, so the request must be safe to resend."""
-        deadline = time.monotonic() + self._timeout
-        node, failures, is_uncertain = self._pool().node, {}, False
+        started_at, uncertain_since = time.monotonic(), math.inf
+        node, failures = self._pool().node, {}
         while True:
-            response = self._attempt(node, method, path, body, headers or {})
-            is_uncertain |= response.is_uncertain and method != 'GET'
+            sent_at = time.monotonic()
+            response = self._attempt(node, method, path, body, headers or {}, wait)
+            if response.is_uncertain and method != 'GET':
+                uncertain_since = min(uncertain_since, sent_at)
+            is_uncertain = uncertain_since < math.inf
             if not response.failure:
                 return response._replace(is_uncertain=is_uncertain)
+            if wait:
+                # A copy that does not wait settles the request at once, so a failed node cannot take the lock later.
+                path, wait, started_at = re.sub('waitMs=[0-9]+', 'waitMs=0', path), 0, time.monotonic()
             failures[node] = response.failure
             node = self._fail_over(node)
-            # One node's outdated certificate or password file must not fail the call, even while another node is down.
-            refusals = [failure for failure in failures.values() if failure.code != 'NOT_DONE']
+            now = time.monotonic()
+            # One node's outdated certificate, password file or version must not fail the call, even if another is down.
+            refusals = [failure for failure in failures.values() if _is_refusal(failure, now - started_at)]
             if len(failures) == len(self._nodes) and len(refusals) > len(failures) / 2:
                 return Response(failure=refusals[0], is_uncertain=is_uncertain)
-            if time.monotonic() >= deadline:
-                raise self._outage(failures, is_uncertain)
+            if now >= min(started_at + self._timeout, uncertain_since + RESEND_SECONDS_MAX):
+                return Response(failure=self._outage(failures.values()), is_uncertain=is_uncertain)
 
-    def _outage(self, failures, is_uncertain):
-        causes = '; '.join(str(failure).removeprefix('NOT_DONE: ') for failure in failures.values())
+    def _outage(self, failures):
+        causes = '; '.join(str(failure).removeprefix('NOT_DONE: ') for failure in failures)
         hint = 'Run `raftkv status`.' if self._has_reached_node else f'No node has ever responded. {ADDRESS_HINT}'
-        is_wrong_port = not self._has_reached_node and all(failure.reason == 'NOT_HTTP' for failure in failures.values())
-        code = 'OUTCOME_UNKNOWN' if is_uncertain else 'NOT_DONE'
-        return RaftkvError(code, f'no node completed the request ({causes}). {hint}', 'NOT_HTTP' if is_wrong_port else None)
+        is_wrong_port = not self._has_reached_node and all(failure.reason == 'NOT_HTTP' for failure in failures)
+        reason = 'UPGRADE_NEEDED' if any(map(_needs_upgrade, failures)) else 'NOT_HTTP' if is_wrong_port else None
+        return RaftkvError('NOT_DONE', f'no node completed the request ({causes}). {hint}', reason)
 
-    def _attempt(self, node, method, path, body, headers, wait=0):
+    def _attempt(self, node, method, path, body, headers, wait):
         """Sends the request once. The node may hold it for `wait` seconds."""
         connection = None
         try:
@@ -397,8 +343,12 @@ class Store:
             self._pool().idle[node].append(connection)
         is_from_node = _is_from_item_api(method, result)
         self._has_reached_node |= is_from_node
+        details = _json_object(result.body) if is_from_node and status >= 400 else {}
+        is_old_node = UNKNOWN_PARAMETER.match(details.get('error', ''))
+        if is_old_node or details.get('reason') == 'UPGRADE_NEEDED':
+            cause = 'runs an older release' if is_old_node else 'reports that the cluster level is too low'
+            return Response(failure=RaftkvError('NOT_DONE', f'{node} {cause}. {UPGRADE_HINT}', 'UPGRADE_NEEDED'))
         if status in (500, 502, 503, 504):
-            details = _json_object(result.body)
             cause = f'{details["error"]}. {details["remedy"]}' if is_from_node else f'{status} {response.reason}'
             return Response(failure=RaftkvError('NOT_DONE', f'{node}: {cause}'), is_uncertain=status != 503)
         if not is_from_node:
@@ -448,7 +398,7 @@ class Lock:
         return self._owner != _current_process()
 
     def is_held(self):
-        """False if the lock may have been lost: stop the work that it protects. Notices a deletion at the next renewal."""
+        """False if the lock may have been lost: stop the protected work. Notices a deletion at the next renewal."""
         if self._is_inherited() or self._ended.is_set():
             return False
         return time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
@@ -456,7 +406,7 @@ class Lock:
     def commit(self, operations):
         """Like Store.commit, but raises LOCK_LOST and changes nothing unless the lock is still held."""
         if self._is_inherited():
-            raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} belongs to the process that took it before the fork')
+            raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} belongs to the process that took it before a fork')
         try:
             self._store.commit([self._fence, *operations])
         except RaftkvError as error:
@@ -476,7 +426,8 @@ class Lock:
 
     def _renew(self):
         sent_at = time.monotonic()
-        response = self._store._post([self._fence, {'op': 'touch', 'key': self._key, 'ttl': self._ttl}])
+        # Safe to resend without a request ID, so the lock survives even if the cluster cannot record more IDs.
+        response = self._store._post('/transactions', [self._fence, dict(op='touch', key=self._key, ttl=self._ttl)])
         if _expect(response, 200, 409).status == 200:
             self._renewed_at = sent_at
         else:
@@ -497,8 +448,7 @@ class Lock:
             return
         self._ended.set()
         # A failed release must not replace the outcome of the work. The lock then expires.
-        with suppress(RaftkvError):
-            self._store._send('DELETE', _path(self._key), headers={'If-Match': f'"{self.token}"'})
+        self._store._send('DELETE', _path(self._key), headers={'If-Match': f'"{self.token}"'})
 
 
 def _probe(connection):
@@ -529,10 +479,10 @@ def _disconnect(connection):
     connection.close()
 
 
-def _read_lines(stream, deadline):
+def _read_lines(stream):
     owner = _current_process()
-    while owner == _current_process() and (seconds_left := deadline - time.monotonic()) > 0:
-        stream.socket.settimeout(min(seconds_left, STREAM_IDLE_SECONDS_MAX))
+    stream.socket.settimeout(STREAM_IDLE_SECONDS_MAX)
+    while owner == _current_process():
         line = stream.response.readline()
         if not line.endswith(b'\n'):
             return
@@ -556,11 +506,17 @@ def _parse_events(lines):
 
 
 def _text(change, name):
-    return change[name] if name in change else base64.b64decode(change[f'{name}Base64']).decode(errors='surrogateescape')
+    if name in change:
+        return change[name]
+    return base64.b64decode(change[f'{name}Base64']).decode(errors='surrogateescape')
 
 
 def _path(key):
     return f'/items/{quote(key, safe="")}'
+
+
+def _with_request_id(path):
+    return f'{path}?requestId={uuid.uuid4()}'
 
 
 def _check(key, cas):
@@ -577,12 +533,12 @@ def _expect(response, *statuses):
     return response
 
 
-@contextmanager
-def _settling_outcome():
-    try:
-        yield
-    except RaftkvError as error:
-        raise RaftkvError('OUTCOME_UNKNOWN', f'the write may have taken effect, or may still do so ({error})') from error
+def _needs_upgrade(failure):
+    return failure.reason == 'UPGRADE_NEEDED'
+
+
+def _is_refusal(failure, seconds_tried):
+    return failure.code != 'NOT_DONE' or (_needs_upgrade(failure) and seconds_tried >= UPGRADE_WAIT_SECONDS)
 
 
 def _json_object(body):
@@ -604,11 +560,14 @@ def _is_from_item_api(method, response):
 
 
 def _error(response, operations=()):
-    if response.failure:
-        return response.failure
-    details = json.loads(response.body)
-    failed = operations[details['operation'] - 1] if operations and details['code'] == 'NOT_COMMITTED' else None
-    return RaftkvError(details['code'], f'{details["error"]}. {details["remedy"]}', details.get('reason'), failed)
+    if not (error := response.failure):
+        details = json.loads(response.body)
+        failed = operations[details['operation'] - 1] if operations and details['code'] == 'NOT_COMMITTED' else None
+        error = RaftkvError(details['code'], f'{details["error"]}. {details["remedy"]}', details.get('reason'), failed)
+    if not response.is_uncertain or response.status in FINAL_ERRORS:
+        return error
+    message = f'the write may have taken effect, or may still do so ({str(error).removeprefix("NOT_DONE: ")})'
+    return RaftkvError('OUTCOME_UNKNOWN', message, error.reason)
 
 
 def _network_failure(node, error):

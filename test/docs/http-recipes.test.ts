@@ -1,17 +1,21 @@
-/** Runs the curl recipes of docs/guides/other-languages.md against real nodes. */
+/** Runs the HTTP recipes of docs/guides/other-languages.md and docs/reference/older-releases.md against real nodes. */
 import { execFile, spawnSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { hasPython, runPython } from '../support/python.ts';
 
-const guide = readFileSync(new URL('../../docs/guides/other-languages.md', import.meta.url), 'utf8');
-const [claimScript = '', counterScript = ''] = Array.from(
-  guide.matchAll(/^```sh tested\n([\s\S]*?)^```$/gm),
-  ([, script]) => script,
-);
+function testedBlocks(page: string): string[] {
+  const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8');
+  return Array.from(text.matchAll(/^```\w+ tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
+}
+
+const [curlLoop = '', pythonLoop = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
+const [markerScript = ''] = testedBlocks('reference/older-releases.md');
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
 
@@ -25,19 +29,31 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** Runs a script with `ports` in place of the guide's, and without its pauses. */
+/** Puts `ports` in place of the page's, and lengthens the timeouts for a slow machine. */
+const adapt = (code: string, ports: readonly number[]): string =>
+  code
+    .replace(/1521([123])\b/g, (_, id: string) => `${ports[Number(id) - 1]}`)
+    .replace(/(-m |timeout=)3\b/g, (_, option) => `${option}60`);
+
+/** Runs a script without its pauses, and provides `uuidgen`, which not every machine has. */
 function run(script: string, ports: readonly number[], ...words: string[]) {
-  const code = script.replace(/1521([123])\b/g, (_, id: string) => `${ports[Number(id) - 1]}`);
+  const code = `sleep() { :; }\nuuidgen() { echo ${randomUUID()}; }\n${adapt(script, ports)}`;
   const env = { ...process.env, no_proxy: '*' };
   return new Promise<{ status: number; stdout: string }>((resolve) => {
-    execFile('sh', ['-c', `sleep() { :; }\n${code}`, 'script', ...words], { env }, (error, stdout) =>
+    execFile('sh', ['-c', code, 'script', ...words], { env }, (error, stdout) =>
       resolve({ status: Number(error?.code ?? 0), stdout }),
     );
   });
 }
 
-const claim = async (job: string, owner: string, ports = httpPorts) =>
-  (await run(claimScript, ports, job, owner)).status;
+const claim = async (job: string, worker: string, ports = httpPorts) =>
+  (await run(claimScript, ports, job, `${job}-${worker}`)).status;
+
+const visits = async () => {
+  const response = await fetch(`http://127.0.0.1:${httpPorts[1]}/items/visits`);
+  const text = await response.text();
+  return response.ok ? Number(text) : 0;
+};
 
 /** Returns a port that forwards requests to node 1, and closes each connection instead of forwarding the response. */
 async function startLossyProxy(): Promise<number> {
@@ -53,6 +69,42 @@ async function startLossyProxy(): Promise<number> {
   await once(server, 'listening');
   return (server.address() as AddressInfo).port;
 }
+
+describe.skipIf(!hasCurl)('the retry loop in curl', () => {
+  it('counts once through lost responses and a node that is down', async () => {
+    const before = await visits();
+    const { status, stdout } = await run(curlLoop, [await startLossyProxy(), closedPort(), ...httpPorts.slice(2)]);
+    expect([status, JSON.parse(stdout).results, await visits()]).toEqual([0, [`${before + 1}`], before + 1]);
+  });
+
+  it('fails if no node responds', async () => {
+    expect((await run(curlLoop.replace('--retry 2', ''), Array(3).fill(closedPort()))).status).not.toBe(0);
+  });
+});
+
+describe.skipIf(!hasPython)('the retry loop in Python', () => {
+  const python = (ports: readonly number[], more = '') => {
+    const prelude = `import os, time\nos.environ['no_proxy'], time.sleep = '*', lambda _: None`;
+    return runPython(`${prelude}\n${adapt(pythonLoop, ports)}${more}`, cluster.folder);
+  };
+
+  it('counts once through a lost response and a node that is down', async () => {
+    const before = await visits();
+    const { stdout } = await python([await startLossyProxy(), closedPort(), ...httpPorts.slice(2)]);
+    expect([stdout, await visits()]).toEqual([`['${before + 1}']\n`, before + 1]);
+  });
+
+  it('raises a final error', async () => {
+    const failing = python(httpPorts, `commit([{'op': 'incr', 'key': 'missing'}])`);
+    await expect(failing).rejects.toThrow(/HTTP Error 409: Conflict\n$/);
+  });
+
+  it('reports an unknown outcome if every response is lost', async () => {
+    const before = await visits();
+    await expect(python(Array(3).fill(await startLossyProxy()))).rejects.toThrow(/\nTimeoutError: .*may have been/);
+    expect(await visits()).toBe(before + 1);
+  });
+});
 
 describe.skipIf(!hasCurl)('the script that claims a job', () => {
   it('has one winner among concurrent workers', async () => {
@@ -72,8 +124,9 @@ describe.skipIf(!hasCurl)('the script that claims a job', () => {
 });
 
 it.skipIf(!hasCurl)('a resent transaction with a marker key counts once', async () => {
-  const send = async () => JSON.parse((await run(counterScript, httpPorts)).stdout);
-  expect(await send()).toMatchObject({ results: ['5', 'stored'] });
+  const before = await visits();
+  const send = async () => JSON.parse((await run(markerScript, httpPorts)).stdout);
+  expect(await send()).toMatchObject({ results: [`${before + 5}`, 'stored'] });
   expect(await send()).toMatchObject({ code: 'NOT_COMMITTED', operation: 2 });
-  expect(await (await fetch(`http://127.0.0.1:${httpPorts[1]}/items/visits`)).text()).toBe('5');
+  expect(await visits()).toBe(before + 5);
 });

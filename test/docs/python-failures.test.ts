@@ -14,6 +14,10 @@ def report(call):
     try: print(call())
     except RaftkvError as error: print(error)
 
+def skip(seconds):
+    monotonic = time.monotonic
+    time.monotonic = lambda: monotonic() + seconds
+
 def report_all_calls(store):
     report(lambda: store.get('a'))
     report(lambda: store.set('a', '1'))
@@ -26,7 +30,7 @@ def serve(status, body, context=None):
         def respond(self):
             self.rfile.read(int(self.headers.get('Content-Length', 0)))
             self.send_response(status), self.end_headers(), self.wfile.write(body)
-        do_GET = do_PUT = do_POST = respond
+        do_GET = do_PUT = do_POST = do_DELETE = respond
     server = http.server.HTTPServer(('127.0.0.1', 0), Handler)
     if context: server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -101,27 +105,84 @@ print(warnings.acquire(timeout=60) and warnings.acquire(timeout=60))`);
   it("returns a counter's new number, and never that of a later write", async () => {
     const lines = await python(`
 print(store.sum('n', 5), store.sum('n', -2))
-lose_next_response('POST')
-print(store.sum('n'))
 lose_next_response('POST', lambda: store.sum('n', 10))
 print(store.sum('n'), store.get('n').value)`);
-    expect(lines).toEqual(['5 3', '4', 'None 15']);
+    expect(lines).toEqual(['5 3', '4 14']);
   });
 
   it('deletes an item only once although the response is lost', async () => {
     const lines = await python(`
 store.delete('missing')
-for meanwhile in lambda: None, lambda: store.set('d', 'newer'):
-    store.set('d', 'old')
-    lose_next_response('DELETE', meanwhile)
-    report(lambda: store.delete('d'))
-    print(store.get('d'))`);
-    expect(lines).toEqual([
-      'None',
-      'None',
-      expect.stringMatching(/^OUTCOME_UNKNOWN/),
-      expect.stringContaining('newer'),
-    ]);
+store.set('d', 'old')
+lose_next_response('DELETE', lambda: store.set('d', 'newer'))
+store.delete('d')
+print(store.get('d').value)`);
+    expect(lines).toEqual(['newer']);
+  });
+
+  it('reports the original failure of a transaction whose response is lost', async () => {
+    const lines = await python(`
+lose_next_response('POST', lambda: store.set('absent', 'present'))
+report(lambda: store.commit([{'op': 'replace', 'key': 'absent', 'value': 'replaced'}]))
+print(store.get('absent').value)`);
+    expect(lines).toEqual([expect.stringMatching(/^NOT_COMMITTED/), 'present']);
+  });
+
+  it.each([400, 401, 403, 413, 503])('reports an unknown outcome if a %i follows a lost response', async (status) => {
+    const lines = await python(`
+raftkv._random.choice = lambda nodes: nodes[0]
+rejecting = serve(${status}, b'{"code": "ANY", "error": "rejected", "remedy": ""}')
+store = Store([node, rejecting], timeout=3600)
+pauses = iter([0, 3600])
+raftkv._pause = lambda: skip(next(pauses))
+lose_next_response('POST')
+report(lambda: store.set('rejected', '1'))`);
+    expect(lines).toEqual([expect.stringMatching(/^OUTCOME_UNKNOWN.*rejected/)]);
+  });
+
+  it('resends a write for less than ten minutes after its first possible effect, with any timeout', async () => {
+    const lines = await python(`
+raftkv._pause = lambda: skip(50)
+send, sent_at, outage_end = http.client.HTTPConnection.request, [], time.monotonic() + 3600
+def fail(connection, method, *request):
+    if time.monotonic() < outage_end: raise ConnectionRefusedError()
+    send(connection, method, *request)
+    if method == 'POST':
+        sent_at.append(time.monotonic())
+        connection.getresponse().read()
+        raise ConnectionResetError()
+http.client.HTTPConnection.request = fail
+report(lambda: Store([node], timeout=math.inf).sum('patient'))
+print(50 < sent_at[-1] - sent_at[0] < 600, store.get('patient').value)`);
+    expect(lines).toEqual([expect.stringMatching(/^OUTCOME_UNKNOWN/), 'True 1']);
+  });
+
+  it('retries a lock for its whole timeout, with a new ID before ten minutes have passed', async () => {
+    const lines = await python(`
+raftkv._pause = lambda: skip(100)
+store, sent_at, started_at = Store([serve(504, b'')], timeout=3600), {}, time.monotonic()
+attempt = store._attempt
+def record(node, method, path, *request):
+    sent_at.setdefault(re.search('requestId=[^&]+', path)[0], []).append(time.monotonic())
+    return attempt(node, method, path, *request)
+store._attempt = record
+report(lambda: store.lock('patient', ttl=5, wait=0).__enter__())
+print(time.monotonic() - started_at >= 3600, max(times[-1] - times[0] for times in sent_at.values()) < 600)`);
+    expect(lines).toEqual([expect.stringMatching(/^NOT_DONE/), 'True True']);
+  });
+
+  it('accepts marker_prefix, and writes no marker keys', async () => {
+    const lines = await python(`
+Store([node], timeout=120, marker_prefix='own:').set('own:a', '1')
+print(list(next(store.follow('own:'))), next(store.follow('marker:')))`);
+    expect(lines).toEqual(["['own:a'] {}"]);
+  });
+
+  it('commits no operations, only checks, or the operations of a generator', async () => {
+    const lines = await python(`
+print(store.commit([]), store.transact([], lambda: []), store.transact(['unset'], lambda _: []))
+print(store.commit({'op': 'set', 'key': key, 'value': key} for key in 'xy'), store.get('y').value)`);
+    expect(lines).toEqual(['None [] []', 'None y']);
   });
 
   it('stores 900 kB of non-ASCII text', async () => {
@@ -131,11 +192,10 @@ for meanwhile in lambda: None, lambda: store.set('d', 'newer'):
 
   it('deletes items and waits for a held lock in a full store', async () => {
     const lines = await python(`
-store = Store([node], timeout=120, marker_prefix='m' * 200)
 store.set('small', '1')
 for size in range(19, -1, -1):
-    while store._add(uuid.uuid4().hex[:8], 'x' * 2 ** size, 600).status == 204: pass
-report(lambda: store.commit([{'op': 'delete', 'key': 'small'}]))
+    while store._send('PUT', f'/items/{uuid.uuid4().hex[:8]}', b'x' * 2 ** size).status == 204: pass
+report(lambda: store.set('larger', 'x' * 200))
 try: store.lock('small', ttl=5, wait=0.2).__enter__()
 except TimeoutError: print('held')
 store.delete('small')

@@ -78,6 +78,29 @@ with store.lock('lost', ttl=600) as held: print(held.is_held(), held.token == in
     expect(stdout).toBe('request\nTrue True\n');
   });
 
+  it('counts its TTL from the first copy of a resent request', async () => {
+    const { stdout } = await python(`
+monotonic = time.monotonic
+def on_wait():
+    while not store.get('resent'): pass
+    time.monotonic = lambda: monotonic() + 250
+    raise ConnectionResetError()
+post = store._post
+store._post = lambda path, operations: print(path, operations[-1]['op']) or post(path, operations)
+with store.lock('resent', ttl=600) as held: print(held.is_held())`);
+    expect(stdout).toBe('/transactions touch\nTrue\n');
+  });
+
+  it.each([
+    ['its label is too large for the queue', '', `'x' * 5000`],
+    ['every waiting request fails', 'def on_wait(): raise ConnectionResetError()', `'waiter'`],
+  ])('polls if %s', async (_, setUp, label) => {
+    const { stdout } = await python(`${setUp}
+store.set('polled', 'other', ttl=1)
+with store.lock('polled', ttl=600, value=${label}) as held: print(held.is_held())`);
+    expect(stdout).toBe('True\n');
+  });
+
   it('closes its waiting request on Ctrl-C', async () => {
     const { stdout } = await python(`
 def interrupt(sock, seconds): raise KeyboardInterrupt(sock)
