@@ -1,40 +1,20 @@
-import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { readFileSync } from 'node:fs';
+import { createServer, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { reservePorts } from '../../src/library/ports.ts';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import { EventReader } from '../support/event-source.ts';
 import { ask } from '../support/http-client.ts';
+import { HTTP_PROXIES, type HttpProxy, spawnProxy } from '../support/http-proxies.ts';
 import { NODE_FAULTS, runThroughFault } from '../support/proxy-faults.ts';
 
 /** Runs the shipped proxy configurations in front of a real cluster. */
 const FOLDER = resolve(import.meta.dirname, '../../deploy/proxies');
-
-const NGINX_TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-  .map((name) => `${name}_temp_path ${name};`)
-  .join('\n');
-
-const PROXIES = [
-  {
-    name: 'nginx',
-    shipped: 'nginx.conf',
-    flags: (folder: string) => ['-p', folder, '-e', 'stderr', '-c'],
-    complete: (example: string) =>
-      `daemon off; master_process off; pid nginx.pid; error_log stderr crit; events {}\nhttp { access_log off;\n${NGINX_TEMP_PATHS}\n${example}}`,
-  },
-  {
-    name: 'haproxy',
-    shipped: 'haproxy.cfg',
-    flags: () => ['-db', '-f'],
-    complete: (example: string) => `global\n    maxconn 50\n${example}`,
-  },
-];
 
 let cluster: Cluster;
 showLogOfFailure(() => cluster);
@@ -45,48 +25,82 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 /** Starts the proxy until the end of the test, and returns its port. */
-async function startProxy(
-  { name, shipped, flags, complete }: (typeof PROXIES)[number],
-  httpPorts: readonly number[] = [],
-): Promise<number> {
-  const block = await reservePorts(1);
-  const [port = 0] = block.ports;
-  const portOf = (id: number, isHttp: boolean): number | undefined =>
-    isHttp ? (httpPorts[id - 1] ?? cluster.node(id).httpPort) : cluster.node(id).adminPort;
-  const example = readFileSync(join(FOLDER, shipped), 'utf8').replace(
-    /\b(?:8080|1([35])21([123]))\b/g,
-    (_, kind?: string, id?: string) => `${id === undefined ? port : portOf(Number(id), kind === '5')}`,
-  );
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-proxy-'));
-  const file = join(folder, 'proxy.conf');
-  writeFileSync(file, complete(example));
-  const child = spawn(`/usr/sbin/${name}`, [...flags(folder), file], { stdio: ['ignore', 'ignore', 'inherit'] });
-  const exited = once(child, 'exit');
-  onTestFinished(async () => {
-    child.kill('SIGKILL');
-    await exited;
-    block.release();
-    rmSync(folder, { recursive: true });
-  });
-  await until(`${name} to serve`, async () => {
+async function startProxy(proxy: HttpProxy, httpPorts: readonly number[] = []): Promise<number> {
+  const nodes = cluster.nodes.map((node, i) => ({ ...node, httpPort: httpPorts[i] ?? node.httpPort ?? 0 }));
+  const port = await spawnProxy(proxy, readFileSync(join(FOLDER, proxy.file), 'utf8'), nodes);
+  await until(`${proxy.name} to serve`, async () => {
     const response = await ask(port, 'GET /items').catch(() => null);
     return response?.status === 200 || undefined;
   });
   return port;
 }
 
-/** Stands in for a node that fails after it has received a request for an item or a transaction for the first time. */
-async function startFailingNode(received: string[]): Promise<number> {
-  const server = createServer((request, response) => {
-    const line = `${request.method} ${request.url}`;
-    const fails = request.url !== '/items' && !received.includes(line);
-    received.push(line);
-    request.resume().on('end', () => (fails ? request.socket.destroy() : response.end()));
-  });
-  onTestFinished(() => void server.close());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  return (server.address() as AddressInfo).port;
+const FAILURES = {
+  'a broken connection': (response: ServerResponse) => response.destroy(),
+  'a 503': (response: ServerResponse) => response.writeHead(503).end(),
+  'a 504': (response: ServerResponse) => response.writeHead(504).end(),
+  'a timeout': () => {},
+};
+type Failure = keyof typeof FAILURES;
+
+interface Received {
+  readonly node: number;
+  readonly line: string;
+  readonly body: string;
 }
+
+/** Starts the proxy in front of stub nodes, which fail after they have received the first copy of a request. */
+async function startWithFailingNodes(proxy: HttpProxy, failure: Failure = 'a broken connection') {
+  const received: Received[] = [];
+  const startStub = async (node: number): Promise<number> => {
+    const server = createServer(async (request, response) => {
+      if (request.url === '/items') return void response.end();
+      const [line, body] = [`${request.method} ${request.url}`, await text(request)];
+      const isFirstCopy = received.every((earlier) => earlier.line !== line);
+      received.push({ node, line, body });
+      if (isFirstCopy) FAILURES[failure](response);
+      else response.end();
+    });
+    onTestFinished(() => void server.close());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    return (server.address() as AddressInfo).port;
+  };
+  const port = await startProxy(proxy, await Promise.all(cluster.nodes.map(({ id }) => startStub(id))));
+  /** Returns the status, or null if the proxy closes the connection. */
+  const send = async (line: string, body: string): Promise<number | null> => {
+    // Leaves an idle connection to each node, on which proxies retry more readily.
+    for (const _ of cluster.nodes) await ask(port, 'GET /items');
+    return (await ask(port, line, { body }).catch(() => null))?.status ?? null;
+  };
+  return { port, received, send };
+}
+
+const bodyOf = (line: string) => (line.startsWith('DELETE') ? '' : '1');
+
+const WRITES_WITHOUT_ID = [
+  'PUT /items/a',
+  'DELETE /items/a',
+  'POST /transactions',
+  'PUT /items/requestId=1',
+  'PUT /items/a&requestId=1',
+  'PUT /items/a%3FrequestId=1',
+  'PUT /items/a&requestId=1?ttl=60',
+  'PUT /items/a?ttl=requestId=1',
+  'PUT /items/a?ttl=60%26requestId=1',
+  'PUT /items/a?ttl=60;requestId=1',
+  'PUT /items/a?ttl=60?requestId=1',
+  'PUT /items/a?myrequestId=1',
+  'PUT /items/a?requestIds=1',
+  'PUT /items/a?requestid=1',
+  'PUT /items/a?requestId',
+  'PUT /items/a?requestId=&ttl=60',
+];
+
+const WRITES_WITH_ID: readonly (readonly [string, Failure])[] = [
+  ['PUT /items/a%2F..%2Fb?ttl=60&requestId=1', 'a broken connection'],
+  ['DELETE /items/a?requestId=0', 'a broken connection'],
+  ...(Object.keys(FAILURES) as Failure[]).map((failure) => ['POST /transactions?requestId=1', failure] as const),
+];
 
 /** Opens as many streams as there are nodes, so that each node has one. Returns their copies of the items. */
 async function followOnEachNode(port: number, prefix: string): Promise<Map<string, string>[]> {
@@ -114,10 +128,8 @@ async function hasWaiter(): Promise<true | undefined> {
   return metrics.some(({ body }) => /^raftkv_lock_waiters\S* [1-9]/m.test(body)) || undefined;
 }
 
-for (const proxy of PROXIES) {
-  const { name } = proxy;
-  const isInstalled = existsSync(`/usr/sbin/${name}`);
-  if (!isInstalled) console.warn(`skipped: no /usr/sbin/${name} on this machine`);
+for (const proxy of HTTP_PROXIES) {
+  const { name, isInstalled } = proxy;
 
   it.skipIf(!isInstalled)(`${name} passes keys, large values and events, but no foreign Host or Origin`, async () => {
     const port = await startProxy(proxy);
@@ -140,40 +152,72 @@ for (const proxy of PROXIES) {
     }
   });
 
-  it.skipIf(!isInstalled)(`${name} gives a lock to no waiter that has left`, async () => {
-    const port = await startProxy(proxy);
-    const key = `lock:${name}`;
-    const take = (body: string, signal: AbortSignal | null = null) =>
-      fetch(`http://127.0.0.1:${port}/items/${key}?ttl=600&waitMs=10000`, {
-        method: 'PUT',
-        headers: { 'if-none-match': '*' },
-        body,
-        signal,
-      });
-    await take('holder');
-    const leaving = new AbortController();
-    const departed = take('departed', leaving.signal).catch(() => {});
-    await until('the waiter to queue', hasWaiter);
-    leaving.abort();
-    await departed;
-    // The proxy has seen the closed connection by the time it has served another.
-    await ask(port, 'GET /items');
-    const live = take('live');
-    await ask(port, `DELETE /items/${key}`);
-    expect([(await live).status, (await ask(port, `GET /items/${key}`)).body]).toEqual([204, 'live']);
+  it.skipIf(!isInstalled).each(['without', 'with'])(
+    `${name} gives a lock to no waiter that has left, %s a request ID`,
+    async (mode) => {
+      const port = await startProxy(proxy);
+      const key = `lock:${name}:${mode}`;
+      const id = () => (mode === 'with' ? `&requestId=${randomUUID()}` : '');
+      const take = (body: string, signal: AbortSignal | null = null) =>
+        fetch(`http://127.0.0.1:${port}/items/${key}?ttl=600&waitMs=10000${id()}`, {
+          method: 'PUT',
+          headers: { 'if-none-match': '*' },
+          body,
+          signal,
+        });
+      await take('holder');
+      const leaving = new AbortController();
+      const departed = take('departed', leaving.signal).catch(() => {});
+      await until('the waiter to queue', hasWaiter);
+      leaving.abort();
+      await departed;
+      // The proxy has seen the closed connection by the time it has served another.
+      await ask(port, 'GET /items');
+      const live = take('live');
+      await ask(port, `DELETE /items/${key}`);
+      expect([(await live).status, (await ask(port, `GET /items/${key}`)).body]).toEqual([204, 'live']);
+    },
+  );
+
+  it.skipIf(!isInstalled)(`${name} resends a read after a broken connection`, async () => {
+    const { port } = await startWithFailingNodes(proxy);
+    expect((await ask(port, 'GET /items/a')).status).toBe(200);
   });
 
-  it.skipIf(!isInstalled)(`${name} resends a read after a broken connection, but no write`, async () => {
-    const received: string[] = [];
-    const port = await startProxy(proxy, Array(3).fill(await startFailingNode(received)));
-    const writes = ['PUT /items/a', 'DELETE /items/a', 'POST /transactions'];
-    for (const write of writes) {
-      // Leaves an idle connection to each node, on which proxies retry more readily.
-      for (const _ of cluster.nodes) await ask(port, 'GET /items');
-      await ask(port, write, write.startsWith('DELETE') ? {} : { body: '1' }).catch(() => {});
-    }
-    expect(received.filter((line) => !line.startsWith('GET'))).toEqual(writes);
-    expect((await ask(port, 'GET /items/a')).status).toBe(200);
+  it.skipIf(!isInstalled).each(['a broken connection', 'a 503', 'a 504'] as const)(
+    `${name} resends no write without a request ID after %s`,
+    async (failure) => {
+      const { received, send } = await startWithFailingNodes(proxy, failure);
+      for (const line of WRITES_WITHOUT_ID) await send(line, bodyOf(line));
+      expect(received.map(({ line }) => line)).toEqual(WRITES_WITHOUT_ID);
+    },
+  );
+
+  it.skipIf(!isInstalled).each(WRITES_WITH_ID)(`${name} resends %s to another node after %s`, async (line, failure) => {
+    const { received, send } = await startWithFailingNodes(proxy, failure);
+    const body = bodyOf(line);
+    expect(await send(line, body)).toBe(200);
+    expect(received).toMatchObject(Array(2).fill({ line, body }));
+    expect(received[1]?.node).not.toBe(received[0]?.node);
+  });
+
+  it.skipIf(!isInstalled)(`${name} resends a write with a request ID whose body follows its headers`, async () => {
+    const { port, received } = await startWithFailingNodes(proxy);
+    const headers = { expect: '100-continue', 'content-length': 1 };
+    const sent = request(`http://127.0.0.1:${port}/items/a?requestId=1`, { method: 'PUT', headers, agent: false });
+    const [response] = await once(
+      sent.on('continue', () => sent.end('1')),
+      'response',
+    );
+    expect([response.resume().statusCode, received.map(({ body }) => body)]).toEqual([200, ['1', '1']]);
+  });
+
+  it.skipIf(!isInstalled)(`${name} resends a large write with a request ID whole or not at all`, async () => {
+    const { received, send } = await startWithFailingNodes(proxy);
+    await send('PUT /items/a?requestId=1', 'x'.repeat(14_000));
+    await send('PUT /items/a?requestId=2', 'x'.repeat(1_000_000));
+    const largeCopies = name === 'haproxy' ? [1_000_000] : [1_000_000, 1_000_000];
+    expect(received.map(({ body }) => body.length)).toEqual([14_000, 14_000, ...largeCopies]);
   });
 
   it.skipIf(!isInstalled)(`${name} moves a write to another node if the connection is refused`, async () => {
@@ -196,11 +240,11 @@ for (const proxy of PROXIES) {
       const statuses = new Set<number>();
       let writes = 0;
       // A second copy of a PUT would get 412, and one of a transaction would count to 2.
-      const write = async (method: 'PUT' | 'POST'): Promise<boolean> => {
+      const write = async (method: 'PUT' | 'POST', query = ''): Promise<boolean> => {
         const key = `${prefix}${writes++}`;
         const { status } = await (method === 'PUT'
-          ? ask(port, `PUT /items/${key}`, { headers: { 'if-none-match': '*' }, body: '1' })
-          : ask(port, 'POST /transactions', { body: JSON.stringify({ operations: [{ op: 'sumup', key }] }) }));
+          ? ask(port, `PUT /items/${key}${query}`, { headers: { 'if-none-match': '*' }, body: '1' })
+          : ask(port, `POST /transactions${query}`, { body: JSON.stringify({ operations: [{ op: 'sumup', key }] }) }));
         statuses.add(status);
         if (status < 300) acknowledged.push(key);
         return status < 300;
@@ -211,6 +255,8 @@ for (const proxy of PROXIES) {
         reads: async () => (await ask(port, 'GET /items/missing')).status === 404,
         puts: () => write('PUT'),
         transactions: () => write('POST'),
+        'puts with IDs': () => write('PUT', `?requestId=${randomUUID()}`),
+        'transactions with IDs': () => write('POST', `?requestId=${randomUUID()}`),
         streams: () => untilStreamsHave([...acknowledged]),
       });
       console.info(summary);
