@@ -47,6 +47,7 @@ missing_tools() {
   command -v gunicorn >/dev/null || missing+=(gunicorn)
   command -v nginx >/dev/null || missing+=(nginx-light)
   command -v haproxy >/dev/null || missing+=(haproxy)
+  ! $is_full || command -v go >/dev/null || missing+=(golang-go)
   [ -d /usr/share/php/Symfony/Component/Lock ] || missing+=(php-symfony-cache php-symfony-lock)
   command -v zabbix_agent2 >/dev/null || missing+=(zabbix-agent2)
   command -v ps >/dev/null || missing+=(procps)

@@ -28,10 +28,25 @@ export interface ClientSettings {
   readonly folder: string;
   readonly nodes: readonly { readonly clientPort: number; readonly httpPort: number }[];
   readonly touchAfter: number;
+  readonly seed: number;
 }
 
-export type CommonHandlers = { memory(): Promise<NodeJS.MemoryUsage> };
-export const commonHandlers: CommonHandlers = { memory: async () => process.memoryUsage() };
+const counts = new Map<string, number>();
+
+/** Counts something for the report that only the client process sees. */
+export function count(what: string, by = 1): void {
+  counts.set(what, (counts.get(what) ?? 0) + by);
+}
+
+export type CommonHandlers = typeof commonHandlers;
+export const commonHandlers = {
+  memory: async () => process.memoryUsage(),
+  async takeCounts() {
+    const taken = [...counts];
+    counts.clear();
+    return taken;
+  },
+};
 
 /** The operations that the library, the memcached protocol and the HTTP API have in common. */
 export type ItemHandlers = {
@@ -46,9 +61,15 @@ export type ItemHandlers = {
 
 const CODES_WITHOUT_EFFECT = ['NOT_DONE', 'ACCESS_REFUSED', 'QUOTA_EXCEEDED', 'REQUEST_REFUSED', 'REQUEST_INVALID'];
 
+/** An error's code describes only the last attempt, so a client that has retried sets `mayHaveEffect`. */
+export function isWithoutEffect(error: unknown): boolean {
+  const { code, mayHaveEffect = false } = Object(error);
+  return CODES_WITHOUT_EFFECT.includes(code) && !mayHaveEffect;
+}
+
 function outcomeOfError(error: unknown): Outcome<never> {
   const code = String(Object(error).code ?? 'UNEXPECTED');
-  return { status: CODES_WITHOUT_EFFECT.includes(code) ? 'failed' : 'unknown', code, message: String(error) };
+  return { status: isWithoutEffect(error) ? 'failed' : 'unknown', code, message: String(error) };
 }
 
 export function readClientSettings(): ClientSettings {

@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { Random } from '../support/random.ts';
+import { isWithoutEffect } from './calls.ts';
 import { checkCount, checkLinearizable, checkLockHolds, checkWrite, type HistoryLine } from './checks.ts';
 import { judgeGrowth, type Point } from './growth.ts';
 import type { Event } from './journal.ts';
+import { sendCopies } from './request-ids.ts';
 import { compareExports } from './restore.ts';
 import { summarize } from './summary.ts';
 
@@ -177,5 +179,36 @@ describe('verdict', () => {
       'failed',
     );
     expect(summarize([start]).verdict).toBe('incomplete');
+  });
+});
+
+describe('a write with a request ID', () => {
+  /** Each copy gets the next outcome: a final status, or an error code. */
+  const answerWith =
+    (...outcomes: (number | string)[]) =>
+    async () => {
+      const outcome = outcomes.shift();
+      if (typeof outcome === 'number') return outcome;
+      throw Object.assign(new Error(outcome), { code: outcome });
+    };
+  const describeError = (error: { code: string }) => `${error.code}, ${isWithoutEffect(error) ? 'failed' : 'unknown'}`;
+
+  it('is retried until it gets a final response', async () => {
+    expect(await sendCopies(answerWith('OUTCOME_UNKNOWN', 'NOT_DONE', 412), 'none')).toBe(412);
+  });
+
+  it.each(['concurrent', 'afterwards'] as const)('must get equal responses, with an extra copy: %s', async (extra) => {
+    expect(await sendCopies(answerWith(204, 204), extra)).toBe(204);
+    expect(await sendCopies(answerWith(204, 'NOT_DONE'), extra)).toBe(204);
+    expect(await sendCopies(answerWith(204, 412), extra).catch(describeError)).toBe('COPIES_DIFFER, unknown');
+    const reused = answerWith(204, 'REQUEST_INVALID');
+    expect(await sendCopies(reused, extra).catch(describeError)).toBe('REQUEST_INVALID, unknown');
+  });
+
+  it('counts as failed only if no copy can have taken effect', async () => {
+    const send = (...codes: string[]) => sendCopies(answerWith(...codes), 'concurrent', 0).catch(describeError);
+    expect(await send('NOT_DONE', 'NOT_DONE')).toBe('NOT_DONE, failed');
+    expect(await send('OUTCOME_UNKNOWN', 'NOT_DONE')).toBe('NOT_DONE, unknown');
+    expect(await send('OUTCOME_UNKNOWN', 'ACCESS_REFUSED')).toBe('ACCESS_REFUSED, unknown');
   });
 });

@@ -1,12 +1,11 @@
-import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import { promisify } from 'node:util';
 import { bundleProgram } from '../support/bundle.ts';
 import { type Cluster, createCluster, untilAllVote, untilHighestLevel } from '../support/cluster.ts';
+import { installTarball } from '../support/install-tarball.ts';
 import { runCommand } from '../support/node-process.ts';
 import type { ApplicationHandlers } from './application.ts';
 import type { ClientSettings, CommonHandlers, ItemHandlers } from './calls.ts';
@@ -64,18 +63,14 @@ const PERMISSIONS = {
   },
 };
 
-/** Packs the checkout, installs it in a new project, and returns the package's directory. Needs no registry. */
+/** Creates a project with the package and the client programs, and returns the package's directory. */
 async function install(project: string): Promise<string> {
   mkdirSync(project);
-  writeFileSync(join(project, 'package.json'), '{ "type": "module" }');
-  const npm = (cwd: string, ...args: string[]) =>
-    promisify(execFile)('npm', [...args, '--ignore-scripts', '--cache', join(project, '.npm')], { cwd });
-  const { stdout } = await npm(ROOT, 'pack', '--silent', '--pack-destination', project);
-  await npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${stdout.trim().split('\n').at(-1)}`);
+  const installed = await installTarball(project);
   symlinkSync(join(ROOT, 'node_modules/express-session'), join(project, 'node_modules/express-session'));
   for (const name of ['application', 'plain-clients'])
     await bundleProgram(join(import.meta.dirname, `${name}.ts`), join(project, `${name}.js`));
-  return join(project, 'node_modules/raftkv');
+  return installed;
 }
 
 /** Manages `authFile`, and the file from which each user's clients read their password. */
@@ -99,20 +94,21 @@ function createPasswords(folder: string) {
   return passwords;
 }
 
-async function createClients(project: string, cluster: Cluster, journal: Journal, plant: Plant | null) {
+async function createClients(project: string, cluster: Cluster, journal: Journal, plant: Plant | null, seed: number) {
   const { folder } = cluster;
   const nodes = [1, 2, 3, 4].map(cluster.node).map(({ clientPort, httpPort = 0 }) => ({ clientPort, httpPort }));
   const argv = (file: string, settings: Partial<ClientSettings>) => [
     join(project, file),
-    JSON.stringify({ folder, nodes, touchAfter: 0, ...settings } satisfies ClientSettings),
+    JSON.stringify({ folder, nodes, touchAfter: 0, seed, ...settings } satisfies ClientSettings),
   ];
   // Applications are not told about node 4, so they have to discover it.
   const applications = [1, 0, 60].map((touchAfter, i) => {
     const args = argv('application.js', { nodes: nodes.slice(0, 3), touchAfter });
     return new Program<ApplicationHandlers>(`app-${i + 1}`, args, journal);
   });
+  const relayedPort = plant === 'forgotten-request-id' ? 'httpPort' : 'clientPort';
   const relayed = await Promise.all(
-    nodes.map(async (node) => ({ ...node, clientPort: await openFaultyRelay(plant, folder, node.clientPort) })),
+    nodes.map(async (node) => ({ ...node, [relayedPort]: await openFaultyRelay(plant, folder, node[relayedPort]) })),
   );
   const plainClients = ['memcached', 'http'].map(
     (name): ItemClient => new Program(name, [...argv('plain-clients.js', { nodes: relayed }), name], journal),
@@ -131,7 +127,7 @@ async function startNodes(cluster: Cluster): Promise<void> {
 }
 
 /** Installs and starts everything under `work`. */
-export async function deploy(work: string, journal: Journal, plant: Plant | null) {
+export async function deploy(work: string, journal: Journal, plant: Plant | null, seed: number) {
   const project = join(work, 'project');
   const installed = await install(project);
   const bin = join(installed, 'bin/raftkv.js');
@@ -173,7 +169,7 @@ export async function deploy(work: string, journal: Journal, plant: Plant | null
   await raftkv(['certs', '--missing', '--out', join(folder, 'certs')]);
   handOutCertificates(folder);
   const archiver = new Program('archiver', [bin, 'archive', 'run', '--config', operatorFile], journal);
-  const { applications, plainClients } = await createClients(project, cluster, journal, plant);
+  const { applications, plainClients } = await createClients(project, cluster, journal, plant, seed);
   const itemClients = [...applications, ...plainClients] as ItemClient[];
   for (const program of [archiver, ...itemClients]) program.start();
   return {

@@ -4,12 +4,13 @@
  * outcomes are recorded, but do not fail the run.
  *
  * ```
- *  deployment.ts  the nodes, the archiver and the clients
- *  workloads.ts   what the clients do, and what must hold; checks.ts also specifies `history.jsonl`
- *  faults.ts      kills, freezes, partitions, slow nodes and operators' procedures
- *  restore.ts     at the end, the archive must restore a new cluster that equals the live one
- *  growth.ts      finds leaks in the processes that are never restarted; summary.ts has the tolerances
- *  plants.ts      bugs that show that these checks work
+ *  deployment.ts   the nodes, the archiver and the clients
+ *  workloads.ts    what the clients do, and what must hold; checks.ts also specifies `history.jsonl`
+ *  request-ids.ts  the HTTP client's retries, whose responses must be equal
+ *  faults.ts       kills, freezes, partitions, slow nodes and operators' procedures
+ *  restore.ts      at the end, the archive must restore a new cluster that equals the live one
+ *  growth.ts       finds leaks in the processes that are never restarted; summary.ts has the tolerances
+ *  plants.ts       bugs that show that these checks work
  * ```
  *
  * Growth is judged only in runs of at least three times `--warm-up`, and disk use needs 45 minutes in any case. The
@@ -127,7 +128,7 @@ async function run({ minutes, faultPause, warmUp, seed, plant, out }: Options): 
 
   console.log(`Installing and starting raftkv for ${minutes} minutes, with seed ${seed}. Results: ${directory}`);
   const journal = new Journal(directory);
-  const deployment = await deploy(work, journal, plant ?? null);
+  const deployment = await deploy(work, journal, plant ?? null, seed);
   const saveLogs = createLogSaver(deployment, journal);
   const end = new AbortController();
   setMaxListeners(0, end.signal);

@@ -1,21 +1,26 @@
 /**
- * A process with one client that has no raftkv library: it speaks the memcached protocol or HTTP, never resends a
- * request, and moves to another node after an error and every so often.
+ * A process with one client that has no raftkv library: it speaks the memcached protocol or HTTP, and moves to
+ * another node after an error and every so often. It resends only the HTTP writes that it gives a request ID.
  */
+import { randomUUID } from 'node:crypto';
 import { Agent, request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect, type MemcachedClient, NodeStoppingError } from '../support/memcached-client.ts';
+import { Random } from '../support/random.ts';
 import { basicAuth, textLogin } from '../support/users.ts';
 import { commonHandlers, type ItemHandlers, readClientSettings, serveCalls } from './calls.ts';
 import { readPassword, readTls } from './credentials.ts';
 import { LOCK_SECONDS, type LockHandlers, plainLockHandlers } from './locks.ts';
+import { sendCopies } from './request-ids.ts';
 
 const USER = 'plain';
 const TIMEOUT_MS = 3000;
 const LOCK_WAIT_MS = TIMEOUT_MS / 2;
 const REQUESTS_PER_CONNECTION = 100;
+const SHARE_WITHOUT_ID = 0.2;
+const SHARE_WITH_EXTRA_COPY = 0.25;
 
-const { folder, nodes } = readClientSettings();
+const { folder, nodes, seed } = readClientSettings();
 const coded = (code: string, cause: unknown) => Object.assign(new Error(String(cause)), { code });
 let turn = 0;
 
@@ -132,26 +137,33 @@ function httpHandlers(): ItemHandlers & LockHandlers {
       if (!ok && ![404, 409, 412].includes(response.status)) throw coded(JSON.parse(response.body).code, response.body);
       return { ...response, ok };
     });
+  const random = new Random(seed);
+  const write: typeof send = (method, path, ...rest) => {
+    if (random.chance(SHARE_WITHOUT_ID)) return send(method, path, ...rest);
+    const target = `${path}${path.includes('?') ? '&' : '?'}requestId=${randomUUID()}`;
+    const extra = random.chance(SHARE_WITH_EXTRA_COPY) ? random.pick(['concurrent', 'afterwards'] as const) : 'none';
+    return sendCopies(() => send(method, target, ...rest), extra);
+  };
   const pathOf = (key: string) => `/items/${encodeURIComponent(key)}`;
   return {
     ...plainLockHandlers({
       async acquire(key, value, waitedMs) {
         const query = `ttl=${LOCK_SECONDS}&waitMs=${LOCK_WAIT_MS}&waitedMs=${waitedMs}`;
-        const { ok, etag } = await send('PUT', `${pathOf(key)}?${query}`, value, { 'if-none-match': '*' });
+        const { ok, etag } = await write('PUT', `${pathOf(key)}?${query}`, value, { 'if-none-match': '*' });
         return ok ? etag.slice(1, -1) : null;
       },
-      release: (key, token) => send('DELETE', pathOf(key), '', { 'if-match': `"${token}"` }),
+      release: (key, token) => write('DELETE', pathOf(key), '', { 'if-match': `"${token}"` }),
     }),
     async get(key) {
       const { ok, body, etag } = await send('GET', pathOf(key));
       return ok ? { value: body, version: etag.slice(1, -1) } : null;
     },
-    set: async (key, value) => (await send('PUT', pathOf(key), value)).ok,
-    add: async (key, value) => (await send('PUT', pathOf(key), value, { 'if-none-match': '*' })).ok,
-    cas: async (key, value, version) => (await send('PUT', pathOf(key), value, { 'if-match': `"${version}"` })).ok,
-    delete: async (key) => (await send('DELETE', pathOf(key))).ok,
+    set: async (key, value) => (await write('PUT', pathOf(key), value)).ok,
+    add: async (key, value) => (await write('PUT', pathOf(key), value, { 'if-none-match': '*' })).ok,
+    cas: async (key, value, version) => (await write('PUT', pathOf(key), value, { 'if-match': `"${version}"` })).ok,
+    delete: async (key) => (await write('DELETE', pathOf(key))).ok,
     async incr(key) {
-      const { ok, body } = await send('POST', '/transactions', JSON.stringify({ operations: [{ op: 'incr', key }] }));
+      const { ok, body } = await write('POST', '/transactions', JSON.stringify({ operations: [{ op: 'incr', key }] }));
       return ok ? String(JSON.parse(body).results[0]) : null;
     },
   };

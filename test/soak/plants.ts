@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
@@ -7,11 +8,11 @@ import { readTls } from './credentials.ts';
 
 /**
  * Bugs that `--plant` puts into the system under test, to show that the soak fails when it should. The clients and the
- * checks know nothing about them. The first three put a faulty relay in front of the nodes. With `leak`,
+ * checks know nothing about them. The first four put a faulty relay in front of the nodes. With `leak`,
  * `--minutes 3 --warm-up 1` reports growth of node 1's heap and descriptors. Resident memory can grow in so short a run
  * even without it.
  */
-export const PLANTS = ['stale-read', 'lost-write', 'double-increment', 'leak'] as const;
+export const PLANTS = ['stale-read', 'lost-write', 'double-increment', 'forgotten-request-id', 'leak'] as const;
 export type Plant = (typeof PLANTS)[number];
 
 /** A relay mishandles one in this many of the requests that its bug applies to. */
@@ -45,13 +46,15 @@ function createBug(plant: Exclude<Plant, 'leak'>, cache: ReadonlyMap<string, str
         const extra = request.startsWith('incr ') && strikes() ? request.replace('\r\n', ' noreply\r\n') : '';
         return { forward: extra + request };
       }
+      case 'forgotten-request-id':
+        return { forward: request.replace(/(?<=requestId=)[\w-]+/, (id) => (strikes() ? randomUUID() : id)) };
     }
   };
 }
 
 /**
- * Puts a relay with the planted bug in front of a node's client port, and returns the port that the memcached client
- * should use. That client sends one short request at a time, so each chunk is a whole request or reply.
+ * Puts a relay with the planted bug in front of a node's port, and returns the port that the memcached or HTTP
+ * client should use. It sends one short request at a time, so each chunk is a whole request or reply.
  */
 export async function openFaultyRelay(plant: Plant | null, folder: string, port: number): Promise<number> {
   if (plant === null || plant === 'leak') return port;

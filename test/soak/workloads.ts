@@ -43,6 +43,14 @@ const ACCOUNTS = Array.from({ length: 8 }, (_, i) => `app:bank:account:${i}`);
 export async function runWorkloads(soak: Soak): Promise<void> {
   const workloads = Object.entries({ registers, ledger, documents, bank, rateLimits, sessions, locks, jobs, guards });
   await Promise.all(workloads.map(([name, create]) => runRounds(soak, name, create(soak))));
+  await collectCounts(soak);
+}
+
+async function collectCounts({ deployment, journal }: Soak): Promise<void> {
+  for (const client of deployment.plainClients) {
+    const outcome = await client.call('takeCounts');
+    if (outcome.status === 'ok') for (const [what, by] of outcome.result) journal.count(what, by);
+  }
 }
 
 async function runRounds(soak: Soak, name: string, workload: Workload): Promise<void> {
