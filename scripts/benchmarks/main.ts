@@ -13,6 +13,7 @@ import { flood } from './flood.ts';
 import { idleClients } from './idle-clients.ts';
 import { manyClients } from './many-clients.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
+import { requestIds } from './request-ids.ts';
 import { largeStore, snapshots } from './storage.ts';
 import { subscriptions } from './subscriptions.ts';
 import { undo } from './undo.ts';
@@ -53,6 +54,7 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'export-import', summary: 'time and memory of raftkv export and raftkv import', run: exportAndImport },
   { name: 'undo', summary: 'time and memory of undoing a flush', run: undo },
   { name: 'archive', summary: 'what the archiver costs, and whether it keeps up', run: archive },
+  { name: 'request-ids', summary: 'HTTP writes with and without an ID, and the cost of the records', run: requestIds },
   { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },
 ];
 
