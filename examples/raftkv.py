@@ -306,7 +306,8 @@ class Store:
         causes = '; '.join(str(failure).removeprefix('NOT_DONE: ') for failure in failures)
         hint = 'Run `raftkv status`.' if self._has_reached_node else f'No node has ever responded. {ADDRESS_HINT}'
         is_wrong_port = not self._has_reached_node and all(failure.reason == 'NOT_HTTP' for failure in failures)
-        reason = 'UPGRADE_NEEDED' if any(map(_needs_upgrade, failures)) else 'NOT_HTTP' if is_wrong_port else None
+        reported = [failure.reason for failure in failures if failure.reason not in (None, 'NOT_HTTP')]
+        reason = 'NOT_HTTP' if is_wrong_port else next(iter(reported), None)
         return RaftkvError('NOT_DONE', f'no node completed the request ({causes}). {hint}', reason)
 
     def _attempt(self, node, method, path, body, headers, wait):
@@ -350,7 +351,10 @@ class Store:
             return Response(failure=RaftkvError('NOT_DONE', f'{node} {cause}. {UPGRADE_HINT}', 'UPGRADE_NEEDED'))
         if status in (500, 502, 503, 504):
             cause = f'{details["error"]}. {details["remedy"]}' if is_from_node else f'{status} {response.reason}'
-            return Response(failure=RaftkvError('NOT_DONE', f'{node}: {cause}'), is_uncertain=status != 503)
+            # A proxy may have resent the write, and passes on only the last response. Nodes send neither header.
+            is_proxied = not is_from_node or 'Via' in response.headers or 'Server' in response.headers
+            failure = RaftkvError('NOT_DONE', f'{node}: {cause}', details.get('reason'))
+            return Response(failure=failure, is_uncertain=status != 503 or is_proxied)
         if not is_from_node:
             message = f"{node} sent {status} {result.body[:80]!r}, which is not from raftkv's HTTP API. {ADDRESS_HINT}"
             return Response(failure=RaftkvError('MESSAGE_INVALID', message), is_uncertain=not 300 <= status < 500)

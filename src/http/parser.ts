@@ -266,6 +266,7 @@ export class HttpParser<User = unknown> extends Request {
       // A proxy may encode the path differently. The TTL stays text, because a long one depends on the node's clock.
       head: [method, decodeUri(path) ?? path, ifMatch, ifNoneMatch, query.get('ttl'), query.get('keepTtl')],
       body: this.#body.subarray(this.valueStart, this.valueEnd),
+      neverMatches: false,
     };
     return true;
   }
@@ -339,14 +340,16 @@ export class HttpParser<User = unknown> extends Request {
     return this.complete(Command.metaDelete, consumed);
   }
 
-  /** Reads the CAS value that `If-Match` requires. Returns an error response if no item can have it. */
+  /** Reads the CAS value that `If-Match` requires. Returns an error response if the parser can reject it. */
   #readCas(): Buffer | null {
     const { ifMatch } = this.responseOptions;
     if (ifMatch.includes(',')) return BAD_CONDITION;
     const unique = readUint64(ifMatch.replaceAll('"', ''));
-    if (unique === null || (unique.high === 0 && unique.low === 0)) return conditionFailed(ifMatch);
-    this.argHigh = unique.high;
-    this.argLow = unique.low;
+    this.argHigh = unique?.high ?? 0;
+    this.argLow = unique?.low ?? 0;
+    if (this.argHigh !== 0 || this.argLow !== 0) return null;
+    if (this.identity === null) return conditionFailed(ifMatch);
+    this.identity.neverMatches = true;
     return null;
   }
 

@@ -71,7 +71,7 @@ export function notDoneReply(why: string, fields = ''): Buffer {
 export function outcomeUnknownReply(why: string): Buffer {
   const remedy =
     'The write may have taken effect, or may still do so, even after you read the item. ' +
-    'Retry only a write that has a requestId, or a conditional write with its original condition.';
+    'Retry only with the same requestId, within ten minutes, or a conditional write with its original condition.';
   return errorReply({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 
@@ -115,13 +115,13 @@ export const REQUEST_ID_REUSED = errorReply({
 export const REQUEST_DELAYED = errorReply({
   status: 503,
   error: 'this copy changed nothing: the node held it for too long, or has only just caught up',
-  remedy: 'Retry with the same requestId, preferably on another node.',
+  remedy: 'Retry with the same requestId, but only within ten minutes of the first copy, which may have taken effect.',
   details: { reason: 'REQUEST_DELAYED' },
 });
 export const REQUEST_IDS_FULL = errorReply({
   status: 503,
   error: 'this copy changed nothing: the cluster cannot record more request IDs until older ones expire',
-  remedy: 'Retry later with the same requestId, or raise limits.storeBytesMax on every node.',
+  remedy: 'Retry with the same requestId within ten minutes, or raise limits.storeBytesMax on every node.',
   details: { reason: 'REQUEST_IDS_FULL' },
 });
 

@@ -40,7 +40,7 @@ export const REQUEST_ID_BYTES_MAX = 255;
 const REQUEST_ID_QUERY: Parameters = {
   requestId: {
     description:
-      'A random string, new for each write. All copies of the request that reach a node within ten minutes take effect at most once, and get the same response.',
+      'A random string, new for each write. All copies of the request that reach a node within ten minutes take effect at most once, and get the same final response.',
     schema: { type: 'string', minLength: 1, maxLength: REQUEST_ID_BYTES_MAX },
   },
 };
@@ -145,6 +145,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
         413: 'The transaction is too large. Nothing was changed.',
         422: REQUEST_ID_REUSED,
+        507: 'A quota is full. Nothing was changed. A full store gives 409 with the reason outOfMemory.',
       },
       responseBodyType: 'committed',
     },

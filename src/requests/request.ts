@@ -39,6 +39,8 @@ export interface RequestIdentity {
   /** The parts of the request that decide its effect, as the client sent them. `body` refers to the input. */
   readonly head: readonly (string | undefined)[];
   readonly body: Buffer;
+  /** Whether no item can meet its condition. The failure must still be recorded, so that the ID is used up. */
+  neverMatches: boolean;
 }
 
 /** The line ending of a skipped data block is CRLF or a bare newline, whichever arrives. */

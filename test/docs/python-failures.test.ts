@@ -1,7 +1,10 @@
 /** Checks how examples/raftkv.py handles wrong settings, lost responses and a full store. */
+import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, type ClusterOptions, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { ask } from '../support/http-client.ts';
+import { HTTP_PROXIES, spawnProxy } from '../support/http-proxies.ts';
 import { hasPython, PYTHON_TLS, runPython } from '../support/python.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 
@@ -202,6 +205,30 @@ store.delete('small')
 print(store.get('small'))`);
     expect(lines).toEqual([expect.stringContaining('outOfMemory'), 'held', 'None']);
   });
+});
+
+describe.skipIf(!hasPython)('the Python client without space for request IDs', () => {
+  useNode({ settings: { limits: { itemBytesMax: 1024, storeBytesMax: 1024 * 1024 } } });
+
+  const fillThrough = (address: string) =>
+    python(`
+store = Store([${address}], timeout=0)
+try:
+    while True: store.commit([{'op': 'delete', 'key': str(i)} for i in range(1000)])
+except RaftkvError as error: print(error.code, error.reason)`);
+
+  it('reports the reason', async () => {
+    expect(await fillThrough('node')).toEqual(['NOT_DONE REQUEST_IDS_FULL']);
+  });
+
+  for (const proxy of HTTP_PROXIES)
+    it.skipIf(!proxy.isInstalled)(`reports an unknown outcome behind ${proxy.name}, which resends writes`, async () => {
+      const { httpPort = 0, adminPort } = cluster.node(1);
+      const config = readFileSync(new URL(`../../deploy/proxies/${proxy.file}`, import.meta.url), 'utf8');
+      const port = await spawnProxy(proxy, config, Array(3).fill({ httpPort, adminPort }));
+      await expect.poll(() => ask(port, 'GET /items')).toMatchObject({ status: 200 });
+      expect(await fillThrough(`'127.0.0.1:${port}'`)).toEqual(['OUTCOME_UNKNOWN REQUEST_IDS_FULL']);
+    });
 });
 
 describe.skipIf(!hasPython)('the Python client with TLS and passwords', () => {

@@ -22,6 +22,7 @@ const scratchCommand = new WriteCommand();
 export class RequestCopy implements Proposer {
   readonly #block = Buffer.allocUnsafe(REQUEST_BLOCK_BYTES);
   readonly #proposer: Proposer;
+  readonly #neverMatches: boolean;
 
   /**
    * @param epoch an epoch of the request records from before the copy reached this machine
@@ -29,14 +30,16 @@ export class RequestCopy implements Proposer {
    */
   constructor(identity: RequestIdentity, epoch: number, mayWait: boolean, proposer: Proposer) {
     this.#proposer = proposer;
+    this.#neverMatches = identity.neverMatches;
     writeHashes(identity, this.#block);
     this.#block.writeUInt32LE(epoch, EPOCH_OFFSET);
     this.#block[MAY_WAIT_OFFSET] = Number(mayWait);
   }
 
   propose(write: WriteCommand, completion: WriteCompletion): void {
-    write.requestBlock = this.#block;
-    this.#proposer.propose(write, completion);
+    const command = this.#neverMatches ? rejectionOf('') : write;
+    command.requestBlock = this.#block;
+    this.#proposer.propose(command, completion);
   }
 
   /**
@@ -45,9 +48,8 @@ export class RequestCopy implements Proposer {
    * @param quotaMessage empty for a request that has waited for its lock in vain
    */
   proposeRejection(slot: Slot, quotaMessage: string): void {
-    const text = Buffer.from(quotaMessage, 'latin1');
     slot.startProposal();
-    this.propose(scratchCommand.begin(Op.reject, text, 0, 0).setStorageFields(0, 0, 0, text.length), slot);
+    this.propose(rejectionOf(quotaMessage), slot);
   }
 
   /**
@@ -59,6 +61,12 @@ export class RequestCopy implements Proposer {
     this.#block.writeUInt32LE(requestRecords.epoch, EPOCH_OFFSET);
     return false;
   }
+}
+
+/** Without a message, the result is a failed condition. */
+function rejectionOf(quotaMessage: string): WriteCommand {
+  const text = Buffer.from(quotaMessage, 'latin1');
+  return scratchCommand.begin(Op.reject, text, 0, 0).setStorageFields(0, 0, 0, text.length);
 }
 
 /**

@@ -52,9 +52,11 @@ describe('the copies of a write with a request ID', () => {
     [412, 'PUT /items/a?', { body: 'new', headers: ABSENT }],
     [412, 'PUT /items/b?', { body: 'new', headers: { 'if-match': '*' } }],
     [412, 'DELETE /items/a?', { headers: { 'if-match': '"2"' } }],
+    [412, 'PUT /items/a?', { body: 'new', headers: { 'if-match': 'W/"1"' } }],
+    [412, 'DELETE /items/a?', { headers: { 'if-match': '"0"' } }],
     [200, 'POST /transactions?', transactionOf({ op: 'sumup', key: 'b', by: 7 }, { op: 'delete', key: 'a' })],
     [409, 'POST /transactions?', transactionOf({ op: 'delete', key: 'a' }, { op: 'incr', key: 'b' })],
-  ])('all get the %i of `%s`, and change nothing more', async (status, what, request) => {
+  ])('all get the %i of `%s`, and use up their ID', async (status, what, request) => {
     const { send, pass, replica } = await serve();
     await send('PUT /items/a', { body: 'old' });
     const copy = () => send(`${what}requestId=7`, request);
@@ -64,6 +66,7 @@ describe('the copies of a write with a request ID', () => {
     await send('PUT /items/b', { body: '1' });
     pass(600);
     expect(await copy()).toEqual(first);
+    expect((await send('DELETE /items/other?requestId=7')).status).toBe(422);
     expect([...replica.machine.entries()].map(([key, { value }]) => key + value)).toEqual(['b1']);
   });
 
