@@ -208,7 +208,7 @@ print(store.get('small'))`);
 });
 
 describe.skipIf(!hasPython)('the Python client without space for request IDs', () => {
-  useNode({ settings: { limits: { itemBytesMax: 1024, storeBytesMax: 1024 * 1024 } } });
+  useNode({ settings: { limits: { itemBytesMax: 64 * 1024, storeBytesMax: 1024 * 1024 } } });
 
   const fillThrough = (address: string) =>
     python(`

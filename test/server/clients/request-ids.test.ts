@@ -237,6 +237,19 @@ describe('a PUT with a request ID that waits for a lock', () => {
     expect((await send('GET /items/lock')).status).toBe(404);
   });
 
+  it("never takes the lock after it has slept through its record's life", async () => {
+    const { send, wait, addNode, pass } = await serveLock();
+    const frozen = createManualClock();
+    const sleeper = await addNode({ clock: frozen.clock });
+    const slept = sleeper.send('PUT /items/lock?waitMs=3600000&requestId=1', { body: 'v', headers: ABSENT });
+    await sleeper.hasWaiters(1);
+    expect((await wait('1', 0)).status).toBe(412);
+    pass(720);
+    frozen.advance(720_000);
+    await send('DELETE /items/lock');
+    expect([reasonOf(await slept), (await send('GET /items/lock')).status]).toEqual(['503 REQUEST_DELAYED', 404]);
+  });
+
   it('stays open for a retry when its client disconnects', async () => {
     const { port, send, wait, hasWaiters } = await serveLock();
     const client = await newClient(port);

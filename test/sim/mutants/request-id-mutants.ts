@@ -53,7 +53,7 @@ export const requestIdMutants: readonly Mutant[] = [
     file: 'server/requests/request-copy.ts',
     find: 'if (requestRecords.find(this.#block, 0) !== null) return true;',
     replace: "if ((requestRecords.find(this.#block, 0)?.code ?? 'requestLate') !== 'requestLate') return true;",
-    retries: true,
+    test: HTTP_TEST,
   },
   {
     name: 'waiter-is-never-renewed',
