@@ -27,8 +27,8 @@ const scratchValue = new NewValue();
  * The results of recent writes that had a request ID (docs/internals/design/request-ids.md). Its constants affect how
  * the log is applied, so changing one requires a new cluster level.
  *
- * Its time is counted in *epochs*, and each starts at the first log entry at least `EPOCH_MS` after the last one did. An
- * outage or a jump of the clocks therefore counts as one epoch, and cannot make all records expire at once.
+ * Its time is counted in *epochs*, and each starts at the first log entry at least `EPOCH_MS` after the last one did.
+ * An outage or a jump of the clocks therefore counts as one epoch, and cannot make all records expire at once.
  *
  * A node can hold a copy of a request for any length of time, such as during a partition. If that copy ran after the
  * record was gone, the write would take effect twice. So a copy carries an epoch from before it arrived, and runs only

@@ -265,7 +265,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.receivedChunkCount;
     this.#noteArrival(chunk.length);
-    if (this.#inputState === 'reading') this.arrivalBound.onFreshInput();
+    this.arrivalBound.onInput(hasWaitingRequest(this.#inputState));
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
     if (this.#pipeline.head?.pendingResultCount === 0) this.serveSoon();

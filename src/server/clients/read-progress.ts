@@ -44,28 +44,49 @@ export class ReadProgress {
     step();
     return () => cancel();
   }
+
+  /** Calls `callback` after the event loop has polled the sockets once more. Does nothing without an HTTP port. */
+  afterNextPoll(callback: () => void): void {
+    if (this.sampleCount > 0) this.#clock.endOfIteration(() => this.#clock.endOfIteration(callback));
+  }
 }
 
 /** An epoch from before the first request in one connection's input had completely reached the machine. */
 export class ArrivalBound {
   epoch: number;
   readonly #progress: ReadProgress;
-  /** The first sample since which the socket has been polled without a pause. */
-  #firstValidSample = 0;
+  /** Until this sample, the socket may still hold input from before it was accepted or resumed. */
+  #firstValidSample: number;
+  #isAwaitingQuietPoll = false;
+  #hadActivity = false;
 
   constructor(progress: ReadProgress) {
     this.#progress = progress;
     this.epoch = progress.backlogEpoch;
-    this.onResumed();
+    this.#firstValidSample = progress.sampleCount + 2;
   }
 
-  /** Call when bytes arrive while no complete request is waiting in the input. */
-  onFreshInput(): void {
-    if (this.#progress.sampleCount >= this.#firstValidSample) this.epoch = this.#progress.epoch;
+  /** @param isBehindRequest whether a complete request is waiting in the input, whose epoch the new bytes then share */
+  onInput(isBehindRequest: boolean): void {
+    this.#hadActivity = true;
+    if (!isBehindRequest && this.#progress.sampleCount >= this.#firstValidSample) this.epoch = this.#progress.epoch;
   }
 
-  /** The socket may hold requests of any age, and the sample that counts next was taken before it was polled. */
+  /** A client that sends large values may be paused more often than samples are taken, so this waits for no sample. */
   onResumed(): void {
-    this.#firstValidSample = this.#progress.sampleCount + 2;
+    this.#firstValidSample = Number.POSITIVE_INFINITY;
+    this.#hadActivity = true;
+    if (!this.#isAwaitingQuietPoll) this.#awaitQuietPoll();
+  }
+
+  /** A poll that delivers nothing shows that the socket is empty. */
+  #awaitQuietPoll(): void {
+    this.#isAwaitingQuietPoll = true;
+    this.#hadActivity = false;
+    this.#progress.afterNextPoll(() => {
+      this.#isAwaitingQuietPoll = false;
+      if (this.#hadActivity) this.#awaitQuietPoll();
+      else this.#firstValidSample = 0;
+    });
   }
 }

@@ -13,6 +13,6 @@ it('keeps the requests of open connections fresh while the listen backlog never 
   advanceToNextTimer();
   advanceToNextTimer();
   const accepted = new ArrivalBound(progress);
-  for (const bound of [open, accepted]) bound.onFreshInput();
+  for (const bound of [open, accepted]) bound.onInput(false);
   expect([open.epoch, accepted.epoch]).toEqual([7, 0]);
 });

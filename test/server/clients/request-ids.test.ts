@@ -5,6 +5,7 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica, type FakeReplicaOptions } from '../../support/fake-replica.ts';
 import { ask, type HttpRequest } from '../../support/http-client.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
+import { turn } from '../../support/text-client.ts';
 import { basicAuth, credentialsOf, loginsOf, permissionsOf } from '../../support/users.ts';
 
 const PATIENCE = { timeout: 60_000, interval: 5 };
@@ -138,6 +139,18 @@ describe('a request ID', () => {
     expect((await copy(COUNT)).status).toBe(200);
     credentials.replace(loginsOf(users), permissionsOf({ ann: { read: ['n'] } }));
     expect((await copy(COUNT)).status).toBe(403);
+  });
+
+  it('stays fresh on a busy connection that the node pauses during every request', async () => {
+    const { port, pass } = await serve({ limits: { heldInputBytesMax: 1, shutdownGraceMs: 0 } });
+    const client = await newClient(port);
+    for (let i = 0; i < 60; i++) {
+      client.send(rawPut(`/items/lock${i}?waitMs=1&requestId=${i}`, 'If-None-Match: *\r\n'));
+      expect(await client.reply('\n')).toMatch(/^HTTP\/1.1 204/);
+      await turn();
+      await turn();
+      pass(1);
+    }
   });
 
   it('belongs to its user, also while only some nodes have logins', async () => {

@@ -43,8 +43,8 @@ export const requestIdMutants: readonly Mutant[] = [
     name: 'later-input-renews-copy',
     fault: 'takes a buffered request for new because more bytes have arrived',
     file: 'server/clients/connection.ts',
-    find: "if (this.#inputState === 'reading') this.arrivalBound.onFreshInput();",
-    replace: 'this.arrivalBound.onFreshInput();',
+    find: 'onInput(hasWaitingRequest(this.#inputState))',
+    replace: 'onInput(false)',
     test: HTTP_TEST,
   },
   {
