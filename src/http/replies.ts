@@ -27,13 +27,16 @@ const STATUSES = {
 } as const;
 type Status = keyof typeof STATUSES;
 
+/** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
+type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UPGRADE_NEEDED';
+
 interface HttpErrorDetails {
   readonly status: Status;
   /** A human-readable description. */
   readonly error: string;
   /** What the caller can do. */
   readonly remedy: string;
-  readonly reason?: ErrorReason;
+  readonly reason?: ErrorReason | HttpReason;
   /** Additional headers, each with its line ending. */
   readonly fields?: string;
   /** Additional properties of the JSON body. */
@@ -110,19 +113,19 @@ export const REQUEST_ID_REUSED = errorReply({
   status: 422,
   error: 'nothing was changed: a different request has used this requestId',
   remedy: 'Generate a new ID for each write, and resend a request unchanged.',
-  details: { reason: 'REQUEST_ID_REUSED' },
+  reason: 'REQUEST_ID_REUSED',
 });
 export const REQUEST_DELAYED = errorReply({
   status: 503,
   error: 'this copy changed nothing: the node held it for too long, or has only just caught up',
   remedy: 'Retry with the same requestId, but only within ten minutes of the first copy, which may have taken effect.',
-  details: { reason: 'REQUEST_DELAYED' },
+  reason: 'REQUEST_DELAYED',
 });
 export const REQUEST_IDS_FULL = errorReply({
   status: 503,
   error: 'this copy changed nothing: the cluster cannot record more request IDs until older ones expire',
   remedy: 'Retry with the same requestId within ten minutes, or raise limits.storeBytesMax on every node.',
-  details: { reason: 'REQUEST_IDS_FULL' },
+  reason: 'REQUEST_IDS_FULL',
 });
 
 export const TOO_MANY_CONNECTIONS_REPLY = connectionLimitReply('too many connections are open');

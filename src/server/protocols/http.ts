@@ -102,7 +102,7 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
       status: 503,
       error: `nothing was changed: the cluster cannot ${status.action} yet`,
       remedy: 'Upgrade all nodes, then run `raftkv upgrade finish`. If the cluster was created moments ago, retry.',
-      details: { reason: 'UPGRADE_NEEDED' },
+      reason: 'UPGRADE_NEEDED',
     });
   if (typeof status === 'object' && status.kind === 'quotaExceeded')
     return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
