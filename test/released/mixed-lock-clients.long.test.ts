@@ -1,6 +1,6 @@
 /** Every kind of client shares one lock, with TLS and passwords, while the nodes fail and change their version. */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -25,13 +25,10 @@ const TTL_SECONDS = 60;
 const TIMEOUT_MS = 3 * TTL_SECONDS * 1000;
 const NODE_TIMEOUT_MS = 5_000;
 const REST_MS = 50;
-const TEXT_CLIENTS = ['telnet', 'poller'];
 
 let cluster: Cluster;
 /** The nodes that run this version. */
 const upgraded = new Set<number>();
-/** The text clients that are leaving the lock to the others. */
-const resting = new Set<string>();
 const stopping = new AbortController();
 showLogOfFailure(() => cluster);
 afterAll(() => cluster?.stop());
@@ -39,6 +36,8 @@ afterAll(() => cluster?.stop());
 /** All clients append to one file, whose order shows an overlap without trusting the store or a clock. */
 const record = (line: string): void => appendFileSync(join(cluster.folder, 'journal'), `${line}\n`);
 const journal = (): string[] => readFileSync(join(cluster.folder, 'journal'), 'utf8').split('\n').slice(0, -1);
+/** While this file exists, the clients that have no library leave the lock to those that have. */
+const restFile = (): string => join(cluster.folder, 'rest');
 const turnsOf = (name: string): number => journal().filter((line) => line.startsWith(`exit ${name} `)).length;
 
 function clientOf(library: typeof current): current.RaftkvClient {
@@ -69,14 +68,15 @@ async function runLibrary(name: string, library: typeof current): Promise<void> 
 async function runExample(name: string, module: string): Promise<void> {
   const nodes = JSON.stringify(cluster.nodes.map(({ host, httpPort }) => `${host}:${httpPort}`));
   const code = `${PYTHON_TLS}
-import select, sys, ${module}
+import os, select, sys, time, ${module}
 store = ${module}.Store(${nodes}, tls=tls, user='${USER}', password='${PASSWORD}', timeout=${TIMEOUT_MS / 1000})
 journal = open('journal', 'a', buffering=1)
 while not select.select([sys.stdin], [], [], 0)[0]:
     with store.lock('lock', ttl=${TTL_SECONDS}) as held:
         journal.write(f'enter ${name} {held.token}\\n')
         store.set('count', str(int(store.get('count').value) + 1))
-        journal.write(f'exit ${name} {held.token}\\n')`;
+        journal.write(f'exit ${name} {held.token}\\n')
+    while os.path.exists('rest'): time.sleep(${REST_MS / 1000})`;
   const running = runPython(code, cluster.folder);
   stopping.signal.addEventListener('abort', () => running.child.stdin?.end());
   expect((await running).stderr).toBe('');
@@ -115,7 +115,7 @@ async function runTextClient(name: string, option: (waitedMs: number) => string)
     await send(`cas count 0 0 ${next.length} ${cas}\r\n${next}`);
     record(`exit ${name} ${token}`);
     await send(`md lock C${token}`);
-    while (resting.has(name) && !stopping.signal.aborted) await setTimeout(REST_MS);
+    while (existsSync(restFile())) await setTimeout(REST_MS);
   }
 }
 
@@ -125,12 +125,15 @@ async function untilAllAdvance(names: readonly string[], phase: string): Promise
   const hasOldLeader = !upgraded.has(await cluster.leader());
   try {
     for (const [name, turns] of before) {
-      // On its own release's nodes, this client wins against polling only by luck.
-      if (hasOldLeader && name === 'releasedNode') for (const each of TEXT_CLIENTS) resting.add(each);
+      // On older nodes, the released client wins against polling only by luck. After a rollback, both can be behind
+      // tickets that the last leader has left, which they skip only if the lock stays free for a while.
+      const needsRest = name === 'releasedNode' || (name === 'node' && phase.startsWith('rollback'));
+      if (hasOldLeader && needsRest) writeFileSync(restFile(), '');
       await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
-      resting.clear();
+      rmSync(restFile(), { force: true });
     }
   } finally {
+    rmSync(restFile(), { force: true });
     // After a failure, this tells one starving client from a lock that nobody gets.
     console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
   }
