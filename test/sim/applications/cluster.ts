@@ -139,7 +139,8 @@ export class Cluster {
   }
 
   get isReady(): boolean {
-    return this.nodes.every(({ running }) => running?.replica.status().level === newer.highestSupportedLevel());
+    const level = Math.min(...this.nodes.map(({ binary }) => binary.highestSupportedLevel()));
+    return this.nodes.every(({ running }) => running?.replica.status().level === level);
   }
 
   /** The stored items on the node that has applied the most. That may be stale while a node is down. */
