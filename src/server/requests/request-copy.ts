@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { Op, WriteCommand } from '../../kv/operations/operations.ts';
 import {
   EPOCH_OFFSET,
@@ -76,7 +76,11 @@ function rejectionOf(quotaMessage: string): WriteCommand {
 function writeHashes({ id, authorization, head, body }: RequestIdentity, block: Buffer): void {
   const user = authorization === undefined ? '' : (parseBasicAuth(authorization)?.user ?? '');
   const scope = JSON.stringify([user, id]);
-  createHash('sha256').update(scope).digest().copy(block, 0, 0, ID_BYTES);
-  const fingerprint = createHash('sha256').update(scope + JSON.stringify(head));
-  fingerprint.update(body).digest().copy(block, ID_BYTES, 0, FINGERPRINT_BYTES);
+  block.write(sha256(scope), 0, ID_BYTES, 'latin1');
+  block.write(sha256(scope + JSON.stringify(head) + sha256(body)), ID_BYTES, FINGERPRINT_BYTES, 'latin1');
+}
+
+/** Returns latin1. A `Hash` object or a `Buffer` would cost more than the hashing itself. */
+function sha256(data: string | Buffer): string {
+  return hash('sha256', data, 'binary');
 }

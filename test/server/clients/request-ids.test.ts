@@ -177,10 +177,10 @@ describe('a request ID', () => {
     const hex = (text: string) => Buffer.from(text, 'latin1').toString('hex');
     const records = [...replica.machine.requestRecords.store.entries()];
     expect(records.map(([id, { value }]) => `${value.slice(8)} ${hex(id)} ${hex(value.slice(0, 8))}`).sort()).toEqual([
-      'committed 1 43049f3f8edecc5c4883a7583883e338 abc2c08b1090608e',
-      'notFound d972eb1577a5ba446b4dd365664f9112 f5f620598bd5a358',
-      'notFound e2e83a161796d56fc4dd7bed363fba39 c806556c813ada72',
-      'stored 5c6f1792ce50d59eb1c628b7c037a24b 98d1e8c798ae5d8d',
+      'committed 1 43049f3f8edecc5c4883a7583883e338 5e7cd85b489ca748',
+      'notFound d972eb1577a5ba446b4dd365664f9112 e7230aa34618de1d',
+      'notFound e2e83a161796d56fc4dd7bed363fba39 b7c064759fba375a',
+      'stored 5c6f1792ce50d59eb1c628b7c037a24b 66d6a899af0324d5',
     ]);
   });
 
