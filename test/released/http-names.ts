@@ -72,6 +72,12 @@ const REQUESTS: readonly HttpRequest[] = [
   { line: 'PUT /items/lock?waitMs=soon', headers: { 'if-none-match': '*' }, body: 'grace' },
   { line: 'PUT /items/lock?waitMs=1', note: 'without a condition', body: 'grace' },
   transaction('with a null amount', { op: 'incr', key: 'http:number', by: null }),
+  { line: 'PUT /items/once?requestId=1', body: 'ada' },
+  { line: 'PUT /items/once?requestId=1', note: 'resent', body: 'ada' },
+  { line: 'PUT /items/once?requestId=1', note: 'with another value', body: 'grace' },
+  { line: 'PUT /items/once?requestId=', body: 'ada' },
+  { line: 'DELETE /items/once?requestId=2' },
+  { ...transaction('', { op: 'sumup', key: 'sum' }), line: 'POST /transactions?requestId=3' },
 ];
 
 /** Returns the status codes, headers, fields and events of the HTTP client API at `base`. */
